@@ -15,19 +15,22 @@ use causeway_protocol::causality::{Dot, NodeId, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, SendOrder};
-use causeway_storage::{BatchLimit, DiskStorage, Storage, StoreIdentity};
-pub(crate) use faults::Faulty;
+use causeway_storage::{BatchLimit, DiskStorage, OpenError, Storage, StoreIdentity};
+use causeway_testkit::api::client;
+use causeway_testkit::document::Document;
+use causeway_testkit::until;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::{OnceCell, watch};
 use tokio::task::JoinHandle;
+use tracing::Dispatch;
+use tracing::dispatcher::set_default;
 
-use crate::support::api::client;
-use crate::support::document::Document;
-use crate::support::until_opened;
+pub(crate) use faults::Faulty;
 
 const CLUSTER: &str = "test";
 
@@ -321,4 +324,20 @@ fn finish(from: &NodeHandle, link: LinkId, outcome: Option<(Vec<Dot>, PushAnswer
         Some((carried, answer)) => from.answered(link, carried, answer),
         None => from.send_failed(link, None),
     }
+}
+
+/// Builds a runtime whose threads use this subscriber instead of the process's default.
+pub(crate) fn runtime_with(subscriber: Dispatch) -> Runtime {
+    // The guard must live as long as the thread.
+    let begin = move || std::mem::forget(set_default(&subscriber));
+    Builder::new_multi_thread().worker_threads(1).enable_all().on_thread_start(begin).build().unwrap()
+}
+
+/// Opens a data directory in this process. Tasks of a stopped node may still use it for a moment.
+pub(crate) async fn until_opened<T>(open: impl Fn() -> Result<T, OpenError>) -> T {
+    let attempt = async || match open() {
+        Err(OpenError::InUse { .. }) => None,
+        opened => Some(opened.unwrap()),
+    };
+    until(attempt, async || "the directory is in use".to_owned()).await
 }

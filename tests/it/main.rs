@@ -7,7 +7,5 @@ mod deploy;
 mod faults;
 mod local;
 mod operations;
-mod otlp;
 mod redis;
 mod repo;
-mod support;

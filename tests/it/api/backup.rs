@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use causeway_http::HttpOptions;
 use causeway_protocol::format::backup::{BackupPart, BackupReader, CONTENT_TYPE};
+use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::local::{Node, Setup};
-use crate::support::until;
 
 /// Starts a node with more data than connections and their buffers can hold.
 async fn filled(setup: Setup) -> Node {

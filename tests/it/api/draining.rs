@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use causeway_testkit::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::local::{Node, Reply, Setup};
-use crate::support::until;
 
 async fn put(node: &Node, draining: bool) -> Value {
     let request = node.request(Method::PUT, "/draining").header("content-type", "application/json");

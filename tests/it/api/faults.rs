@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::until;
 use causeway_util::budget::Budget;
 use reqwest::Method;
 use serde_json::json;
@@ -10,7 +11,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::local::{DEADLINE, Node, Reply, Setup};
-use crate::support::until;
 
 #[tokio::test]
 async fn unreadable_record_is_never_a_missing_key() {

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use causeway_http::{HttpLimits, HttpOptions};
+use causeway_testkit::until;
 use serde_json::{Value, json};
 
 use crate::local::{Cluster, Node, Setup};
-use crate::support::until;
 
 async fn fingerprint(node: &Node) -> Value {
     let reply = node.get("/fingerprint").await;

@@ -18,8 +18,7 @@ use serde_json::{Value, json};
 use tracing::Dispatch;
 use tracing::dispatcher::{DefaultGuard, set_default};
 
-use crate::local::{Faulty, Node, Setup};
-use crate::support::runtime_with;
+use crate::local::{Faulty, Node, Setup, runtime_with};
 
 #[derive(Clone, Debug, Default)]
 struct Spans(Arc<Mutex<Vec<SpanData>>>);

@@ -3,11 +3,11 @@
 mod counters;
 mod prefixes;
 
+use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::local::{Cluster, Node, Reply, Setup};
-use crate::support::until;
 
 /// Sends `PATCH /set` with a whole body, and expects success.
 pub(super) async fn patch(node: &Node, body: Value, headers: &[(&str, &str)]) -> Reply {

@@ -13,14 +13,14 @@ use causeway_net::listen::ListenOptions;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_storage::{BatchLimit, Storage};
+use causeway_testkit::sse::{Event, Events};
+use causeway_testkit::until;
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::local::{Cluster, DEADLINE, Node, Reply, Setup};
-use crate::support::sse::{Event, Events};
-use crate::support::until;
 
 struct Watch(Events);
 

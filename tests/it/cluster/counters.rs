@@ -7,13 +7,12 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::sleep;
-
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 const CLIENTS: usize = 40;
 

@@ -1,19 +1,16 @@
 //! Values that expire, on three processes whose clocks jump. With a time to live of an hour, a value is hidden after one
 //! hour and removed after two.
 
-pub(crate) mod clocks;
-
 use std::time::{Duration, SystemTime};
 
-use clocks::{Clocks, cluster_time, until_cluster_time, until_removal_ran};
+use causeway_testkit::api::{Answer, Api};
+use causeway_testkit::clocks::{Clocks, cluster_time, until_cluster_time, until_removal_ran};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::Process;
+use causeway_testkit::sse::Events;
+use causeway_testkit::{HANG_TIMEOUT, until};
 use reqwest::Method;
 use serde_json::json;
-
-use crate::support::api::{Answer, Api};
-use crate::support::cluster::Cluster;
-use crate::support::process::Process;
-use crate::support::sse::Events;
-use crate::support::{PATIENCE, until};
 
 const HOUR: i64 = 3_600;
 const REMOVED: &str = "causeway_expired_keys_total";
@@ -47,7 +44,7 @@ async fn until_logged(node: &Process, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn one_wrong_clock_is_logged_and_loses_nothing() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let cluster = start(&clocks).await;
     let mut keys = vec!["first".to_owned()];
     log_in(cluster.api(2), "first").await;
@@ -89,12 +86,12 @@ async fn one_wrong_clock_is_logged_and_loses_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn expired_value_is_hidden_then_removed_by_restarted_writer() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let mut cluster = start(&clocks).await;
     cluster.api(1).set("kept", "for good").await;
     let end = log_in(cluster.api(1), "session").await;
     cluster.until_converged().await;
-    let watch = cluster.api(2).request(Method::GET, "/watch?key=session").timeout(4 * PATIENCE);
+    let watch = cluster.api(2).request(Method::GET, "/watch?key=session").timeout(4 * HANG_TIMEOUT);
     let mut events = Events::open(watch).await.unwrap().unwrap();
 
     clocks.set_all(HOUR);
@@ -124,7 +121,7 @@ async fn expired_value_is_hidden_then_removed_by_restarted_writer() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn the_next_node_removes_while_the_writer_is_down() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let mut cluster = start(&clocks).await;
     cluster.api(0).write(json!({"values": {"session": "ann"}, "add": {"rate": 1}, "ttl": HOUR})).await;
     cluster.until_converged().await;
@@ -140,7 +137,7 @@ async fn the_next_node_removes_while_the_writer_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn removal_pauses_during_a_partition() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let cluster = start(&clocks).await;
     let api = cluster.api(0);
     // For a minute, one value becomes due every second.
@@ -166,7 +163,7 @@ async fn removal_pauses_during_a_partition() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn isolated_start_does_not_remove_renewed_values() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let mut cluster = start(&clocks).await;
     log_in(cluster.api(0), "renewed").await;
     log_in(cluster.api(0), "abandoned").await;

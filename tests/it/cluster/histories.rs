@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_checker::history::{NodeId, Volume, What};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::history::Recorder;
+use causeway_testkit::load::{Load, Plan};
+use causeway_testkit::random::Random;
 use rustix::process::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::history::Recorder;
-use crate::support::load::{Load, Plan};
-use crate::support::random::Random;
 
 /// The default number of rounds.
 const ROUNDS: usize = 12;
@@ -71,7 +70,7 @@ async fn histories_under_faults_pass_the_checker() {
     }
     load.stop().await;
     chaos.recorder.finals(&plan.nodes).await;
-    eprintln!("histories: {} events; {:?}", chaos.recorder.len(), chaos.done);
+    eprintln!("histories: {} events; {:?}", chaos.recorder.event_count(), chaos.done);
     // The test is only valid if every kind of fault occurred.
     if rounds >= NETWORK.len() {
         let kinds = NETWORK.map(|kind| format!("{kind:?}")).into_iter().chain(FAULTS.map(|kind| format!("{kind:?}")));

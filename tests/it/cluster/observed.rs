@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::sse::Events;
+use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::local::{Node, Setup};
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::sse::Events;
-use crate::support::until;
 
 /// Waits until the answer meets a condition, and returns it.
 async fn until_shows(api: &Api, path: &str, wanted: impl Fn(&Value) -> bool) -> Value {

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::until;
 use serde_json::Value;
-
-use crate::support::api::Api;
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 async fn write_many(api: Api, count: usize, key: impl Fn(usize) -> String, value: String) {
     for number in 0..count {

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
+use causeway_testkit::namespace::{block, enter, heal};
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::until;
 use tempfile::TempDir;
-
-use crate::support::namespace::{block, enter, heal};
-use crate::support::process::{Launch, Process};
-use crate::support::until;
 
 /// Starts node0 on port 8000 and node1 on port 8001, and waits until they know each other.
 async fn pair(directory: &TempDir) -> [Process; 2] {

@@ -6,11 +6,10 @@ mod extended;
 use std::collections::BTreeMap;
 use std::fs;
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::until;
 use serde_json::{Value, json};
-
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 /// The maximum size of each node's log: the smallest allowed value.
 const LOG_BYTES: u64 = 4 << 20;

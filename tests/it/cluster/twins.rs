@@ -4,12 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::support::api::Api;
-use crate::support::process::{Launch, Process};
-use crate::support::{PATIENCE, free_ports, until};
 
 const OWN: &str = "another running process has the id of this node, 0";
 const OTHERS: &str = "two running processes have the id 0";
@@ -37,7 +36,7 @@ async fn until_twins_are(node: &Process, expected: &[u64]) {
     let began = Instant::now();
     let told = async || (twins(&node.api).await == expected).then_some(());
     // Nodes report a duplicate node id for `PROOF_MS` after its end. Wait longer than that.
-    while began.elapsed() < PATIENCE && told().await.is_none() {
+    while began.elapsed() < HANG_TIMEOUT && told().await.is_none() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     until(told, async || format!("not {expected:?}: {}", node.api.status().await)).await;

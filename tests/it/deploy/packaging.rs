@@ -6,11 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use causeway_testkit::free_ports;
+use causeway_testkit::process::Launch;
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::support::free_ports;
-use crate::support::process::Launch;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

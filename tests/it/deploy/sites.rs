@@ -3,11 +3,11 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use causeway_testkit::HANG_TIMEOUT;
+use causeway_testkit::process::causeway;
 use tempfile::TempDir;
 
 use crate::repo::readme::lines_to_type;
-use crate::support::PATIENCE;
-use crate::support::process::causeway;
 
 pub(super) const SITES: &str = include_str!("../../../docs/operating/sites.md");
 
@@ -22,7 +22,7 @@ fn five_documented_commands_lead_to_a_replicated_write() {
     shell.args(["--map-root-user", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]);
     shell.args(["bash", "-c", include_str!("sites/walk.sh")]).current_dir(&directory).env_clear();
     shell.env("PATH", format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap()));
-    shell.args(["walk.sh", &PATIENCE.as_secs().to_string()]);
+    shell.args(["walk.sh", &HANG_TIMEOUT.as_secs().to_string()]);
     for heading in ["## Start", "## Clients", "## Add a host", "## Renew the certificates"] {
         shell.arg(lines_to_type(SITES, heading).collect::<Vec<_>>().join("\n"));
     }

@@ -9,15 +9,15 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::{setting, until};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use crate::deploy::compose::docker;
 use crate::deploy::upgrade::read_back;
-use crate::redis::client::Client;
-use crate::support::api::{Api, send};
-use crate::support::{setting, until};
 
 const NODES: usize = 3;
 const CLIENTS: usize = 6;

@@ -20,18 +20,17 @@ use std::time::Duration;
 
 use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
 use causeway_protocol::format::identity;
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::history::{Recorder, Sent, unanswered, written};
+use causeway_testkit::load::{Load, Plan, read_all};
+use causeway_testkit::process::Launch;
+use causeway_testkit::random::Random;
+use causeway_testkit::{setting, until};
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
-
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::history::{Recorder, Sent, unanswered, written};
-use crate::support::load::{Load, Plan, read_all};
-use crate::support::process::Launch;
-use crate::support::random::Random;
-use crate::support::{setting, until};
 
 const NODES: usize = 3;
 

@@ -22,15 +22,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use causeway_net::security::auth::{Keyring, RequestSigner, Secrets, digest};
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
+use causeway_testkit::api::{Answer, Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::ask;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{free_ports, until};
 use serde_json::{Value, json};
 use tap::{Caught, Does, Tap};
 use tempfile::TempDir;
-
-use crate::operations::commands::ask;
-use crate::support::api::{Answer, Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::process::{Launch, Process};
-use crate::support::{free_ports, until};
 
 const SECRET: &str = "the secret of the cluster, which nobody else knows";
 const OTHER: &str = "another secret, which is just as long as the first";

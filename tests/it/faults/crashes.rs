@@ -8,14 +8,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use causeway_checker::history::{Volume, What};
+use causeway_testkit::api::Api;
+use causeway_testkit::history::Recorder;
+use causeway_testkit::load::{Load, Plan, read_all};
+use causeway_testkit::process::Launch;
+use causeway_testkit::random::Random;
+use causeway_testkit::{free_ports, until};
 use tempfile::TempDir;
-
-use crate::support::api::Api;
-use crate::support::history::Recorder;
-use crate::support::load::{Load, Plan, read_all};
-use crate::support::process::Launch;
-use crate::support::random::Random;
-use crate::support::{free_ports, until};
 
 /// The default number of kills under load.
 const KILLS: u64 = 10;
@@ -129,8 +128,9 @@ async fn a_volume_that_lost_writes_is_found() {
         let node = launch.start_ready().await;
         recorder.node(0, What::Up(volume));
         let load = Load::start(&plan, &recorder);
-        let events = recorder.len();
-        until(async || (recorder.len() > events + 50).then_some(()), async || "too few requests".to_owned()).await;
+        let events = recorder.event_count();
+        until(async || (recorder.event_count() > events + 50).then_some(()), async || "too few requests".to_owned())
+            .await;
         load.stop().await;
         assert!(read_all(&plan, &recorder, 0, &node.api).await);
         if finished {

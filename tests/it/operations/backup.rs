@@ -8,13 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_protocol::format::backup::{BackupPart, BackupReader};
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::{Run, ask};
+use causeway_testkit::process::causeway;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::operations::commands::{Run, ask};
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::process::causeway;
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()

@@ -13,72 +13,18 @@ mod verify;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
 use std::thread;
 
 use axum::Router;
 use axum::http::Uri;
 use axum::response::Redirect;
 use causeway_protocol::causality::Dot;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::{Run, ask, run, run_with};
+use causeway_testkit::free_ports;
+use causeway_testkit::process::{Launch, Process, causeway};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::support::cluster::Cluster;
-use crate::support::free_ports;
-use crate::support::process::{Launch, Process, causeway};
-
-/// The result of a command.
-#[derive(Debug)]
-pub(crate) struct Run {
-    pub(crate) code: Option<i32>,
-    pub(crate) out: String,
-    pub(crate) err: String,
-}
-
-impl Run {
-    pub(crate) fn of(mut command: Command, input: &[u8]) -> Self {
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        // A command that does not read its input has closed it.
-        let _ = child.stdin.take().unwrap().write_all(input);
-        let output = child.wait_with_output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        let run = Self { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) };
-        assert!(!run.out.contains('\u{1b}') && !run.err.contains('\u{1b}'), "it is no terminal: {run:?}");
-        run
-    }
-
-    /// The output of a command that succeeded without any message.
-    #[track_caller]
-    pub(crate) fn printed(self) -> String {
-        assert_eq!((self.code, &*self.err), (Some(0), ""), "{self:?}");
-        self.out
-    }
-
-    /// The only line that the command printed. It says why the command ended with this code.
-    #[track_caller]
-    pub(crate) fn failed(self, code: i32) -> String {
-        assert_eq!((self.code, &*self.out), (Some(code), ""), "{self:?}");
-        assert!(self.err.starts_with("causeway: ") && self.err.lines().count() == 1, "{self:?}");
-        self.err
-    }
-}
-
-fn run(arguments: &[&str]) -> Run {
-    run_with(arguments, b"")
-}
-
-fn run_with(arguments: &[&str], input: &[u8]) -> Run {
-    let mut command = causeway();
-    command.args(arguments);
-    Run::of(command, input)
-}
-
-/// Runs a command for the node at this port.
-pub(crate) fn ask(port: u16, arguments: &[&str]) -> Run {
-    let mut command = causeway();
-    command.args(arguments).args(["--node", &port.to_string()]);
-    Run::of(command, b"")
-}
 
 /// A single node, its port, and its directory.
 async fn alone() -> (Process, u16, TempDir) {

@@ -1,15 +1,14 @@
 //! A process's logs and traces, as its environment configures them.
 
+use causeway_testkit::api::send;
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::otlp::Collector;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::otlp::Collector;
-use crate::support::api::send;
-use crate::support::authority::{Authority, TlsFiles};
-use crate::support::process::{Launch, Process};
-use crate::support::{PATIENCE, free_ports, until};
 
 /// The only node of a cluster, with these additional variables.
 fn launch(directory: &TempDir, variables: &[(&str, &str)]) -> Launch {
@@ -36,7 +35,7 @@ async fn log_lines_carry_their_span_id() {
     for (message, name) in
         [("opening the data", "start"), ("causeway runs", "start"), ("this node is being drained", "PUT /draining")]
     {
-        let span = collector.until(PATIENCE, |spans| spans.iter().find(|span| span.name == name).cloned()).await;
+        let span = collector.until(HANG_TIMEOUT, |spans| spans.iter().find(|span| span.name == name).cloned()).await;
         let line = line(&node, message);
         assert_eq!((&line["trace_id"], &line["span_id"]), (&span.trace_id.into(), &span.span_id.into()), "{line}");
     }
@@ -62,7 +61,7 @@ async fn spans_go_to_a_collector_over_tls() {
     );
     let node = node.start_ready().await;
     node.api.set("key", "value").await;
-    collector.until(PATIENCE, |spans| spans.iter().any(|span| span.name == "PATCH /set").then_some(())).await;
+    collector.until(HANG_TIMEOUT, |spans| spans.iter().any(|span| span.name == "PATCH /set").then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

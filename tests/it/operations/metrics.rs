@@ -5,13 +5,13 @@ mod scrape;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::cluster;
+use causeway_testkit::until;
 use reqwest::Method;
 use scrape::Scrape;
-
-use crate::redis::{self, client::Client};
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 async fn scrape(api: &Api) -> Scrape {
     let answer = api.get("/metrics").await;
@@ -59,7 +59,7 @@ async fn client_and_peer_activity_is_counted() {
     assert_eq!(shown.sum("causeway_log_ops"), 3.0);
     assert!(shown.sum("causeway_disk_bytes") >= shown.sum("causeway_log_bytes"));
     assert!(shown.sum("causeway_disk_free_bytes") <= shown.sum("causeway_disk_size_bytes"));
-    let revision = crate::support::revision().unwrap_or("unknown".into());
+    let revision = causeway_testkit::revision().unwrap_or("unknown".into());
     let build = [("node", "0"), ("version", env!("CARGO_PKG_VERSION")), ("revision", &revision)];
     assert_eq!(shown.get("causeway_build_info", &build), 1.0);
     for peer in ["node1", "node2"] {
@@ -151,7 +151,7 @@ async fn labels_contain_no_client_input() {
 /// docs/operating/observability.md lists every metric with its type and labels, and no others.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_about_metrics_is_complete_and_true() {
-    let (cluster, redis_ports) = redis::cluster(&[]).await;
+    let (cluster, redis_ports) = cluster(&[]).await;
     Client::connect(redis_ports[0]).pipeline("GET key; UNKNOWN");
     cluster.api(0).set("key", "value").await;
     cluster.until_equal(1).await;

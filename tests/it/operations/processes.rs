@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::process::{Launch, causeway};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::support::api::{Api, send};
-use crate::support::process::{Launch, causeway};
-use crate::support::{PATIENCE, free_ports, until};
 
 /// Writes one key after the other until the node is gone; returns those that were acknowledged.
 async fn write_until_gone(api: Api, writer: usize, gone: Arc<AtomicBool>) -> Vec<String> {
@@ -74,7 +73,7 @@ async fn write_once(api: &Api, key: &str, nothing_seen: &str) -> (String, bool) 
                 let dot = answer.json()["dot"].as_str().unwrap().to_owned();
                 return (dot, answer.header("idempotency-replayed").is_some());
             }
-            other => assert!(began.elapsed() < PATIENCE, "{key}: {other:?}"),
+            other => assert!(began.elapsed() < HANG_TIMEOUT, "{key}: {other:?}"),
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -203,7 +202,7 @@ fn help_and_version() {
     for part in ["ID", "PORT", "PEER_PORTS", "healthcheck", "CAUSEWAY_PEERS", "CAUSEWAY_CONFIG", "Exit codes"] {
         assert!(text.contains(part), "{text}");
     }
-    let revision = crate::support::revision().map(|revision| format!(" ({revision})")).unwrap_or_default();
+    let revision = causeway_testkit::revision().map(|revision| format!(" ({revision})")).unwrap_or_default();
     let version = format!("causeway {}{revision}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(run(causeway().arg("--version")), (Some(0), version));
     assert_eq!(run(causeway().arg("0")).0, Some(2));

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, assert_error, is_error};
+use causeway_testkit::tokens::{self, Issued, issue};
+use causeway_testkit::until;
 use rustix::process::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::json;
 use tempfile::{NamedTempFile, TempDir};
-
-use super::RedisNode;
-use super::client::{Client, assert_error, is_error};
-use crate::support::authority::{Authority, TlsFiles};
-use crate::support::tokens::{self, Issued, issue};
-use crate::support::until;
 
 pub(super) async fn node_with(issued: &[&Issued]) -> (RedisNode, NamedTempFile) {
     let file = NamedTempFile::new().unwrap();

@@ -1,13 +1,13 @@
 //! Pops that wait for an element.
 
+use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, heal_by_state_transfer};
+use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::until;
 use serde_json::json;
 
 use super::access::{client_with, node_with};
-use super::client::{Client, encode};
 use super::info::info;
-use super::{RedisNode, SHORT_LOG_BYTES, cluster, heal_by_state_transfer};
-use crate::support::tokens::{self, issue};
-use crate::support::until;
 
 pub(super) async fn until_blocked(client: &mut Client, count: usize) {
     let is_right = async || (info(client, "INFO clients")["blocked_clients"] == count.to_string()).then_some(());

@@ -3,11 +3,10 @@
 use std::process::Command;
 use std::time::Duration;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::{free_ports, setting, until};
 use serde_json::json;
-
-use super::client::Client;
-use crate::support::api::Api;
-use crate::support::{free_ports, setting, until};
 
 /// A large command may have to wait for many others.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(300);

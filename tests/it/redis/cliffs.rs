@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader};
 use std::thread;
 use std::time::Instant;
 
+use causeway_testkit::redis::client::{Client, encode};
 use serde_json::{Value, json};
 
 use super::capped_node::{CappedNode, check_nodes_survive};
-use super::client::{Client, encode};
 use super::info::info;
 
 /// Moves all due jobs to their queue, and announces each, like Laravel.

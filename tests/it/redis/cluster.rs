@@ -6,15 +6,16 @@ mod messages;
 mod messages_under_faults;
 mod readiness;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::command::{Run, ask};
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{
+    RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use super::client::Client;
-use super::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer};
-use crate::operations::commands::{Run, ask};
-use crate::support::api::Api;
-use crate::support::process::causeway;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_undoes_neither_a_delete_nor_a_change() {

@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::command::ask;
+use causeway_testkit::redis::client::{BINARY, Client, EMPTY, strings};
+use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere, until_newer};
+use causeway_testkit::until;
 use serde_json::json;
 use tempfile::TempDir;
-
-use super::client::{BINARY, Client, EMPTY, strings};
-use super::{RedisNode, cluster, expect_everywhere, until_newer};
-use crate::operations::commands::ask;
-use crate::support::api::Api;
-use crate::support::until;
 
 /// The most that a write of one short element may add to the log.
 const MAX_OP_BYTES: usize = 300;

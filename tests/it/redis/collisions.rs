@@ -1,10 +1,9 @@
 //! The address of a long name has its first 256 bytes and its hash. Two names with one address never share a value.
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, assert_error};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
-
-use super::RedisNode;
-use super::client::{Client, assert_error};
 
 /// Returns two names of 512 bytes with the same first 256 bytes and the same XXH3-128.
 ///

@@ -2,10 +2,9 @@
 //!
 //! Such writes are usually concurrent, but one may reach the other's node first. The tests accept both orders.
 
+use causeway_testkit::redis::client::{Client, encode, is_error, strings};
+use causeway_testkit::redis::{cluster, expect_everywhere, until_newer};
 use serde_json::{Value, json};
-
-use super::client::{Client, encode, is_error, strings};
-use super::{cluster, expect_everywhere, until_newer};
 
 const KEYS: usize = 100;
 

@@ -10,21 +10,21 @@ mod streams;
 use std::fs;
 use std::process::Command;
 
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::Run;
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
+use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere};
+use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::{free_ports, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::access::{client_with, node_with};
-use super::client::{BINARY, Client, EMPTY};
 use super::info::info;
-use super::server::RealRedis;
-use super::{RedisNode, cluster, expect_everywhere};
-use crate::operations::commands::Run;
 use crate::repo::readme::lines_to_type;
-use crate::support::authority::{Authority, TlsFiles};
-use crate::support::cluster::Cluster;
-use crate::support::process::causeway;
-use crate::support::tokens::{self, issue};
-use crate::support::{free_ports, until};
 
 const MOVING: &str = include_str!("../../../docs/redis/moving.md");
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];

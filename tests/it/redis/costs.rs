@@ -4,15 +4,14 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use causeway_testkit::api::send;
+use causeway_testkit::command::Run;
+use causeway_testkit::process::{Process, causeway};
+use causeway_testkit::redis::client::{Client, EMPTY};
+use causeway_testkit::redis::{RedisNode, cluster};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use super::client::{Client, EMPTY};
-use super::{RedisNode, cluster};
-use crate::operations::commands::Run;
-use crate::support::api::send;
-use crate::support::process::{Process, causeway};
 
 const VALUE_BYTES: usize = 256 << 10;
 const KEYS: usize = 24;

@@ -13,16 +13,16 @@ mod streams;
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::HANG_TIMEOUT;
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, encode, is_error};
+use causeway_testkit::redis::server::RealRedis;
 use serde_json::{Value, json};
 
-use super::RedisNode;
-use super::client::{Client, encode, is_error};
 use super::forwarding::OrderedNodes;
 use super::generator::Generator;
 use super::info::{clients, info};
-use super::server::RealRedis;
-use crate::support::PATIENCE;
-use crate::support::random::Random;
 
 const COMMANDS: usize = 200_000;
 const MAX_DIFFERENCES: usize = 20;
@@ -121,7 +121,7 @@ fn agree(command: &str, ours: &Value, theirs: &Value) -> bool {
         (Some(ours), Some(theirs))
             if name.ends_with("ttl") || (name.ends_with("expiretime") && theirs / per_second < FIXED_ENDS) =>
         {
-            ours.abs_diff(theirs) / per_second <= 4 * PATIENCE.as_secs()
+            ours.abs_diff(theirs) / per_second <= 4 * HANG_TIMEOUT.as_secs()
         }
         _ => normalized(command, ours) == normalized(command, theirs),
     }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{RedisNode, cluster, until_newer};
+use causeway_testkit::tokens::issue;
 use serde_json::json;
 
 use super::access::{client_with, node_with};
-use super::client::Client;
 use super::generator::Generator;
 use super::pubsub::next_message;
-use super::{RedisNode, cluster, until_newer};
-use crate::support::random::Random;
-use crate::support::tokens::issue;
 
 const ALL_EVENTS: [(&str, &str); 1] = [("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "KEAn")];
 

@@ -4,12 +4,11 @@
 
 use std::time::Instant;
 
+use causeway_testkit::clocks::{Clocks, until_removal_ran};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::redis::{cluster, cluster_with, until_newer};
 use serde_json::Value;
-
-use super::client::{Client, is_error};
-use super::{cluster, cluster_with, until_newer};
-use crate::cluster::expiry::clocks::{Clocks, until_removal_ran};
-use crate::support::cluster::Cluster;
 
 const PAGE: &str = include_str!("../../../docs/redis/data-types.md");
 const A: usize = 0;
@@ -221,7 +220,7 @@ async fn documented_examples_hold_as_minutes_pass() {
     let examples: Vec<_> = Example::all().into_iter().filter(Example::sets_clocks).collect();
     assert!(examples.len() >= 4, "{}", examples.len());
     for example in examples {
-        let clocks = Clocks::new();
+        let clocks = Clocks::install();
         let cluster = cluster_with(|node, launch| clocks.attach(node, launch)).await;
         ExampleRun::new(cluster, Some(clocks)).run(&[example]).await;
     }

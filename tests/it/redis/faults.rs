@@ -5,16 +5,16 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use causeway_net::listen::WireProtocol;
 use causeway_redis::RedisServer;
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::client::encode;
+use causeway_testkit::{HANG_TIMEOUT, until};
 use causeway_util::budget::Budget;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 use tokio::time::timeout;
 
-use super::client::encode;
 use super::generator::Generator;
 use crate::local::{Node, Setup};
 use crate::repo::corpus::redis::{IN_MEMORY, WIDE, exchange, redis, server, server_with};
-use crate::support::random::Random;
-use crate::support::{PATIENCE, until};
 
 /// Opens a connection that buffers only a few bytes, so a finished write means that the server has read them.
 pub(super) fn connect(server: &RedisServer) -> BufReader<DuplexStream> {
@@ -24,7 +24,7 @@ pub(super) fn connect(server: &RedisServer) -> BufReader<DuplexStream> {
 }
 
 pub(super) async fn line(connection: &mut BufReader<DuplexStream>) -> String {
-    timeout(PATIENCE, connection.lines().next_line()).await.unwrap().unwrap().unwrap()
+    timeout(HANG_TIMEOUT, connection.lines().next_line()).await.unwrap().unwrap().unwrap()
 }
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn pipeline_resumes_when_memory_is_freed() {
     }
     assert!(!written.is_finished(), "the server reads ahead without room");
     drop(holder);
-    timeout(PATIENCE, written).await.unwrap().unwrap().unwrap();
+    timeout(HANG_TIMEOUT, written).await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -1,9 +1,8 @@
 //! Float increments of several nodes add up. The amounts are quarters, so their sums are exact.
 
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{cluster, expect_everywhere};
 use serde_json::json;
-
-use super::client::Client;
-use super::{cluster, expect_everywhere};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn float_increments_of_all_nodes_add_up() {

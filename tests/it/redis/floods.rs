@@ -5,10 +5,9 @@ use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
 use tokio::sync::{Mutex, MutexGuard};
-
-use super::RedisNode;
-use super::client::{Client, assert_error, encode, is_error};
 
 const MIB: usize = 1 << 20;
 /// The defaults of `CAUSEWAY_MAX_BODIES_BYTES` and `CAUSEWAY_MAX_ANSWERS_BYTES`.
@@ -190,7 +189,7 @@ async fn ten_thousand_subscribers_and_a_hundred_that_never_read() {
     const DEAF: usize = 100;
     let _turn = TURN.lock().await;
     assert!(causeway_net::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
-    let (cluster, ports) = super::cluster(&[]).await;
+    let (cluster, ports) = causeway_testkit::redis::cluster(&[]).await;
     let subscribe = |channel: String| {
         let mut client = Client::connect(ports[1]);
         client.call(&format!("SUBSCRIBE {channel}"));

@@ -9,15 +9,14 @@ mod starvation;
 use std::collections::BTreeSet;
 use std::thread;
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::Process;
+use causeway_testkit::redis::client::{Client, assert_error};
+use causeway_testkit::redis::{RedisNode, cluster, with_all, with_port};
+use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::NamedTempFile;
-
-use super::client::{Client, assert_error};
-use super::{RedisNode, cluster, with_all, with_port};
-use crate::support::cluster::Cluster;
-use crate::support::process::Process;
-use crate::support::tokens::{self, issue};
-use crate::support::{free_ports, until};
 
 const ALL: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "all");
 

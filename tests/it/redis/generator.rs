@@ -1,7 +1,7 @@
 //! Random commands, valid and invalid, whose replies depend neither on the server nor on its speed.
 
-use super::client::{BINARY, EMPTY};
-use crate::support::random::Random;
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::client::{BINARY, EMPTY};
 
 /// The forms of commands, between commas. `a|b` is one of the alternatives, `[a|b]` is up to three of them, `+` joins
 /// words, and a capital letter is a [placeholder](Generator::word).

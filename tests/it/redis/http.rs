@@ -4,14 +4,13 @@ mod collections;
 mod ranked;
 mod watch;
 
+use causeway_testkit::api::send;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{BINARY, assert_error};
+use causeway_testkit::sse::Events;
+use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::RedisNode;
-use super::client::{BINARY, assert_error};
-use crate::support::api::send;
-use crate::support::sse::Events;
-use crate::support::until;
 
 #[tokio::test]
 async fn http_and_redis_read_each_others_writes() {

@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::causeway;
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use serde_json::json;
 
-use super::client::Client;
 use super::forwarding::OrderedNodes;
-use super::{SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use crate::repo::corpus::{inputs, targets};
-use crate::support::cluster::Cluster;
-use crate::support::process::causeway;
-use crate::support::random::Random;
 
 /// For a number of elements, their count. Stores keep only the first in the record of a key with siblings, and the last is dense.
 pub(super) const COUNTS: [(u64, u64); 3] = [(60, 60), (1_200, 1_191), (12_000, 11_984)];

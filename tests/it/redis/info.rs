@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::tokens::issue;
+use causeway_testkit::until;
 use serde_json::json;
 
-use super::RedisNode;
 use super::access::{client_with, node_with};
-use super::client::{Client, encode};
-use crate::support::tokens::issue;
-use crate::support::until;
 
 type Fields = BTreeMap<String, String>;
 

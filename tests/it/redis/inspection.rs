@@ -1,10 +1,11 @@
 //! What a node tells of its keys, and of commands that it lacks.
 
-use super::RedisNode;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::tokens::issue;
+use causeway_testkit::until;
+
 use super::access::{client_with, node_with};
-use super::server::RealRedis;
-use crate::support::tokens::issue;
-use crate::support::until;
 
 #[tokio::test]
 async fn memory_usage_grows_with_the_value() {

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use causeway_protocol::types::key_name::{DATABASES, counted_bytes, database_of, name_of, stored_key, stored_prefix};
+use causeway_testkit::api::send;
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{assert_error, strings};
+use causeway_testkit::tokens::issue;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::json;
 
-use super::RedisNode;
 use super::access::{client_with, node_with};
-use super::client::{assert_error, strings};
-use crate::support::api::send;
-use crate::support::random::Random;
-use crate::support::tokens::issue;
 
 /// What Spring's default `RedisTemplate` makes of the key `cart`.
 const SPRING: &[u8] = b"\xac\xed\x00\x05t\x00\x04cart";

@@ -1,11 +1,11 @@
 //! Each limit admits what is within it, and tells the operator what it has refused.
 
+use causeway_testkit::redis::client::{Client, assert_error, strings};
+use causeway_testkit::redis::{RedisNode, cluster_with, expect_everywhere};
+use causeway_testkit::until;
 use serde_json::json;
 
-use super::client::{Client, assert_error, strings};
 use super::cliffs::fill;
-use super::{RedisNode, cluster_with, expect_everywhere};
-use crate::support::until;
 
 const RESULT: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 

@@ -2,10 +2,9 @@
 
 use std::thread;
 
+use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::redis::{cluster, expect_everywhere};
 use serde_json::json;
-
-use super::client::{Client, is_error};
-use super::{cluster, expect_everywhere};
 
 const WINDOW_MS: u64 = 3_600_000;
 

@@ -1,9 +1,9 @@
 //! Concurrent writes of which readers see only one.
 
-use super::client::{Client, is_error};
-use super::cluster;
-use crate::support::cluster::Cluster;
-use crate::support::until;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::redis::cluster;
+use causeway_testkit::until;
 
 const WARNING: &str = "an update was lost";
 

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::thread;
 
+use causeway_testkit::api::send;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, assert_error, encode};
+use causeway_testkit::until;
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use super::RedisNode;
-use super::client::{Client, assert_error, encode};
-use crate::support::api::send;
-use crate::support::until;
 
 const CLIENTS: usize = 8;
 

@@ -2,14 +2,14 @@
 
 use std::io::{ErrorKind, Read};
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, assert_error, encode};
+use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::until;
 use serde_json::{Value, json};
 
-use super::RedisNode;
 use super::access::{client_with, node_with};
-use super::client::{Client, assert_error, encode};
 use super::info::{clients, info};
-use crate::support::tokens::{self, issue};
-use crate::support::until;
 
 const SLOW: &str = r#"causeway_redis_dropped_subscribers_total{reason="slow"}"#;
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::thread;
 
+use causeway_testkit::redis::client::{Client, strings};
+use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere};
 use serde_json::{Value, json};
-
-use super::client::{Client, strings};
-use super::{RedisNode, cluster, expect_everywhere};
 
 /// With this limit, one op removes about 400 elements.
 const SMALL_OPS: [(&str, &str); 2] = [("CAUSEWAY_MAX_RESULT_BYTES", "327680"), ("CAUSEWAY_MAX_VALUE_BYTES", "4096")];

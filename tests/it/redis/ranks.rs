@@ -1,9 +1,8 @@
 //! Ranks, counts and searches in collections of many blocks, beside a real Redis.
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::server::RealRedis;
 use fastrand::Rng;
-
-use super::RedisNode;
-use super::server::RealRedis;
 
 const ELEMENTS: i32 = 3_000;
 

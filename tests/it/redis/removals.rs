@@ -9,14 +9,13 @@ mod queues;
 mod recovery;
 mod streams;
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{cluster, expect_everywhere, until_newer};
+use causeway_testkit::scaled;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::client::Client;
-use super::{cluster, expect_everywhere, until_newer};
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::scaled;
 
 /// More elements than one op names.
 pub(crate) const MANY: usize = 10_500;

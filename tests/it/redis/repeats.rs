@@ -3,21 +3,21 @@
 use std::thread;
 
 use causeway_net::listen::WireProtocol;
+use causeway_testkit::api::send;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
+use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::until;
 use causeway_util::budget::Budget;
 use reqwest::Method;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, duplex};
 use tokio::sync::oneshot;
 
-use super::RedisNode;
 use super::access::{client_with, node_with};
-use super::client::{Client, assert_error, encode, is_error};
 use super::faults::{connect, line};
 use crate::local::{Node, Setup};
 use crate::repo::corpus::redis::{IN_MEMORY, WIDE, exchange, server, server_with};
-use crate::support::api::send;
-use crate::support::tokens::{self, issue};
-use crate::support::until;
 
 pub(super) async fn set_draining(node: &RedisNode, draining: bool) {
     let request = node.process.api.request(Method::PUT, "/draining").header("content-type", "application/json");
@@ -125,9 +125,11 @@ async fn readonly_means_that_no_write_of_the_pipeline_runs() {
 
 #[tokio::test]
 async fn a_full_disk_is_not_a_refusal_that_libraries_repeat() {
-    let (directory, [http, port]) = (tempfile::TempDir::new().unwrap(), crate::support::free_ports());
-    let launch =
-        super::with_port(crate::support::process::Launch::by_arguments(directory.path(), 0, http, &[http]), port);
+    let (directory, [http, port]) = (tempfile::TempDir::new().unwrap(), causeway_testkit::free_ports());
+    let launch = causeway_testkit::redis::with_port(
+        causeway_testkit::process::Launch::by_arguments(directory.path(), 0, http, &[http]),
+        port,
+    );
     let process = launch.with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string()).start();
     let live = async || send(process.api.request(Method::GET, "/livez")).await.ok();
     until(live, async || process.log()).await;

@@ -5,31 +5,16 @@ mod language;
 pub(super) mod libraries;
 mod limits;
 
+use causeway_testkit::redis::client::{Client, assert_error};
+use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere};
+use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};
 
 use super::access::{client_with, node_with};
-use super::client::{Client, assert_error};
 use super::repeats::set_draining;
-use super::{RedisNode, cluster, expect_everywhere};
-use crate::support::tokens::issue;
 
 /// Takes longer than a trial, on any machine.
 const SLOW: &str = "for _ = 1, 3e5 do end";
-
-impl Client {
-    /// Runs a script without keys or arguments.
-    pub(super) fn script(&mut self, source: &str) -> Value {
-        self.ask(&[b"EVAL", source.as_bytes(), b"0"])
-    }
-
-    /// Returns the command that runs the script, for a pipeline.
-    #[track_caller]
-    pub(super) fn loaded(&mut self, source: &str) -> String {
-        let sha = self.ask(&[b"SCRIPT", b"LOAD", source.as_bytes()]);
-        assert!(sha.as_str().is_some_and(|sha| sha.len() == 40), "{sha}");
-        format!("EVALSHA {} 0", sha.as_str().unwrap())
-    }
-}
 
 fn read_only(command: &str) -> String {
     command.replace("EVALSHA", "EVALSHA_RO")
@@ -160,6 +145,6 @@ async fn a_script_logs_few_lines() {
     let node = RedisNode::start(&[]).await;
     node.client().script("for line = 1, 100 do redis.log(redis.LOG_WARNING, 'line', line, 'of\\nmany') end");
     let last = async || node.process.log().contains("line 16 of").then_some(());
-    crate::support::until(last, async || node.process.log()).await;
+    causeway_testkit::until(last, async || node.process.log()).await;
     assert!(!node.process.log().contains("line 17 of"));
 }

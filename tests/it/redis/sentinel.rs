@@ -1,17 +1,17 @@
 //! Nodes as Redis Sentinels. tests/redis has the libraries of other languages.
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::ask;
+use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::{RedisNode, cluster, with_port};
+use causeway_testkit::tokens::issue;
+use causeway_testkit::{free_ports, until};
 use redis::TypedCommands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::access::{client_with, node_with};
-use super::client::{Client, encode};
-use super::{RedisNode, cluster, with_port};
-use crate::operations::commands::ask;
-use crate::support::cluster::Cluster;
-use crate::support::tokens::issue;
-use crate::support::{free_ports, until};
 
 struct Sentinels {
     cluster: Cluster,

@@ -2,12 +2,11 @@
 
 use std::thread;
 
+use causeway_testkit::api::send;
+use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere};
 use reqwest::Method;
 use serde_json::json;
-
-use super::client::{Client, encode};
-use super::{RedisNode, cluster, expect_everywhere};
-use crate::support::api::send;
 
 const MIB: usize = 1 << 20;
 const KEYS: usize = 100_000;

@@ -1,10 +1,9 @@
 //! Small collections have the order of Redis. `differential` compares each command.
 
+use causeway_testkit::redis::client::{Client, strings};
+use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use serde_json::json;
 use tempfile::TempDir;
-
-use super::client::{Client, strings};
-use super::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 
 #[tokio::test]
 async fn limiter_that_reads_fields_by_position_keeps_its_limit() {

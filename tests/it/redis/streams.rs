@@ -2,13 +2,13 @@
 
 mod cluster;
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::{Client, assert_error};
+use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};
 
-use super::RedisNode;
 use super::access::{client_with, node_with};
 use super::blocking::{until_blocked, waiters};
-use super::client::{Client, assert_error};
-use crate::support::tokens::issue;
 
 /// With it, a command for a group changes or skips 205 records in one op.
 const SMALL_PARTS: (&str, &str) = ("CAUSEWAY_MAX_RESULT_BYTES", "1MiB");

@@ -1,11 +1,12 @@
 //! Metrics and spans.
 
-use super::client::Client;
+use causeway_testkit::HANG_TIMEOUT;
+use causeway_testkit::api::reading;
+use causeway_testkit::otlp::{Collector, WHOLE};
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{RedisNode, cluster};
+
 use super::two_primaries::{ORDERED, until_primary_among};
-use super::{RedisNode, cluster};
-use crate::otlp::{Collector, WHOLE};
-use crate::support::PATIENCE;
-use crate::support::api::reading;
 
 #[tokio::test]
 async fn command_and_error_metrics_contain_no_client_input() {
@@ -37,12 +38,12 @@ async fn trace_of_a_partitioned_set_reaches_all_nodes() {
     let mut client = Client::connect(ports[0]);
     client.expect_error(&format!("SETNX {} 1", "private".repeat(2_000)), "CAUSEWAY_MAX_KEY_BYTES");
     client.call("SET private-key private-value");
-    let set = collector.until(PATIENCE, |spans| spans.iter().find(|span| span.name == "SET").cloned()).await;
+    let set = collector.until(HANG_TIMEOUT, |spans| spans.iter().find(|span| span.name == "SET").cloned()).await;
     assert_eq!((&*set.service, &*set.attributes["db.system.name"]), ("node0", "redis"));
     assert!(set.attributes.contains_key("causeway.dot") && !set.is_error && collector.named("SETNX")[0].is_error);
     assert!(collector.named("apply").is_empty());
     cluster.heal();
-    collector.until_trace_has(PATIENCE, &set.trace_id, &WHOLE[1..]).await;
+    collector.until_trace_has(HANG_TIMEOUT, &set.trace_id, &WHOLE[1..]).await;
     assert!(!format!("{:?}", collector.spans()).contains("private"));
 }
 
@@ -55,10 +56,10 @@ async fn forwarded_write_is_one_trace_through_the_primary_to_all_nodes() {
     let chosen = until_primary_among(&cluster, &[0, 1, 2]).await;
     let [primary, near, third] = [0, 1, 2].map(|offset| format!("node{}", (chosen + offset) % 3));
     assert_eq!(Client::connect(ports[(chosen + 1) % 3]).call("INCR private"), 1);
-    let apply = collector.until(PATIENCE, |spans| spans.iter().find(|span| span.name == "apply").cloned()).await;
+    let apply = collector.until(HANG_TIMEOUT, |spans| spans.iter().find(|span| span.name == "apply").cloned()).await;
     for peer in [&near, &third] {
         let path = [(&*near, "INCR"), (&primary, "INCR"), (&primary, &format!("replicate {peer}")), (peer, "apply")];
-        let trace = collector.until_trace_has(PATIENCE, &apply.trace_id, &path).await;
+        let trace = collector.until_trace_has(HANG_TIMEOUT, &apply.trace_id, &path).await;
         let [request, run, replicate, _] =
             path.map(|(service, name)| trace.iter().find(|span| span.service == service && span.name == name).unwrap());
         assert_eq!([&run.parent_id, &replicate.parent_id], [&request.span_id, &run.span_id]);

@@ -2,13 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::ask;
+use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::{cluster, cluster_with, with_all};
+use causeway_testkit::until;
 use serde_json::{Value, json};
-
-use super::client::{Client, encode};
-use super::{cluster, cluster_with, with_all};
-use crate::operations::commands::ask;
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 pub(crate) const ORDERED: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0,2");
 const CONCURRENT: &str = "causeway_ordered_concurrent_writes_total";

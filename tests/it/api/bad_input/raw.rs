@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
+use causeway_testkit::document::Document;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::cases::Case;
 use crate::local::DEADLINE;
-use crate::support::document::Document;
 
 #[derive(Debug)]
 pub(crate) struct Answer {

@@ -13,18 +13,17 @@ use causeway_protocol::causality::{self, Dot, NodeId};
 use causeway_protocol::format;
 use causeway_protocol::replica::{Op, OpRange};
 use causeway_storage::{BatchLimit, DiskStorage, LogId, StoreIdentity};
+use causeway_testkit::api::Api;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::history::Recorder;
+use causeway_testkit::load::{Load, Plan};
+use causeway_testkit::random::Random;
+use causeway_testkit::sse::{Event, Events};
+use causeway_testkit::{HANG_TIMEOUT, until};
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
-
-use crate::support::api::Api;
-use crate::support::cluster::Cluster;
-use crate::support::history::Recorder;
-use crate::support::load::{Load, Plan};
-use crate::support::random::Random;
-use crate::support::sse::{Event, Events};
-use crate::support::{PATIENCE, until};
 
 const WATCHES: usize = 100;
 const KEYS: u64 = 24;
@@ -66,7 +65,7 @@ async fn watches_see_changes_once_in_causal_order_under_faults() {
     // Marks the end for each watch. This write is not recorded, because the checker's history is complete.
     let prefixes: BTreeSet<&str> = watching.iter().map(|watch| &*watch.prefix).collect();
     let ends: Map<String, Value> = prefixes.iter().map(|prefix| (format!("{prefix}{END}"), "".into())).collect();
-    assert_eq!(crate::support::api::send(api.patch("", &ends.into())).await.unwrap().status, 200);
+    assert_eq!(causeway_testkit::api::send(api.patch("", &ends.into())).await.unwrap().status, 200);
     let mut seen = Vec::new();
     for watch in watching {
         seen.push(watch.end().await);
@@ -127,7 +126,10 @@ impl Watch {
     }
 
     async fn end(self) -> WatchLog {
-        timeout(PATIENCE, self.task).await.unwrap_or_else(|_| panic!("'{}' never sees the end", self.prefix)).unwrap()
+        timeout(HANG_TIMEOUT, self.task)
+            .await
+            .unwrap_or_else(|_| panic!("'{}' never sees the end", self.prefix))
+            .unwrap()
     }
 }
 
@@ -241,9 +243,9 @@ impl Faults {
 
     /// Waits until `count` more requests have ended.
     async fn requests(&self, count: usize) {
-        let wanted = self.recorder.len() + count;
-        let enough = async || (self.recorder.len() >= wanted).then_some(());
-        until(enough, async || format!("{} of {wanted} requests", self.recorder.len())).await;
+        let wanted = self.recorder.event_count() + count;
+        let enough = async || (self.recorder.event_count() >= wanted).then_some(());
+        until(enough, async || format!("{} of {wanted} requests", self.recorder.event_count())).await;
     }
 
     async fn kill(&mut self, node: usize, requests_meanwhile: usize) {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::command::ask;
+use causeway_testkit::random::Random;
+use causeway_testkit::until;
 use serde_json::{Value, json};
 
 use super::group::{Config, Group};
 use super::traffic::{Traffic, until_more};
-use crate::operations::commands::ask;
-use crate::support::random::Random;
-use crate::support::until;
 
 /// Shuffles the ids, reproducibly from the seed.
 fn shuffled(ids: &[u32], random: &mut Random) -> Vec<u32> {

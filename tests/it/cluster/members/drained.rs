@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::api::send;
+use causeway_testkit::command::ask;
+use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::group::{Config, Group};
-use crate::operations::commands::ask;
-use crate::support::api::send;
-use crate::support::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drained_node_refuses_only_writes() {

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use causeway_testkit::api::Api;
+use causeway_testkit::link::Link;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{free_ports, until};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::RwLock;
-
-use crate::support::api::Api;
-use crate::support::link::Link;
-use crate::support::process::{Launch, Process};
-use crate::support::{free_ports, until};
 
 /// The configuration of a node, without its id.
 #[derive(Clone, Debug, Default)]

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use causeway_protocol::format::message;
 use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_replication::REPORT_CALL;
+use causeway_testkit::api::{Answer, Api};
+use causeway_testkit::command::ask;
+use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::group::{Config, Group};
-use crate::operations::commands::ask;
-use crate::support::api::{Answer, Api};
-use crate::support::until;
 
 /// Returns what a node reports about one of its peers.
 async fn peer(api: &Api, id: u32) -> Value {

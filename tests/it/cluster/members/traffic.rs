@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::random::Random;
+use causeway_testkit::until;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
 use super::group::Doors;
-use crate::support::api::{Api, send};
-use crate::support::random::Random;
-use crate::support::until;
 
 const WRITERS: u64 = 6;
 const PAUSE: Duration = Duration::from_millis(5);

@@ -8,12 +8,12 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::Response;
 use causeway_replication::{CALL, REPORT_CALL, TRANSFER_CALL};
+use causeway_testkit::api::client;
+use causeway_testkit::until;
 use tokio::net::TcpListener;
 
 use super::node::Node;
 use super::state::{plan, until_same};
-use crate::support::api::client;
-use crate::support::until;
 
 /// For each path, this many requests are damaged, then this many answers.
 const FLIPS: usize = 5;

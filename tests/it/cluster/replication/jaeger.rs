@@ -4,15 +4,14 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::namespace::enter;
+use causeway_testkit::otlp::WHOLE;
+use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::otlp::WHOLE;
-use crate::support::api::{Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::namespace::enter;
-use crate::support::until;
 
 const PACKED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../shared/bin/jaeger-v2.12.0-linux-amd64.xz");
 

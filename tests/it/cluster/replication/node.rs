@@ -16,6 +16,9 @@ use causeway_protocol::replica::{
 };
 use causeway_replication::{EndpointOptions, SenderOptions};
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
+use causeway_testkit::api::{Answer, Api, send};
+use causeway_testkit::link::Link;
+use causeway_testkit::{HANG_TIMEOUT, until};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -24,9 +27,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{Dispatch, Span};
 
-use crate::support::api::{Answer, Api, send};
-use crate::support::link::Link;
-use crate::support::{PATIENCE, runtime_with, until, until_opened};
+use crate::local::{runtime_with, until_opened};
 
 /// How to start a node; can be used repeatedly with the same data.
 #[derive(Clone)]
@@ -192,18 +193,18 @@ impl Node {
 
     /// Stops the node; returns whether it exported all its spans.
     pub(super) async fn stop(self) -> bool {
-        self.stop_within(PATIENCE).await
+        self.stop_within(HANG_TIMEOUT).await
     }
 
     /// Does the same, but gives the export of spans only this much time.
-    pub(super) async fn stop_within(mut self, patience: Duration) -> bool {
+    pub(super) async fn stop_within(mut self, timeout: Duration) -> bool {
         let (stop, serving) = self.serving;
         stop.send(()).unwrap();
         serving.await.unwrap();
         let running = self.running;
         tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
         self.senders.shutdown().await;
-        self.telemetry.shutdown(patience).await
+        self.telemetry.shutdown(timeout).await
     }
 }
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskStorage, Storage};
+use causeway_testkit::otlp::{Collector, Span};
+use causeway_testkit::sse::{Event, Events};
+use causeway_testkit::{HANG_TIMEOUT, until};
 use reqwest::Method;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::node::{Node, Plan, set_traced};
-use crate::otlp::{Collector, Span};
-use crate::support::sse::{Event, Events};
-use crate::support::{PATIENCE, until};
 
 const KEYS: usize = 200;
 const VALUE_BYTES: usize = 2 << 10;
@@ -209,7 +209,7 @@ async fn trim_new_ops_and_catch_up(mut plan: Plan, nodes: Vec<Node>) {
 /// Waits for the span of a state transfer to the second node.
 async fn until_transfer_ended(collector: &Collector) -> Span {
     let transfer = |spans: &[Span]| spans.iter().find(|span| span.name == "state-transfer node1").cloned();
-    collector.until(PATIENCE, transfer).await
+    collector.until(HANG_TIMEOUT, transfer).await
 }
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
@@ -226,7 +226,7 @@ async fn write_trace_records_state_transfer() {
     set_traced(&giver.api, "traced", "value", TRACE).await;
     let nodes = [giver, plan.start_one(1).await];
     until_same(&nodes, 1).await;
-    let trace = collector.until_trace_has(PATIENCE, TRACE, &[("node0", "replicate node1")]).await;
+    let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &[("node0", "replicate node1")]).await;
     let span = trace.iter().find(|span| span.name == "replicate node1").unwrap();
     let last = span.events.iter().max_by_key(|event| event.at).unwrap();
     assert_eq!((&*last.name, last.at), ("state-transfer", span.end), "{span:#?}");
@@ -236,12 +236,12 @@ async fn write_trace_records_state_transfer() {
 }
 
 async fn watch(node: &Node, query: &str) -> Events {
-    let request = node.api.request(Method::GET, &format!("/watch{query}")).timeout(3 * PATIENCE);
+    let request = node.api.request(Method::GET, &format!("/watch{query}")).timeout(3 * HANG_TIMEOUT);
     Events::open(request).await.unwrap().unwrap()
 }
 
 async fn next(events: &mut Events) -> Option<Event> {
-    timeout(PATIENCE, events.next()).await.expect("an event in time").unwrap()
+    timeout(HANG_TIMEOUT, events.next()).await.expect("an event in time").unwrap()
 }
 
 async fn next_named(events: &mut Events, name: &str) -> Event {

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use causeway_testkit::link::Link;
+use causeway_testkit::otlp::{Collector, Span, WHOLE};
+use causeway_testkit::process::Launch;
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use tempfile::TempDir;
 
 use super::node::{Node, Plan, set_traced, until_equal};
-use crate::otlp::{Collector, Span, WHOLE};
-use crate::support::link::Link;
-use crate::support::process::Launch;
-use crate::support::{PATIENCE, free_ports, until};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
@@ -68,7 +68,7 @@ async fn a_write_during_a_cut_is_one_trace() {
     }
     let lasted = cut.elapsed();
     plan.heal();
-    let trace = collector.until_trace_has(PATIENCE, TRACE, &WHOLE).await;
+    let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &WHOLE).await;
 
     check_whole(&trace);
     assert_eq!(one(&trace, "node0", "PATCH /set").parent_id, "00000000000000c1");
@@ -101,7 +101,7 @@ async fn push_span_links_to_all_its_writes() {
     // Wait for the span of the successful push: node1 has the ops, and may have acknowledged them, before the push is
     // answered. A stop in between would abort the push.
     let is_push = |span: &Span| span.trace_id == TRACE && span.name == "push node1" && !span.is_error;
-    collector.until(PATIENCE, |spans| spans.iter().any(is_push).then_some(())).await;
+    collector.until(HANG_TIMEOUT, |spans| spans.iter().any(is_push).then_some(())).await;
     stop(nodes).await;
     let write = one(&collector.trace(OTHER), "node0", "PATCH /set").span_id.clone();
     let pushes = collector.trace(TRACE).into_iter().filter(|span| span.name == "push node1" && !span.is_error);
@@ -122,7 +122,7 @@ async fn trace_survives_writer_restart() {
     nodes[0].until_away(0).await;
     nodes[0].until_away(1).await;
     plan.heal();
-    let trace = collector.until_trace_has(PATIENCE, TRACE, &WHOLE).await;
+    let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &WHOLE).await;
     check_whole(&trace);
     assert_eq!(one(&trace, "node0", "PATCH /set").attributes["causeway.dot"], written.json()["dot"].as_str().unwrap());
     for peer in ["replicate node1", "replicate node2"] {
@@ -154,13 +154,13 @@ async fn trace_survives_writer_crash() {
     let is_away = async || process.api.status().await["peers"][0]["away_since"].is_string().then_some(());
     until(is_away, async || format!("node1 is not away: {}", process.api.status().await)).await;
     set_traced(&process.api, "key", "value", TRACE).await;
-    collector.until_trace_has(PATIENCE, TRACE, &[("node0", "PATCH /set")]).await;
+    collector.until_trace_has(HANG_TIMEOUT, TRACE, &[("node0", "PATCH /set")]).await;
     process.kill();
     let process = writer.start_ready().await;
     way.heal();
     other.api.until_reads("key", "value").await;
     let whole = [("node0", "replicate node1"), ("node1", "apply")];
-    let trace = collector.until_trace_has(PATIENCE, TRACE, &whole).await;
+    let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &whole).await;
     let write = one(&trace, "node0", "PATCH /set");
     for (service, name) in whole {
         assert_eq!(one(&trace, service, name).parent_id, write.span_id);
@@ -182,10 +182,10 @@ async fn forwarded_op_stays_in_its_trace() {
     plan.way(2, 0).cut();
     set_traced(&nodes[0].api, "key", "value", TRACE).await;
     let there = [("node0", "replicate node1"), ("node1", "apply"), ("node2", "apply")];
-    let trace = collector.until_trace_has(PATIENCE, TRACE, &there).await;
+    let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &there).await;
     assert_eq!(one(&trace, "node2", "apply").attributes["causeway.from"], "1");
     plan.heal();
-    check_whole(&collector.until_trace_has(PATIENCE, TRACE, &WHOLE).await);
+    check_whole(&collector.until_trace_has(HANG_TIMEOUT, TRACE, &WHOLE).await);
     stop(nodes).await;
 }
 

@@ -9,11 +9,11 @@ use axum::routing::post;
 use causeway_protocol::causality::NodeId;
 use causeway_replication::CALL;
 use causeway_storage::BatchLimit;
+use causeway_testkit::api::client;
+use causeway_testkit::until;
 use tokio::net::TcpListener;
 
 use super::node::{Node, Plan, until_equal};
-use crate::support::api::client;
-use crate::support::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_replicate_to_every_node() {
@@ -102,7 +102,7 @@ async fn panic_of_a_sender_is_reported() {
     nodes[0].tries.panic_after_next_push();
     nodes[0].api.set("key", "value").await;
     let report = format!("the sender to http://127.0.0.1:{} has panicked", plan.way(0, 1).port);
-    tokio::time::timeout(crate::support::PATIENCE, causeway_util::background::failure(&report)).await.unwrap();
+    tokio::time::timeout(causeway_testkit::HANG_TIMEOUT, causeway_util::background::failure(&report)).await.unwrap();
 }
 
 /// Swaps the targets of node0's links, like the addresses of containers that are reconnected in another order.

@@ -11,13 +11,13 @@ use causeway_node::NodeHandle;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::message;
 use causeway_replication::CALL;
+use causeway_testkit::api::client;
+use causeway_testkit::{HANG_TIMEOUT, until};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::node::{Node, Plan, until_equal};
-use crate::support::api::client;
-use crate::support::{PATIENCE, until};
 
 const DELAY: Duration = Duration::from_millis(20);
 
@@ -38,7 +38,7 @@ async fn plan_without_digests(nodes: usize) -> Plan {
     let mut plan = Plan::of(nodes, true).await;
     for setup in &mut plan.setups {
         setup.digest_interval_ms = 3_600_000;
-        setup.senders.progress_timeout = 2 * PATIENCE;
+        setup.senders.progress_timeout = 2 * HANG_TIMEOUT;
     }
     plan
 }
@@ -77,7 +77,7 @@ impl DistantPair {
     }
 
     async fn next_push(&mut self) -> HeldPush {
-        timeout(PATIENCE, self.held.recv()).await.expect("no further push came").unwrap()
+        timeout(HANG_TIMEOUT, self.held.recv()).await.expect("no further push came").unwrap()
     }
 
     /// Writes three ops, and holds back the push of each.
@@ -94,7 +94,7 @@ impl DistantPair {
 
     async fn assert_acknowledged(&self) {
         let [near, far] = &self.nodes;
-        assert_eq!(near.handle.durable_on(last_op(near), 2, PATIENCE).await.len(), 2);
+        assert_eq!(near.handle.durable_on(last_op(near), 2, HANG_TIMEOUT).await.len(), 2);
         assert_eq!(far.handle.view().received_ops, 3);
     }
 }
@@ -132,6 +132,6 @@ async fn wait_for_an_op_of_another_node_asks_the_third() {
     nodes[0].api.set("key", "value").await;
     until_equal(&nodes, 2).await;
     let dot = Some(last_op(&nodes[0]));
-    nodes[1].handle.until_peers_have(dot, 2, PATIENCE).await;
+    nodes[1].handle.until_peers_have(dot, 2, HANG_TIMEOUT).await;
     assert_eq!(NodeHandle::peers_with(&nodes[1].handle.view(), dot), 2);
 }

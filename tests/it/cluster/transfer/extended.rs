@@ -1,15 +1,15 @@
 //! A state transfer carries binary values, expiries and counters, and merges them with those of the receiver.
 
+use causeway_testkit::clocks::Clocks;
+use causeway_testkit::cluster::Cluster;
 use serde_json::json;
 
 use super::{LOG_BYTES, Written};
-use crate::cluster::expiry::clocks::Clocks;
-use crate::support::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn bytes_expiries_and_counters_of_both_sides_are_merged() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let mut cluster = Cluster::linked_with(|node, launch| {
         clocks.attach(node, launch).with("CAUSEWAY_LOG_MAX_BYTES", &LOG_BYTES.to_string())
     })

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_testkit::setting;
 
 use super::cluster::{ALL, Cluster, succeed};
-use crate::support::setting;
 
 /// The Rust example, which `cargo test` builds beside these tests.
 #[tokio::test(flavor = "multi_thread")]

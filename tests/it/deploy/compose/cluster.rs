@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::client;
+use causeway_testkit::{HANG_TIMEOUT, setting, until};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
-
-use crate::support::api::client;
-use crate::support::{PATIENCE, setting, until};
 
 pub(super) const NODES: [&str; 3] = ["node0", "node1", "node2"];
 pub(super) const ALL: [usize; 3] = [0, 1, 2];
@@ -119,7 +118,7 @@ impl Cluster {
     }
 
     fn connected(alone: MutexGuard<'static, ()>, environment: &[(&str, &str)]) -> Self {
-        let http = client(&[]).timeout(PATIENCE).build().unwrap();
+        let http = client(&[]).timeout(HANG_TIMEOUT).build().unwrap();
         let environment = environment.iter().map(|&(name, value)| (name.into(), value.into())).collect();
         let cluster = Self { http, environment, _alone: alone };
         cluster.connect_all();
@@ -205,7 +204,7 @@ impl Cluster {
             if read.as_deref() == Some(value) {
                 return began.elapsed();
             }
-            assert!(began.elapsed() < PATIENCE, "{key} on {} reads {read:?}, not {value}", NODES[node]);
+            assert!(began.elapsed() < HANG_TIMEOUT, "{key} on {} reads {read:?}, not {value}", NODES[node]);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -221,7 +220,7 @@ impl Cluster {
             if vectors.iter().all(|vector| *vector == vectors[0]) {
                 return began.elapsed();
             }
-            assert!(began.elapsed() < PATIENCE, "not equal: {vectors:?}");
+            assert!(began.elapsed() < HANG_TIMEOUT, "not equal: {vectors:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -258,7 +257,7 @@ pub(super) fn until_healthy() {
         if health.lines().all(|status| status == "healthy") {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "{NODES:?} are {health:?}");
+        assert!(began.elapsed() < HANG_TIMEOUT, "{NODES:?} are {health:?}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }

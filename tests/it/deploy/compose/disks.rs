@@ -7,11 +7,11 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::until;
 use serde_json::{Value, json};
 
 use super::cluster::{ALL, Cluster, NODES, docker, succeed, volume_at};
-use crate::support::api::Api;
-use crate::support::until;
 
 /// The log limit in short-logs.yml.
 const LOG_BYTES: u64 = 4 << 20;

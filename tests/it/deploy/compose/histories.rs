@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use causeway_checker::history::{NodeId, Volume, What};
+use causeway_testkit::api::Api;
+use causeway_testkit::history::Recorder;
+use causeway_testkit::load::{Load, Plan};
+use causeway_testkit::random::Random;
+use causeway_testkit::until;
 
 use super::cluster::{ALL, Cluster, NODES, docker};
-use crate::support::api::Api;
-use crate::support::history::Recorder;
-use crate::support::load::{Load, Plan};
-use crate::support::random::Random;
-use crate::support::until;
 
 const ROUNDS: usize = 4;
 

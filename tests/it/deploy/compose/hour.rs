@@ -13,12 +13,13 @@ mod usage;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::random::Random;
+use causeway_testkit::scaled;
+
 use self::applications::{Application, Cache, Leaderboard, Limiters, Sessions};
 use self::queues::{ListQueue, StreamQueue};
 use self::site::Site;
 use super::cluster::{ALL, Cluster, assert_never_crashed};
-use crate::support::random::Random;
-use crate::support::scaled;
 
 const HOUR_SECONDS: usize = 3_600;
 const LOCAL: u8 = 0;

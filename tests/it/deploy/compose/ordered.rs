@@ -5,11 +5,11 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Instant;
 
+use causeway_testkit::redis::client::{Client, encode, strings};
+use causeway_testkit::until;
 use parking_lot::Mutex;
 
 use super::cluster::{ALL, Cluster, REDIS_PORTS};
-use crate::redis::client::{Client, encode, strings};
-use crate::support::until;
 
 const PUSHES_PER_STEP: usize = 20;
 const MAX_PUSHES: usize = 1_000_000;

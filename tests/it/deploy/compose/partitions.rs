@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use causeway_testkit::{HANG_TIMEOUT, until};
+
 use super::cluster::{ALL, Cluster, NODES, address, docker, iptables, median};
-use crate::support::{PATIENCE, until};
 
 /// Cuts off node0 ten times. Every node keeps answering, and the other two get each other's writes. After the heal, all
 /// nodes have everything, also if node0 comes back with another address.
@@ -180,7 +181,7 @@ async fn killed_node_recovers_acknowledged_writes_alone() {
 async fn until_answers(cluster: &Cluster, node: usize) {
     let began = Instant::now();
     while cluster.http.get(cluster.url(node, "/readyz")).send().await.is_err() {
-        assert!(began.elapsed() < PATIENCE, "{} doesn't answer", NODES[node]);
+        assert!(began.elapsed() < HANG_TIMEOUT, "{} doesn't answer", NODES[node]);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use causeway_testkit::{free_ports, setting, until};
+
 use super::cluster::{compose, succeed};
 use crate::deploy::sites::SITES;
 use crate::operations::commands::init::InitDirectory;
 use crate::repo::readme::lines_to_type;
-use crate::support::{free_ports, setting, until};
 
 /// The containers and volumes of a folder, removed on drop.
 struct FolderProject(PathBuf);

@@ -11,13 +11,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use causeway_checker::history::{NodeId, Volume, What};
+use causeway_testkit::api::{Api, reading, send};
+use causeway_testkit::history::Recorder;
+use causeway_testkit::load::{Load, Plan};
+use causeway_testkit::random::Random;
+use causeway_testkit::until;
 
 use super::cluster::{ALL, Cluster, NODES, assert_never_crashed, docker};
-use crate::support::api::{Api, reading, send};
-use crate::support::history::Recorder;
-use crate::support::load::{Load, Plan};
-use crate::support::random::Random;
-use crate::support::until;
 
 /// The log limit in short-logs.yml.
 const LOG_BYTES: f64 = (4 << 20) as f64;

@@ -4,11 +4,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use causeway_observability::telemetry::MAX_FAILED_PUSHES_A_MINUTE;
+use causeway_testkit::HANG_TIMEOUT;
+use causeway_testkit::otlp::{Collector, Span, WHOLE};
 use serde_json::json;
 
 use super::cluster::{Cluster, NODES, compose, docker, succeed, until_jaeger_has};
-use crate::otlp::{Collector, Span, WHOLE};
-use crate::support::PATIENCE;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
@@ -55,7 +55,7 @@ async fn whole_trace(trace_id: &str, restart: bool) {
     until_away(&cluster, 0).await;
     let lasted = cut.elapsed();
     cluster.connect(0);
-    let trace = collector.until_trace_has(PATIENCE, trace_id, &WHOLE).await;
+    let trace = collector.until_trace_has(HANG_TIMEOUT, trace_id, &WHOLE).await;
     let one = |service: &str, name: &str| -> &Span {
         let found: Vec<&Span> = trace.iter().filter(|span| span.service == service && span.name == name).collect();
         assert_eq!(found.len(), 1, "{service} {name} in {trace:#?}");
@@ -94,7 +94,7 @@ async fn long_partition_exports_bounded_spans() {
         let to_node0 = |span: &&Span| span.service == "node1" && span.name == "replicate node0";
         (spans.iter().filter(to_node0).count() >= writes).then_some(())
     };
-    collector.until(PATIENCE + Duration::from_secs(seconds / 10), replicated).await;
+    collector.until(HANG_TIMEOUT + Duration::from_secs(seconds / 10), replicated).await;
     let spans = collector.spans();
     let failed = spans.iter().filter(|span| span.service == "node1" && span.name == "push node0" && span.is_error);
     let failed = failed.count();
@@ -123,7 +123,7 @@ async fn until_away(cluster: &Cluster, node: usize) {
         if peers.len() == NODES.len() - 1 && peers.iter().all(|peer| peer["away_since"].is_string()) {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "{} reaches its peers: {status}", NODES[node]);
+        assert!(began.elapsed() < HANG_TIMEOUT, "{} reaches its peers: {status}", NODES[node]);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -2,7 +2,7 @@
 # Makes four hosts, and types the commands of docs/operating/sites.md, which ../sites.rs passes by section.
 set -euo pipefail
 [ $$ = 1 ] || { echo "this script changes mounts and networks, so it needs the namespaces of sites.rs" && exit 2; }
-patience=$1 clients=$3 add=$4 renew=$5
+timeout=$1 clients=$3 add=$4 renew=$5
 mapfile -t start <<<"$2"
 copy_folders=${start[1]} start_nodes=${start[2]}
 trap 'echo "last command: $BASH_COMMAND"; tail -n 20 homes/*/*/log' EXIT
@@ -26,7 +26,7 @@ ssh() { (cd "homes/$1" && nsenter --net="/run/netns/$1" env -i PATH="$PATH" CAUS
 scp() { command scp "$1" "$2" "homes/${3%:}"; }
 
 eventually() {
-  local deadline=$((SECONDS + patience))
+  local deadline=$((SECONDS + timeout))
   until "$@" >attempt 2>&1; do
     ((SECONDS < deadline)) || { echo "gave up: $*" && cat attempt && exit 1; }
     sleep 0.05
@@ -35,7 +35,7 @@ eventually() {
 
 # A reader would interrupt the page's loop if it did not end.
 # shellcheck disable=SC2317
-sleep() { if ((SECONDS < patience)); then command sleep "$@"; else exit 1; fi; }
+sleep() { if ((SECONDS < timeout)); then command sleep "$@"; else exit 1; fi; }
 eval "$2"
 unset -f sleep
 eval "$clients" >answers

@@ -1,20 +1,20 @@
 //! The collections of release 0.3.0 meet this version. That release deletes a large one with a clearing, which goes by time.
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::Launch;
+use causeway_testkit::redis::busy_client::BusyClient;
+use causeway_testkit::redis::client::{Client, strings};
+use causeway_testkit::redis::{cluster_with, expect_everywhere, until_newer};
+use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::extended::switch;
 use super::{NODES, format_of, previous, until_newest_format};
-use crate::redis::busy_client::BusyClient;
-use crate::redis::client::{Client, strings};
 use crate::redis::collections::{backup_bytes, until_few_records};
 use crate::redis::removals::{
     MANY, READ_ALL_TYPES, WRITE_SURVIVORS, fill_all_types, increment_fields, names, survivors,
 };
-use crate::redis::{cluster_with, expect_everywhere, until_newer};
-use crate::support::cluster::Cluster;
-use crate::support::process::Launch;
-use crate::support::{free_ports, until};
 
 const OLD_FORMAT: u32 = 8;
 

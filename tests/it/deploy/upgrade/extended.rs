@@ -5,6 +5,10 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
+use causeway_testkit::api::send;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::{causeway, causeway_at};
+use causeway_testkit::{HANG_TIMEOUT, until};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -13,10 +17,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{NODES, identity_of, previous, until_newest_format};
-use crate::support::api::send;
-use crate::support::cluster::Cluster;
-use crate::support::process::{causeway, causeway_at};
-use crate::support::{PATIENCE, until};
 
 /// The first version of the protocol with extended values.
 pub(super) const PROTOCOL: u32 = 3;
@@ -199,7 +199,7 @@ async fn the_commands_of_the_previous_release_work_with_extended_values() {
     let mut watch = command("watch --after 0").stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(watch.stdout.take().unwrap()).lines().map(Result::unwrap);
     let reading = spawn_blocking(|| lines.take_while(|line| !line.ends_with("bytes = replaced")).collect::<Vec<_>>());
-    let printed = timeout(PATIENCE, reading).await;
+    let printed = timeout(HANG_TIMEOUT, reading).await;
     watch.kill().unwrap();
     watch.wait().unwrap();
     let printed = printed.unwrap().unwrap().join("\n");

@@ -3,13 +3,13 @@
 mod messages;
 mod old_forms;
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::free_ports;
+use causeway_testkit::redis::client::Client;
 use serde_json::json;
 
 use super::extended::switch;
 use super::{NODES, previous};
-use crate::redis::client::Client;
-use crate::support::cluster::Cluster;
-use crate::support::free_ports;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release"]

@@ -1,13 +1,13 @@
 //! Ordered databases, streams and HyperLogLogs need release 0.4.0 or later on every node.
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::Launch;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::{free_ports, until};
 use serde_json::json;
 
 use super::extended::switch;
 use super::{NODES, previous};
-use crate::redis::client::Client;
-use crate::support::cluster::Cluster;
-use crate::support::process::Launch;
-use crate::support::{free_ports, until};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release before 0.4.0"]

@@ -1,13 +1,13 @@
 //! Streams, HyperLogLogs and ordered writes pass between this version and a release since 0.4.0.
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::Launch;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::cluster_with;
 use serde_json::json;
 
 use super::extended::switch;
 use super::{NODES, previous};
-use crate::redis::client::Client;
-use crate::redis::cluster_with;
-use crate::support::cluster::Cluster;
-use crate::support::process::Launch;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.4.0 or later"]

@@ -2,14 +2,14 @@
 
 use std::time::Instant;
 
+use causeway_testkit::api::send;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::extended::switch;
 use super::previous;
-use crate::support::api::send;
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 const LOG_BYTES: u64 = 4 << 20;
 

@@ -5,6 +5,8 @@
 use std::process::Command;
 
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{HANG_TIMEOUT, free_ports};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,8 +15,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{SECRET, file};
-use crate::support::process::{Launch, Process};
-use crate::support::{PATIENCE, free_ports};
 
 const MIB: usize = 1 << 20;
 
@@ -206,7 +206,7 @@ async fn throw(port: u16, head: String, body: Body) -> (u16, String) {
     });
     let mut answer = Vec::new();
     // If the connection is reset after the answer, the bytes read so far remain.
-    let _ = timeout(PATIENCE, reader.read_to_end(&mut answer)).await.expect("an answer, and the end");
+    let _ = timeout(HANG_TIMEOUT, reader.read_to_end(&mut answer)).await.expect("an answer, and the end");
     // The node may have closed the connection early.
     let _ = sending.await.unwrap();
     let answer = String::from_utf8(answer).unwrap();

@@ -2,14 +2,14 @@
 
 use causeway_protocol::format::message;
 use causeway_replication::CALL;
+use causeway_testkit::api::{Answer, send};
+use causeway_testkit::free_ports;
+use causeway_testkit::process::{Launch, Process};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::local;
-use crate::support::api::{Answer, send};
-use crate::support::free_ports;
-use crate::support::process::{Launch, Process};
 
 const JSON: &str = "application/json";
 const WRITE: &str = r#"{"values": {"kept": "changed", "new": "value"}}"#;

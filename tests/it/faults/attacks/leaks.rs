@@ -3,16 +3,16 @@
 use std::fs;
 use std::time::Duration;
 
+use causeway_testkit::api::{reading, send};
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::command::Run;
+use causeway_testkit::otlp::Collector;
+use causeway_testkit::process::{Launch, causeway};
+use causeway_testkit::{free_ports, tokens, until};
 use reqwest::Method;
 use tempfile::TempDir;
 
 use super::{OTHER, SECRET};
-use crate::operations::commands::Run;
-use crate::otlp::Collector;
-use crate::support::api::{reading, send};
-use crate::support::authority::{Authority, TlsFiles};
-use crate::support::process::{Launch, causeway};
-use crate::support::{free_ports, tokens, until};
 
 /// So many consecutive bytes count as a part of a secret.
 const PART: usize = 16;
@@ -83,7 +83,8 @@ async fn running_node_leaks_no_secret_from_broken_files() {
         whole.iter().for_each(|(path, text)| fs::write(path, text).unwrap());
         until_bad(0.0).await;
     }
-    let of_the_read = |spans: &[crate::otlp::Span]| spans.iter().any(|span| span.name == "GET /read").then_some(());
+    let of_the_read =
+        |spans: &[causeway_testkit::otlp::Span]| spans.iter().any(|span| span.name == "GET /read").then_some(());
     collector.until(Duration::from_secs(20), of_the_read).await;
     let key = inside(&issued.key);
     let secrets = [SECRET, OTHER, &admin.token, &key];

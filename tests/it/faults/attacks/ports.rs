@@ -2,12 +2,12 @@
 
 use causeway_net::security::auth::{RequestSigner, digest};
 use causeway_replication::{HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_testkit::api::Api;
+use causeway_testkit::free_ports;
 use tempfile::TempDir;
 
 use super::tap::{Caught, Tap};
 use super::{SECRET, file, keyring, with_secret};
-use crate::support::api::Api;
-use crate::support::free_ports;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_port_refuses_signed_peer_requests() {

@@ -5,6 +5,9 @@
 use std::time::Duration;
 
 use causeway_net::listen::raise_open_files;
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,9 +16,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::local::{Node, Setup};
-use crate::support::api::{Api, send};
-use crate::support::process::{Launch, Process};
-use crate::support::{PATIENCE, free_ports, until};
 
 const CONNECTIONS: usize = 2_000;
 
@@ -145,7 +145,7 @@ async fn slow_connections_do_not_affect_other_clients() {
     for _ in 0..NOT_TAKING {
         let stream = slow(port, Way::Answer).await;
         // Waits for the first answer, so that the node is not asked for all answers at once.
-        timeout(PATIENCE, stream.readable()).await.expect("an answer").unwrap();
+        timeout(HANG_TIMEOUT, stream.readable()).await.expect("an answer").unwrap();
         not_taking.push(stream);
     }
     until_connections(&node, CONNECTIONS - NOT_TAKING).await;
@@ -166,7 +166,7 @@ async fn trickling_requests_time_out() {
     let node = Node::alone(setup).await;
     for way in SENDING {
         let ended = until_ended(slow(node.address.port(), way).await, way, LIMIT / 10);
-        let answer = timeout(PATIENCE, ended).await.expect("the node ends the connection");
+        let answer = timeout(HANG_TIMEOUT, ended).await.expect("the node ends the connection");
         match way {
             Way::Head => assert_eq!(answer, ""),
             _ => assert!(answer.starts_with("HTTP/1.1 408 ") && answer.contains("body-too-slow"), "{way:?}: {answer}"),
@@ -191,7 +191,7 @@ async fn one_more(port: u16) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     stream.write_all(b"GET /read?key=kept HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
     let mut answer = String::new();
-    timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("an answer").unwrap();
+    timeout(HANG_TIMEOUT, stream.read_to_string(&mut answer)).await.expect("an answer").unwrap();
     answer
 }
 

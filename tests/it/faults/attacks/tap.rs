@@ -8,12 +8,11 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
 use causeway_protocol::replica::{PushAnswer, Statement};
 use causeway_replication::CALL;
+use causeway_testkit::api::{self, Api};
+use causeway_testkit::until;
 use reqwest::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::support::api::{self, Api};
-use crate::support::until;
 
 /// The attacker's behaviour.
 #[derive(Clone, Copy, Debug, PartialEq)]

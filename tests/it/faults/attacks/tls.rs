@@ -7,20 +7,21 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-use reqwest::{Method, tls::Version};
+use causeway_testkit::api::{Api, client, send};
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::Run;
+use causeway_testkit::process::{Launch, Process, causeway};
+use causeway_testkit::sse::Events;
+use causeway_testkit::{free_ports, until};
+use reqwest::Method;
+use reqwest::tls::Version;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{file, spread};
-use crate::operations::commands::Run;
-use crate::support::api::{Api, client, send};
-use crate::support::authority::{Authority, TlsFiles};
-use crate::support::cluster::Cluster;
-use crate::support::process::{Launch, Process, causeway};
-use crate::support::sse::Events;
-use crate::support::{free_ports, until};
 
 /// A single node that speaks TLS.
 struct Alone {

@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use causeway_testkit::api::{Answer, Api, send};
+use causeway_testkit::process::{Launch, Process, causeway};
+use causeway_testkit::sse::{Event, Events};
+use causeway_testkit::tokens::{Issued, issue, write};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 use crate::local;
-use crate::support::api::{Answer, Api, send};
-use crate::support::process::{Launch, Process, causeway};
-use crate::support::sse::{Event, Events};
-use crate::support::tokens::{Issued, issue, write};
-use crate::support::{PATIENCE, free_ports, until};
 
 struct World {
     node: Process,
@@ -300,7 +300,7 @@ async fn token_rotation_fails_no_write() {
 /// Reads all events of a stream until it ends.
 async fn all_of(mut events: Events) -> Vec<(String, String)> {
     let mut all = Vec::new();
-    while let Some(Event { name, data, .. }) = timeout(PATIENCE, events.next()).await.expect("an end").unwrap() {
+    while let Some(Event { name, data, .. }) = timeout(HANG_TIMEOUT, events.next()).await.expect("an end").unwrap() {
         all.push((name, data));
     }
     all
@@ -331,7 +331,7 @@ async fn streams_end_when_their_token_is_revoked() {
         assert!(all.iter().all(|(_, data)| !data.contains("secret")), "{all:?}");
     }
     for name in ["start", "change"] {
-        let event = timeout(PATIENCE, of_root.next()).await.expect("an event").unwrap().unwrap();
+        let event = timeout(HANG_TIMEOUT, of_root.next()).await.expect("an event").unwrap().unwrap();
         assert_eq!(event.name, name);
     }
 }

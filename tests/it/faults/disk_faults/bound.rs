@@ -4,15 +4,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::Api;
+use causeway_testkit::clocks::Clocks;
+use causeway_testkit::command::Run;
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
+use causeway_testkit::until_within;
 use tempfile::TempDir;
-
-use crate::cluster::expiry::clocks::Clocks;
-use crate::operations::commands::Run;
-use crate::redis::client::Client;
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
-use crate::support::api::Api;
-use crate::support::process::causeway;
-use crate::support::until_within;
 
 const MIB: u64 = 1 << 20;
 /// What a value counts besides its size, with a key of 8 bytes.
@@ -91,7 +90,7 @@ async fn space_comes_back_while_another_client_writes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn log_is_empty_ten_minutes_after_the_last_write() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
     let mut client = Client::connect(ports[0]);
     write(&mut client, 8, MIB);

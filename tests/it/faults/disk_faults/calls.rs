@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
 
+use causeway_testkit::process::Process;
+use causeway_testkit::until;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, LocalSet};
 
 use super::disk::{Disk, Wrote};
-use crate::support::process::Process;
-use crate::support::until;
 
 /// The default number of failing calls of each kind, one in each run.
 const SAMPLE: usize = 2;

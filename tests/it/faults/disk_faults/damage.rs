@@ -5,13 +5,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::{Launch, Process, causeway};
+use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::support::api::Api;
-use crate::support::cluster::Cluster;
-use crate::support::process::{Launch, Process, causeway};
-use crate::support::{free_ports, until};
 
 /// Four values of this size fill a segment of the log, and the node keeps none of them in memory.
 const VALUE_BYTES: usize = 256 << 10;

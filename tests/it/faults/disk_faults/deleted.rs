@@ -4,15 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use causeway_testkit::api::send;
+use causeway_testkit::command::ask;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::operations::commands::ask;
-use crate::redis::RedisNode;
-use crate::support::api::send;
-use crate::support::free_ports;
-use crate::support::process::{Launch, Process};
-use crate::support::until;
 
 const CAUSE: &str = "was deleted, moved or replaced under the running node";
 

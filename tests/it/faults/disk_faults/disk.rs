@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::free_ports;
+use causeway_testkit::process::Launch;
+use causeway_testkit::random::Random;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::support::api::{Api, send};
-use crate::support::free_ports;
-use crate::support::process::Launch;
-use crate::support::random::Random;
 
 /// A data directory, and the writes that must be in it.
 pub(super) struct Disk {

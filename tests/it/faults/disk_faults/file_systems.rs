@@ -6,11 +6,12 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use causeway_testkit::command::Run;
+use causeway_testkit::namespace::enter_mounts;
+use causeway_testkit::process::{Launch, causeway};
+use causeway_testkit::until;
+
 use super::disk::Disk;
-use crate::operations::commands::Run;
-use crate::support::namespace::enter_mounts;
-use crate::support::process::{Launch, causeway};
-use crate::support::until;
 
 const NOBODY: u32 = 65_534;
 

@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use causeway_testkit::namespace::{SmallDisk, enter_mounts};
+use causeway_testkit::process::Process;
 use tempfile::TempDir;
 
 use super::disk::{Disk, Wrote};
-use crate::support::namespace::{SmallDisk, enter_mounts};
-use crate::support::process::Process;
 
 /// How often the disk is filled and freed.
 const TIMES: usize = 2;

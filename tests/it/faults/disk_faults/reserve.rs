@@ -4,19 +4,18 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use causeway_testkit::api::send;
+use causeway_testkit::clocks::{Clocks, until_removal_ran};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::link::Link;
+use causeway_testkit::namespace::{SmallDisk, enter_mounts};
+use causeway_testkit::process::Launch;
+use causeway_testkit::redis::client::{Client, encode, is_error};
+use causeway_testkit::redis::{SHORT_LOG_BYTES, cluster_with};
+use causeway_testkit::{until, until_within};
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::cluster::expiry::clocks::{Clocks, until_removal_ran};
-use crate::redis::client::{Client, encode, is_error};
-use crate::redis::{SHORT_LOG_BYTES, cluster_with};
-use crate::support::api::send;
-use crate::support::cluster::Cluster;
-use crate::support::link::Link;
-use crate::support::namespace::{SmallDisk, enter_mounts};
-use crate::support::process::Launch;
-use crate::support::{until, until_within};
 
 const MIB: u64 = 1 << 20;
 const HOUR: i64 = 3_600;
@@ -281,7 +280,7 @@ async fn session_store_recovers_each_time_that_it_is_full() {
     if !enter_mounts() {
         return;
     }
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let mut small = SmallCluster::start([24; 3], 150, |node, launch| clocks.attach(node, launch)).await;
     for round in 1..=3 {
         small.fill(&[0, 1, 2], 18, " EX 3600").await;
@@ -310,7 +309,7 @@ async fn full_nodes_do_not_block_each_other() {
     if !enter_mounts() {
         return;
     }
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let mut small = SmallCluster::start([12; 3], 64, |node, launch| clocks.attach(node, launch)).await;
     (0..3).for_each(|node| small.cluster.cut_off(node));
     for node in 0..3 {
@@ -356,7 +355,7 @@ async fn expired_collection_waits_for_no_member_on_a_low_disk() {
     if !enter_mounts() {
         return;
     }
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let mut small = SmallCluster::start([32; 3], 64, |node, launch| clocks.attach(node, launch)).await;
     small.client(0).call("HSET hash a 1; EXPIRE hash 60; SET string v EX 60");
     small.cluster.until_converged().await;

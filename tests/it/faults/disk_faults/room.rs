@@ -2,13 +2,12 @@
 
 use std::fs;
 
+use causeway_testkit::api::{Answer, Api, send};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::namespace::{SmallDisk, enter_mounts};
+use causeway_testkit::until;
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::support::api::{Answer, Api, send};
-use crate::support::cluster::Cluster;
-use crate::support::namespace::{SmallDisk, enter_mounts};
-use crate::support::until;
 
 const SIZE: u64 = 64 << 20;
 const MIN_FREE: u64 = 16 << 20;

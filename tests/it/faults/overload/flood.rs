@@ -1,5 +1,8 @@
 //! Floods of requests to a real process: its memory stays bounded, and others are served.
 
+use causeway_testkit::api::send;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tempfile::TempDir;
@@ -8,10 +11,6 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::support::api::send;
-use crate::support::process::{Launch, Process};
-use crate::support::{PATIENCE, free_ports, until};
 
 const MIB: usize = 1 << 20;
 
@@ -125,7 +124,7 @@ async fn large_write_flood_is_bounded_and_loses_nothing() {
             for round in 0..3 {
                 let key = format!("{client}-{round}");
                 let body = format!(r#"{{"values":{{"{key}":"{}"}}}}"#, "v".repeat(MIB / 2));
-                let request = api.patch("", &json!({})).header("content-length", body.len()).timeout(PATIENCE);
+                let request = api.patch("", &json!({})).header("content-length", body.len()).timeout(HANG_TIMEOUT);
                 let answer = request.body(held_back(body, is_full.subscribe())).send().await;
                 is_full.send_replace(true);
                 // If the node refuses the write early, the client may find the connection closed.
@@ -186,7 +185,7 @@ async fn connections_over_the_descriptor_limit_get_503() {
     let mut one_more = connect(port).await;
     one_more.write_all(b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     let mut answer = String::new();
-    timeout(PATIENCE, one_more.read_to_string(&mut answer)).await.unwrap().unwrap();
+    timeout(HANG_TIMEOUT, one_more.read_to_string(&mut answer)).await.unwrap().unwrap();
     assert!(answer.starts_with("HTTP/1.1 503 ") && answer.contains("retry-after: 1\r\n"), "{answer}");
     // This client's own connection is one of the first.
     process.api.set("key", "changed").await;

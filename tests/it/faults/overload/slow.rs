@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use causeway_testkit::until;
 use causeway_util::budget::Budget;
 use reqwest::Method;
 use serde_json::json;
@@ -12,7 +13,6 @@ use tokio::time::timeout;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::local::{DEADLINE, Node, Reply, Setup};
-use crate::support::until;
 
 /// Sends the head of a write whose body has `bytes` bytes.
 async fn begin(node: &Node, bytes: usize, expects: bool) -> TcpStream {

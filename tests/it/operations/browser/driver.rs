@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::client;
+use causeway_testkit::process::Process;
+use causeway_testkit::{free_ports, until};
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::support::api::client;
-use crate::support::process::Process;
-use crate::support::{free_ports, until};
 
 /// The screens of a computer and of a phone.
 const DESK: (u32, u32) = (1280, 900);

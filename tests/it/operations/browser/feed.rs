@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::free_ports;
+use causeway_testkit::process::Launch;
 use tempfile::TempDir;
 
 use super::driver::Browser;
-use crate::support::cluster::Cluster;
-use crate::support::free_ports;
-use crate::support::process::Launch;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]

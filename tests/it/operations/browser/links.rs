@@ -1,8 +1,9 @@
 //! Links on the page: up, cut, or cut in one direction.
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::namespace::{block, enter, heal};
+
 use super::driver::Browser;
-use crate::support::cluster::Cluster;
-use crate::support::namespace::{block, enter, heal};
 
 /// `iptables` cuts the link as a broken network would: packets are not even acknowledged.
 #[tokio::test(flavor = "multi_thread")]

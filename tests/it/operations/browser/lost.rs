@@ -1,9 +1,9 @@
 //! The page loses its node, and finds it again.
 
+use causeway_testkit::cluster::Cluster;
 use rustix::process::Signal;
 
 use super::driver::Browser;
-use crate::support::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]

@@ -1,12 +1,12 @@
 //! Values that merge by themselves are no conflicts, and the page destroys none without a confirmation.
 
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{cluster, expect_everywhere};
 use serde_json::json;
 
 use super::driver::Browser;
 use super::settle::conflict;
-use crate::redis::client::Client;
 use crate::redis::hyperloglogs::add_concurrently;
-use crate::redis::{cluster, expect_everywhere};
 
 /// Clicks a form's button, and checks that the page sends the form only after the user has confirmed.
 async fn submit_with_confirmation(browser: &Browser, form: &str, button: &str) {

@@ -1,8 +1,9 @@
 //! The primary and the ordered databases on the page.
 
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::cluster;
+
 use super::driver::Browser;
-use crate::redis::client::Client;
-use crate::redis::cluster;
 use crate::redis::two_primaries::{ORDERED, split, until_primary_among};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,12 +3,12 @@
 
 use std::fs;
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::until;
 use serde_json::Value;
 
 use super::driver::{Browser, kept};
 use super::settle::conflict;
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 const QUESTIONS: &str = "\
 Look at reader-cluster.png, reader-heal.png and reader-conflicts.png: three pictures of one page, made one after the other.

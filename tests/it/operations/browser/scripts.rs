@@ -1,12 +1,12 @@
 //! Keys and values that try to run as scripts in the reader's browser: every view shows them only as text.
 
+use causeway_testkit::api::send;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::until;
 use serde_json::{Value, json};
 
 use super::driver::Browser;
 use super::settle::encoded;
-use crate::support::api::send;
-use crate::support::cluster::Cluster;
-use crate::support::until;
 
 /// How many characters a view shows at first.
 const SHOWN: usize = 160;

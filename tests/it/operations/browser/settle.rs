@@ -1,7 +1,8 @@
 //! A user settles a conflict in the form, with the keyboard alone. Then it disappears from every node's page.
 
+use causeway_testkit::cluster::Cluster;
+
 use super::driver::{Browser, Key};
-use crate::support::cluster::Cluster;
 
 /// Changes the page's title if the page takes it for markup.
 const KEY: &str = "<script>document.title='run'</script>";

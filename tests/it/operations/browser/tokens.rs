@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
+use causeway_testkit::api::send;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::tokens::{Issued, issue, write};
+use causeway_testkit::{free_ports, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::driver::{Browser, Key};
-use crate::support::api::send;
-use crate::support::process::{Launch, Process};
-use crate::support::tokens::{Issued, issue, write};
-use crate::support::{free_ports, until};
 
 const ALL_SCOPES: &str = "read,write,status,admin";
 /// The browser's own messages about refused requests.

@@ -1,10 +1,10 @@
 //! An open page makes traces only for the user's writes.
 
+use causeway_testkit::otlp::Collector;
+use causeway_testkit::redis::RedisNode;
 use rustix::process::Signal;
 
 use super::driver::Browser;
-use crate::otlp::Collector;
-use crate::redis::RedisNode;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]

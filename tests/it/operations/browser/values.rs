@@ -1,13 +1,13 @@
 //! Bytes, counters, collections and expiries in every view, and wrong clocks.
 
+use causeway_testkit::api::send;
+use causeway_testkit::clocks::Clocks;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::client::Client;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::driver::Browser;
-use crate::cluster::expiry::clocks::Clocks;
-use crate::redis::client::Client;
-use crate::support::api::send;
-use crate::support::cluster::Cluster;
 
 const BASE64: &str = "iVBORw==";
 const BYTES_SHOWN: &str = "4 bytes, not text: 89 50 4e 47";
@@ -64,7 +64,7 @@ async fn settling_keeps_bytes_and_their_expiry() {
 #[ignore = "needs Chromium"]
 async fn collections_are_paged_and_followed() {
     let browser = Browser::start().await;
-    let (cluster, ports) = crate::redis::cluster(&[]).await;
+    let (cluster, ports) = causeway_testkit::redis::cluster(&[]).await;
     Client::connect(ports[0]).call(r#"HSET cart <b>tea</b> <img> photo "\xff\x00\r\n""#);
     browser.open(&cluster.nodes[0], "/#/keys?key=cart").await;
     let hash = browser.until(".held", "a hash of 2 fields").await;
@@ -92,7 +92,7 @@ async fn collections_are_paged_and_followed() {
 #[ignore = "needs Chromium"]
 async fn sorted_sets_lists_and_streams_are_shown_in_order() {
     let browser = Browser::start().await;
-    let (cluster, ports) = crate::redis::cluster(&[]).await;
+    let (cluster, ports) = causeway_testkit::redis::cluster(&[]).await;
     let mut client = Client::connect(ports[0]);
     let shown = async |text| browser.until(".elements", text).await.split_whitespace().collect::<String>();
     browser.open(&cluster.nodes[0], "/#/feed").await;
@@ -126,7 +126,7 @@ async fn sorted_sets_lists_and_streams_are_shown_in_order() {
 #[ignore = "needs Chromium"]
 async fn wrong_clock_is_reported_and_remaining_ttl_stays_right() {
     let browser = Browser::start().await;
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     clocks.set(0, 150 * 60);
     let cluster = Cluster::mesh_with(|id, launch| clocks.attach(id, launch)).await;
     cluster.until_acknowledged().await;

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::api::send;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::Launch;
+use causeway_testkit::{free_ports, until};
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::driver::{Browser, Key};
-use crate::support::api::send;
-use crate::support::cluster::Cluster;
-use crate::support::process::Launch;
-use crate::support::{free_ports, until};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]

@@ -9,14 +9,15 @@ use std::process::Stdio;
 use causeway_protocol::causality::NodeId;
 use causeway_storage::backup::{BackupError, BackupFile};
 use causeway_storage::{DiskStorage, OpenError, Storage, StoreIdentity};
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::command::{Run, ask, run, run_with};
+use causeway_testkit::free_ports;
+use causeway_testkit::process::{Launch, Process, causeway};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Run, alone, ask, run, run_with};
-use crate::support::api::{Api, send};
-use crate::support::free_ports;
-use crate::support::process::{Launch, Process, causeway};
+use super::alone;
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()

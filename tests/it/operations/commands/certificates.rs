@@ -1,12 +1,11 @@
 //! Mistakes with TLS get their cause and remedy: from a command, in the node's log, and in the status of a link.
 
+use causeway_testkit::authority::{Authority, Issued, TlsFiles};
+use causeway_testkit::command::{Run, run};
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{free_ports, until};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tempfile::TempDir;
-
-use super::{Run, run};
-use crate::support::authority::{Authority, Issued, TlsFiles};
-use crate::support::process::{Launch, Process};
-use crate::support::{free_ports, until};
 
 /// Node 0 with a good certificate, and node 1 with the given one, or without TLS.
 struct Pair {

@@ -1,10 +1,11 @@
 //! Commands with collections.
 
-use super::ask;
+use causeway_testkit::command::ask;
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::cluster;
+
 use super::follow::{Following, rows};
-use crate::redis::client::Client;
-use crate::redis::cluster;
-use crate::support::process::causeway;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_print_elements() {

@@ -5,14 +5,15 @@ use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::thread;
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::ask;
+use causeway_testkit::process::{Launch, causeway};
+use causeway_testkit::{free_ports, until};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{alone, ask};
-use crate::support::cluster::Cluster;
-use crate::support::process::{Launch, causeway};
-use crate::support::{free_ports, until};
+use super::alone;
 
 /// A running command, which is killed when dropped.
 pub(super) struct Following {

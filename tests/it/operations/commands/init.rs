@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use causeway_net::security::tls::{self, CertifiedIdentity};
+use causeway_testkit::command::Run;
+use causeway_testkit::free_ports;
+use causeway_testkit::process::{Launch, Process, causeway};
 use tempfile::TempDir;
-
-use super::Run;
-use crate::support::free_ports;
-use crate::support::process::{Launch, Process, causeway};
 
 /// A working directory with `causeway-cluster` in it. Its name needs quotes in a shell.
 pub(crate) struct InitDirectory(TempDir);

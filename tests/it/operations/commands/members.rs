@@ -1,10 +1,9 @@
 //! `causeway members`. The tests of `cluster::members` cover lists that differ.
 
+use causeway_testkit::command::ask;
+use causeway_testkit::free_ports;
+use causeway_testkit::process::Launch;
 use tempfile::TempDir;
-
-use super::ask;
-use crate::support::free_ports;
-use crate::support::process::Launch;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_fails_for_a_node_that_never_answered() {

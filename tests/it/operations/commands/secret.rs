@@ -1,13 +1,11 @@
 //! `causeway secret`: creates one secret for all nodes, once, and never shows it.
 
-use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::thread;
+use std::{fs, thread};
 
+use causeway_testkit::command::{Run, run};
 use tempfile::TempDir;
-
-use super::{Run, run};
 
 const OLD: &str = "1111111111111111111111111111111111111111\n";
 const NEW: &str = "2222222222222222222222222222222222222222\n";

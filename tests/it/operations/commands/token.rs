@@ -1,10 +1,10 @@
 //! `causeway token`: prefixes that can't be meant literally, and where the token goes.
 
 use causeway_net::security::auth::Tokens;
+use causeway_testkit::command::run;
+use causeway_testkit::tokens::issue;
 
 use super::init::InitDirectory;
-use super::run;
-use crate::support::tokens::issue;
 
 #[test]
 fn a_pattern_or_a_quoted_prefix_is_refused_with_a_hint() {

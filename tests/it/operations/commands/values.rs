@@ -1,13 +1,14 @@
 //! Commands with bytes, expiries, counters and prefixes.
 
+use causeway_testkit::command::{ask, run, run_with};
+use causeway_testkit::process::{Launch, causeway};
+use causeway_testkit::{free_ports, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::alone;
 use super::backup::{on, restore};
 use super::follow::{Following, rows};
-use super::{alone, ask, run, run_with};
-use crate::support::process::{Launch, causeway};
-use crate::support::{free_ports, until};
 
 const BYTES: &[u8] = b"\xff\x00\x1bA";
 const BYTES_SHOWN: &str = r"\xff\x00\x1bA";

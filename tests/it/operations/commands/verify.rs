@@ -7,13 +7,14 @@ use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
 use causeway_protocol::replica::{Append, Checkpoint, KeyUpdate, Op, Totals};
 use causeway_protocol::types::{Entry, Sibling, Siblings};
 use causeway_storage::{DiskStorage, Storage, StoreIdentity};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::{Run, run};
+use causeway_testkit::free_ports;
+use causeway_testkit::process::{Launch, Process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Run, alone, run};
-use crate::support::cluster::Cluster;
-use crate::support::free_ports;
-use crate::support::process::{Launch, Process};
+use super::alone;
 
 fn verify(ports: &[u16], arguments: &[&str]) -> Run {
     let ports = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");

@@ -9,6 +9,10 @@ use causeway_protocol::format::{frame, message, op};
 use causeway_protocol::replica::{Op, Protocol, Push, Statement};
 use causeway_protocol::types::Entry;
 use causeway_replication::CALL;
+use causeway_testkit::api::send;
+use causeway_testkit::namespace::{SmallDisk, enter_mounts};
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{free_ports, until};
 use futures_util::future::join_all;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
@@ -16,10 +20,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::scrape;
-use crate::support::api::send;
-use crate::support::namespace::{SmallDisk, enter_mounts};
-use crate::support::process::{Launch, Process};
-use crate::support::{free_ports, until};
 
 /// The log lines whose message contains `part`.
 fn lines(node: &Process, part: &str) -> Vec<Value> {

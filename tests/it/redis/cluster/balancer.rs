@@ -6,13 +6,13 @@ use std::fs;
 use std::net::{TcpStream, UdpSocket};
 use std::process::{Child, Command};
 
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, namespace, until};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::readiness::{NO_FORWARDING, until_state};
 use crate::operations::commands::init::InitDirectory;
-use crate::redis::client::Client;
-use crate::redis::{RedisNode, cluster};
-use crate::support::{PATIENCE, free_ports, namespace, until};
 
 const PAGE: &str = include_str!("../../../../docs/redis/overview.md");
 
@@ -180,7 +180,7 @@ async fn haproxy_starts_before_a_name_resolves() {
         return;
     }
     let (node, dns) = (RedisNode::start(&[]).await, UdpSocket::bind("127.0.0.1:0").unwrap());
-    dns.set_read_timeout(Some(PATIENCE)).unwrap();
+    dns.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
     let own_dns = format!("nameserver test {}", dns.local_addr().unwrap());
     let addresses = [format!("late.test:{}", node.port), on_loopback(node.port), on_loopback(node.port)];
     let proxy = Haproxy::start(addresses, |recipe| recipe.replace("parse-resolv-conf", &own_dns));

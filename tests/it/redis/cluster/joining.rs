@@ -1,13 +1,13 @@
 //! A node with an empty directory joins a cluster that has data.
 
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::with_port;
+use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::readiness::{expect_catching_up, expect_role, until_state};
-use crate::redis::client::Client;
-use crate::redis::with_port;
-use crate::support::process::{Launch, Process};
-use crate::support::{free_ports, until};
 
 /// Nodes with ordered databases, which can be started with any list of peers.
 struct Hosts {

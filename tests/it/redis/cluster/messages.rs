@@ -1,14 +1,16 @@
 //! A message travels in an op, so it has the guarantees, the limits and the trace of a write.
 
+use causeway_testkit::HANG_TIMEOUT;
+use causeway_testkit::clocks::Clocks;
+use causeway_testkit::otlp::{Collector, WHOLE};
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{
+    RedisNode, SHORT_LOG_BYTES, cluster, cluster_with, heal_by_state_transfer, until_newer, with_all,
+};
+use causeway_testkit::sse::Events;
 use serde_json::json;
 
-use crate::cluster::expiry::clocks::Clocks;
-use crate::otlp::{Collector, WHOLE};
-use crate::redis::client::Client;
 use crate::redis::pubsub::next_message;
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, cluster_with, heal_by_state_transfer, until_newer, with_all};
-use crate::support::PATIENCE;
-use crate::support::sse::Events;
 
 const LATE: &str = "causeway_late_messages_total";
 
@@ -68,9 +70,10 @@ async fn a_late_message_is_dropped_counted_and_traced() {
     assert_eq!(there.call("PUBLISH news own; GET row"), "7");
     expect_heard(&mut far, &["own"]);
 
-    let publish = collector
-        .until(PATIENCE, |spans| spans.iter().find(|span| span.name == "PUBLISH" && span.service == "node0").cloned());
-    let trace = collector.until_trace_has(PATIENCE, &publish.await.trace_id, &WHOLE[1..]).await;
+    let publish = collector.until(HANG_TIMEOUT, |spans| {
+        spans.iter().find(|span| span.name == "PUBLISH" && span.service == "node0").cloned()
+    });
+    let trace = collector.until_trace_has(HANG_TIMEOUT, &publish.await.trace_id, &WHOLE[1..]).await;
     for (service, name) in &WHOLE[1..] {
         let span = trace.iter().find(|span| span.service == *service && span.name == *name).unwrap();
         assert_eq!(span.attributes["causeway.messages"], "1");
@@ -82,7 +85,7 @@ async fn a_late_message_is_dropped_counted_and_traced() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn one_wrong_clock_makes_no_message_late() {
-    let clocks = Clocks::new();
+    let clocks = Clocks::install();
     let (cluster, ports) = cluster_with(|node, launch| clocks.attach(node, launch)).await;
     let mut subscribers = ports.map(subscriber);
     for seconds in [7_200, -7_200] {

@@ -8,12 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::redis::client::{Client, encode, is_error};
+use causeway_testkit::redis::cluster;
+use causeway_testkit::{HANG_TIMEOUT, until};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
-
-use crate::redis::client::{Client, encode, is_error};
-use crate::redis::cluster;
-use crate::support::{PATIENCE, until};
 
 const WRITERS: usize = 5;
 const PHASES: usize = 10;
@@ -30,8 +29,8 @@ fn connect(port: u16) -> Client {
     let began = Instant::now();
     loop {
         match TcpStream::connect(("127.0.0.1", port)) {
-            Ok(stream) => return Client::over(stream.set_read_timeout(Some(PATIENCE)).map(|()| stream).unwrap()),
-            Err(error) => assert!(began.elapsed() < PATIENCE, "{error}"),
+            Ok(stream) => return Client::over(stream.set_read_timeout(Some(HANG_TIMEOUT)).map(|()| stream).unwrap()),
+            Err(error) => assert!(began.elapsed() < HANG_TIMEOUT, "{error}"),
         }
         thread::sleep(Duration::from_millis(10));
     }

@@ -5,16 +5,15 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::Api;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::{Run, ask};
+use causeway_testkit::process::{Launch, causeway};
+use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, with_port};
+use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::operations::commands::{Run, ask};
-use crate::redis::client::{Client, encode};
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, with_port};
-use crate::support::api::Api;
-use crate::support::cluster::Cluster;
-use crate::support::process::{Launch, causeway};
-use crate::support::{free_ports, until};
 
 /// With this setting, a node gets the ops of a stopped peer from nobody, and so stays behind.
 pub(super) const NO_FORWARDING: (&str, &str) = ("CAUSEWAY_FORWARD_AFTER_MS", "600000");
@@ -194,7 +193,7 @@ async fn without_peers(data: &Path) -> RedisNode {
     let (directory, [http, port, one, two]) = (TempDir::new().unwrap(), free_ports());
     let launch = with_port(Launch::by_arguments(directory.path(), 0, http, &[http, one, two]), port);
     let launch = launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap());
-    RedisNode { process: launch.start_ready().await, launch, port, _directory: directory }
+    RedisNode { process: launch.start_ready().await, launch, port, directory }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,14 +2,14 @@
 
 use std::fs;
 
+use causeway_testkit::command::Run;
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::until;
 use tempfile::TempDir;
 
 use super::{MOVING, copy, until_info, url};
-use crate::operations::commands::Run;
-use crate::redis::RedisNode;
-use crate::redis::server::RealRedis;
-use crate::support::process::causeway;
-use crate::support::until;
 
 const REMEDY: &str = "start redis-server with it, and run `causeway copy";
 

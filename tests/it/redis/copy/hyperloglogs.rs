@@ -1,9 +1,10 @@
 //! HyperLogLogs, which are copied as strings.
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::server::RealRedis;
+
 use super::copy;
-use crate::redis::RedisNode;
 use crate::redis::hyperloglogs::{COUNTS, add};
-use crate::redis::server::RealRedis;
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]

@@ -2,15 +2,15 @@
 
 use std::fs;
 
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::command::Run;
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::tokens::{self, issue};
 use tempfile::TempDir;
 
 use super::{copy_with, url};
-use crate::operations::commands::Run;
-use crate::redis::RedisNode;
-use crate::redis::server::RealRedis;
-use crate::support::authority::{Authority, TlsFiles};
-use crate::support::process::causeway;
-use crate::support::tokens::{self, issue};
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]

@@ -1,11 +1,11 @@
 //! Sources that have only a part of the keys, or don't list them.
 
+use causeway_testkit::command::Run;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::server::RealRedis;
 use serde_json::json;
 
 use super::{copy, copy_with, until_info, url};
-use crate::operations::commands::Run;
-use crate::redis::RedisNode;
-use crate::redis::server::RealRedis;
 
 /// Expects a copy of so many keys from a source that may lack others.
 #[track_caller]

@@ -1,12 +1,12 @@
 //! Streams, with their groups.
 
+use causeway_testkit::command::Run;
+use causeway_testkit::redis::client::{BINARY, Client, EMPTY, strings};
+use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{RedisNode, until_newer};
 use serde_json::{Value, json};
 
 use super::{DEBUG, END, copy, linked_cluster, until_info};
-use crate::operations::commands::Run;
-use crate::redis::client::{BINARY, Client, EMPTY, strings};
-use crate::redis::server::RealRedis;
-use crate::redis::{RedisNode, until_newer};
 
 const HOUR_MS: u64 = 3_600_000;
 

@@ -2,11 +2,11 @@
 
 use std::iter::from_fn;
 
+use causeway_testkit::redis::client::{Client, encode};
 use serde_json::{Value, json};
 
 use super::Servers;
 use crate::redis::blocking::until_blocked;
-use crate::redis::client::{Client, encode};
 
 /// Returns the replies until the server closes the connection.
 fn last_replies(client: &mut Client) -> Value {

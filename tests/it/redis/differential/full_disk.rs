@@ -2,9 +2,10 @@
 
 use std::net::TcpStream;
 
+use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::until;
+
 use super::Servers;
-use crate::redis::client::{Client, is_error};
-use crate::support::until;
 
 const KEYS: &str = "MSET lock v a v b v c v d v e v f v g v h v; SADD set m n; RPUSH list a b; ZADD hits 1 old";
 

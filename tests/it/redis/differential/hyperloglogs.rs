@@ -1,9 +1,10 @@
 //! The bytes of HyperLogLogs, large counts, and damaged values.
 
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::client::is_error;
+
 use super::{Servers, compare};
-use crate::redis::client::is_error;
 use crate::redis::hyperloglogs::{COUNTS, add, damaged_values};
-use crate::support::random::Random;
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]

@@ -1,9 +1,9 @@
 //! `COMMAND` finds the keys where Redis does.
 
+use causeway_testkit::redis::client::strings;
 use serde_json::{Value, json};
 
 use super::Servers;
-use crate::redis::client::strings;
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]

@@ -1,9 +1,9 @@
 //! The libraries of scripts give the results of Redis.
 
+use causeway_testkit::redis::client::{Client, is_error, strings};
 use serde_json::Value;
 
 use super::Servers;
-use crate::redis::client::{Client, is_error, strings};
 use crate::redis::scripts::libraries::damaged_inputs;
 use crate::repo::corpus::libraries::SCRIPT;
 

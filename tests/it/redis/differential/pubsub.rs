@@ -1,10 +1,10 @@
 //! A subscriber and a publisher get the same replies and messages from both servers.
 
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::client::{BINARY, Client, EMPTY, encode};
 use serde_json::Value;
 
 use super::{Servers, sorted};
-use crate::redis::client::{BINARY, Client, EMPTY, encode};
-use crate::support::random::Random;
 
 const CHANNELS: [&str; 6] = ["a", "ab", "b", "a*", EMPTY, BINARY];
 /// No channel matches two of them, because Redis does not promise the order of patterns.

@@ -2,8 +2,9 @@
 
 use std::io::Read;
 
+use causeway_testkit::redis::client::{Client, encode, encode_words};
+
 use super::Servers;
-use crate::redis::client::{Client, encode, encode_words};
 
 /// One script a line. Each gets the key `k` and the arguments `a` and `1.5`.
 const SCRIPTS: &str = include_str!("scripts.txt");

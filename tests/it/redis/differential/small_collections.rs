@@ -1,8 +1,9 @@
 //! While Redis keeps a collection in its compact encoding, the replies are equal in their order, too.
 
+use causeway_testkit::random::Random;
+
 use super::Servers;
 use crate::redis::generator::Generator;
-use crate::support::random::Random;
 
 /// `#` is a hash, `%` a set, and `&` a name.
 const FORMS: &str = "

@@ -2,11 +2,11 @@
 
 use std::iter::repeat_with;
 
+use causeway_testkit::random::Random;
 use serde_json::{Value, json};
 
 use super::{Servers, compare};
 use crate::redis::generator::Generator;
-use crate::support::random::Random;
 
 /// The generator's idle times are multiples of this.
 const TIME_UNIT_MS: u64 = 1_000_000;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::redis::client::Client;
 use serde_json::json;
 
 use super::{ALL, OrderedNodes};
 use crate::redis::blocking::{until_blocked, waiters};
-use crate::redis::client::Client;
 
 #[tokio::test]
 async fn each_element_goes_to_one_waiter_of_any_node() {

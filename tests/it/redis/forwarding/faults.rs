@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use causeway_testkit::redis::SHORT_LOG_BYTES;
+use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
+use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::{ALL, OrderedNodes};
-use crate::redis::SHORT_LOG_BYTES;
-use crate::redis::client::{Client, assert_error, encode, is_error};
-use crate::support::until;
 
 /// Takes ids at both followers before, during and after a change. None may be lost, refused or given twice.
 async fn take_ids_through(nodes: &mut OrderedNodes, change: impl AsyncFnOnce(&mut OrderedNodes)) {

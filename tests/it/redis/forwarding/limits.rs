@@ -2,11 +2,11 @@
 
 use std::thread;
 
+use causeway_testkit::redis::client::{assert_error, encode};
 use serde_json::json;
 
 use super::faults::first_reply;
 use super::{ALL, OrderedNodes, until_named};
-use crate::redis::client::{assert_error, encode};
 
 #[tokio::test]
 async fn commands_and_replies_of_any_size_run_once() {

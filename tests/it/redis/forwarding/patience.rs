@@ -3,12 +3,12 @@
 use std::net::Shutdown;
 
 use causeway_replication::{CALL, COMMANDS_CALL};
+use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::until;
 use serde_json::{Value, json};
 
 use super::{OrderedNodes, until_named};
 use crate::redis::blocking::waiters;
-use crate::redis::client::{Client, encode};
-use crate::support::until;
 
 const FIRST_DATABASE: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0");
 

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Child, Command};
 
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::redis::{with_all, with_port};
+use causeway_testkit::{free_ports, until};
 use tempfile::TempDir;
 
 use super::{ALL, until_named};
-use crate::redis::{with_all, with_port};
-use crate::support::authority::{Authority, TlsFiles};
-use crate::support::cluster::Cluster;
-use crate::support::process::{Launch, Process};
-use crate::support::{free_ports, until};
 
 const PRIMARY: usize = 0;
 const FOLLOWER: usize = 1;

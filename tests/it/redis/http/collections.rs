@@ -1,14 +1,14 @@
 //! Hashes and sets through HTTP: whole, page by page, and as one key.
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
+use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::tokens::{self, issue};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use crate::local::document;
-use crate::redis::client::{BINARY, Client, EMPTY};
-use crate::redis::{RedisNode, cluster};
-use crate::support::api::{Api, send};
-use crate::support::tokens::{self, issue};
 
 /// Sends a `GET`, checks the answer against the OpenAPI document, and returns its JSON.
 pub(super) async fn get(api: &Api, path: &str, status: u16) -> Value {

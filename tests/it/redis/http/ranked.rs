@@ -1,16 +1,16 @@
 //! Sorted sets, lists and streams through HTTP, and their order after a state transfer and a restore.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::command::{Run, ask};
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
+use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::collections::{get, pages, read_many};
-use crate::operations::commands::{Run, ask};
-use crate::redis::client::{BINARY, Client, EMPTY};
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
-use crate::support::api::{Api, send};
-use crate::support::process::causeway;
 
 /// Returns one field of all elements.
 async fn column(api: &Api, query: &str, field: &str) -> Value {

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use causeway_testkit::api::{Api, send};
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::sse::Events;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::redis::client::Client;
-use crate::redis::{RedisNode, cluster};
-use crate::support::api::{Api, send};
-use crate::support::sse::Events;
 
 /// A client that keeps a copy by dots alone.
 struct Follower {

@@ -1,13 +1,13 @@
 //! No command walks over removed or hidden elements. The measure is the bytes that a node reads from its tables.
 
+use causeway_testkit::process::Process;
+use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::redis::cluster;
+use causeway_testkit::until;
 use serde_json::json;
 
 use super::{MANY, hide_elements, increment_fields};
-use crate::redis::client::{Client, is_error};
-use crate::redis::cluster;
 use crate::redis::costs::{SMALL_CACHE, measured};
-use crate::support::process::Process;
-use crate::support::until;
 
 const ROUNDS: usize = 40;
 /// About what one walk over the records of [`long_names`] reads.

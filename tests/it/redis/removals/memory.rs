@@ -1,11 +1,11 @@
 //! An op needs memory for itself, not for the values that it replaces: at its node, at a peer, and in a replay.
 
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{cluster, until_newer};
 use serde_json::json;
 
 use super::names;
-use crate::redis::client::Client;
 use crate::redis::costs::SMALL_CACHE;
-use crate::redis::{cluster, until_newer};
 
 const REPLACED_MIB: usize = 128;
 

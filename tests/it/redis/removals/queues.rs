@@ -2,16 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::Api;
+use causeway_testkit::process::Process;
+use causeway_testkit::redis::busy_client::BusyClient;
+use causeway_testkit::redis::client::{Client, strings};
+use causeway_testkit::redis::{cluster, expect_everywhere};
+use causeway_testkit::until_within;
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::scaled;
-use crate::redis::busy_client::BusyClient;
-use crate::redis::client::{Client, strings};
-use crate::redis::{cluster, expect_everywhere};
-use crate::support::api::Api;
-use crate::support::process::Process;
-use crate::support::until_within;
 
 const JOBS: usize = 1_000_000;
 pub(super) const LOG_BYTES: usize = 16 << 20;

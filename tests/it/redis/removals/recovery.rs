@@ -1,13 +1,15 @@
 //! Restarts, state transfers and backups right after a large delete, while the nodes still free its space.
 
+use causeway_testkit::command::ask;
+use causeway_testkit::process::causeway;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{
+    RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
+};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::{READ_ALL_TYPES, WRITE_SURVIVORS, fill_all_types, survivors, write_unseen};
-use crate::operations::commands::ask;
-use crate::redis::client::Client;
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer};
-use crate::support::process::causeway;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]

@@ -1,12 +1,12 @@
 //! Ten million entries pass through a capped stream and its group, at one of three nodes.
 
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::{cluster, expect_everywhere};
 use serde_json::json;
 
 use super::queues::{LOG_BYTES, disk_bytes, job};
 use super::scaled;
-use crate::redis::client::Client;
 use crate::redis::costs::SMALL_CACHE;
-use crate::redis::{cluster, expect_everywhere};
 
 const ENTRIES: usize = 10_000_000;
 const CAP: usize = 10_000;

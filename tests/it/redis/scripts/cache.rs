@@ -1,11 +1,11 @@
 //! Which scripts a node keeps.
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::Client;
+use causeway_testkit::until;
 use serde_json::json;
 
-use crate::redis::RedisNode;
-use crate::redis::client::Client;
 use crate::redis::info::info;
-use crate::support::until;
 
 const MIB: usize = 1 << 20;
 /// So many of the scripts of `large` fit into 1 MiB.

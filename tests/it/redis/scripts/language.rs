@@ -1,9 +1,8 @@
 //! Valid Lua 5.1 runs. These are the cases that don't fit into a line of `differential/libraries/cases.txt`.
 
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::assert_error;
 use serde_json::json;
-
-use crate::redis::RedisNode;
-use crate::redis::client::assert_error;
 
 const MIB: usize = 1 << 20;
 

@@ -4,13 +4,14 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use causeway_redis::scripts::libraries::{compiler, new_lua};
+use causeway_testkit::random::Random;
+use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::client::assert_error;
 use mlua::VmState;
 use serde_json::json;
 
-use crate::redis::RedisNode;
-use crate::redis::client::assert_error;
-use crate::repo::corpus::{inputs, libraries::libraries};
-use crate::support::random::Random;
+use crate::repo::corpus::inputs;
+use crate::repo::corpus::libraries::libraries;
 
 /// A busy machine must not end a script that should reach another limit, or none.
 const ENOUGH_TIME: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "5000");

@@ -3,12 +3,12 @@
 use std::thread;
 use std::time::Instant;
 
+use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
+use causeway_testkit::redis::{RedisNode, cluster};
 use serde_json::{Value, json};
 
 use super::read_only;
-use crate::redis::client::{Client, assert_error, encode, is_error};
 use crate::redis::info::info;
-use crate::redis::{RedisNode, cluster};
 
 const MIB: usize = 1 << 20;
 const ENDLESS: &str = "while true do end";

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::ask;
+use causeway_testkit::redis::client::{Client, assert_error, is_error};
+use causeway_testkit::redis::{
+    RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
+};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::{REMOVALS, SMALL_PARTS, add_many, deliver, values};
-use crate::operations::commands::ask;
 use crate::redis::blocking::waiters;
-use crate::redis::client::{Client, assert_error, is_error};
 use crate::redis::forwarding::OrderedNodes;
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer};
-use crate::support::cluster::Cluster;
 
 fn lag(client: &mut Client) -> u64 {
     client.call("XINFO GROUPS s")[0][11].as_u64().unwrap()

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use causeway_testkit::random::Random;
 use parking_lot::Mutex;
 use redis::{RedisResult, pipe};
 
 use super::site::SiteClient;
-use crate::support::random::Random;
 
 /// How many users a step serves. Their commands share pipelines.
 pub(super) const USERS_PER_STEP: usize = 10;

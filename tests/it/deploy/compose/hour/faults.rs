@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::until;
 use tokio::time::{sleep, sleep_until};
 
 use super::super::cluster::{ALL, Cluster, NODES, assert_never_crashed, docker};
 use super::CACHE;
 use super::site::Site;
-use crate::support::until;
 
 enum SiteFault {
     Cut,

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use causeway_testkit::random::Random;
 use parking_lot::Mutex;
 use redis::{Direction, Pipeline, RedisResult, pipe};
 
 use super::super::cluster::ALL;
 use super::applications::{Application, USERS_PER_STEP};
 use super::site::SiteClient;
-use crate::support::random::Random;
 
 /// Workers must keep up although several may take the same job.
 const TAKEN_PER_STEP: usize = 3 * USERS_PER_STEP / 2;

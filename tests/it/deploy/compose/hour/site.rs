@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use causeway_testkit::HANG_TIMEOUT;
+use causeway_testkit::random::Random;
 use redis::{Connection, FromRedisValue, Pipeline, RedisResult};
 use tokio::sync::RwLock;
 
 use super::super::cluster::REDIS_PORTS;
 use super::applications::Application;
-use crate::support::PATIENCE;
-use crate::support::random::Random;
 
 /// The mean time between two steps of a client.
 const STEP_MS: u64 = 200;
@@ -37,8 +37,8 @@ impl Site {
 
     pub(super) fn connect(self: &Arc<Self>, database: u8) -> RedisResult<SiteClient> {
         let client = redis::Client::open(format!("redis://127.0.0.1:{}", REDIS_PORTS[self.node]))?;
-        let mut connection = client.get_connection_with_timeout(PATIENCE)?;
-        connection.set_read_timeout(Some(PATIENCE))?;
+        let mut connection = client.get_connection_with_timeout(HANG_TIMEOUT)?;
+        connection.set_read_timeout(Some(HANG_TIMEOUT))?;
         // With the database in the URL, the library would report a broken connection as a refusal.
         redis::cmd("SELECT").arg(database).exec(&mut connection)?;
         Ok(SiteClient { site: self.clone(), connection, place: format!("node{}, database {database}", self.node) })

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::{Api, reading, send};
+
 use super::super::cluster::{ALL, PORTS};
 use super::site::Site;
-use crate::support::api::{Api, reading, send};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const MIB: f64 = 1_048_576.0;

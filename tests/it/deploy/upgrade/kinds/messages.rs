@@ -1,12 +1,12 @@
 //! Messages need this version on every node.
 
+use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::redis::{cluster_with, expect_everywhere};
+use causeway_testkit::until;
 use serde_json::json;
 
 use crate::deploy::upgrade::extended::switch;
 use crate::deploy::upgrade::{NODES, format_of, previous, until_newest_format};
-use crate::redis::client::{Client, is_error};
-use crate::redis::{cluster_with, expect_everywhere};
-use crate::support::until;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.2.0"]

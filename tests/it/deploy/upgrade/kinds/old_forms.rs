@@ -2,18 +2,18 @@
 
 use std::path::Path;
 
+use causeway_testkit::api::Api;
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::causeway_at;
+use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster_with, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::deploy::upgrade::extended::switch;
 use crate::deploy::upgrade::{NODES, previous, until_newest_format};
-use crate::redis::client::{Client, is_error};
 use crate::redis::removals::names;
-use crate::redis::{RedisNode, SHORT_LOG_BYTES, cluster_with, expect_everywhere, heal_by_state_transfer};
-use crate::support::api::Api;
-use crate::support::cluster::Cluster;
-use crate::support::process::causeway_at;
-use crate::support::until;
 
 const END: u64 = 9_000_000_000;
 const OLD_KEYS: [&str; 7] = ["hash", "emptied", "session", "sum", "beside", "plain", "mixed"];

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use causeway_replication::CALL;
+use causeway_testkit::api::{Api, client, send};
+use causeway_testkit::authority::{Authority, Issued, TlsFiles};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::Launch;
+use causeway_testkit::{free_ports, until};
 use reqwest::{Identity, Method};
 use tempfile::TempDir;
 
 use super::super::{Writers, spread};
-use crate::support::api::{Api, client, send};
-use crate::support::authority::{Authority, Issued, TlsFiles};
-use crate::support::cluster::Cluster;
-use crate::support::process::Launch;
-use crate::support::{free_ports, until};
 
 struct World {
     cluster: Cluster,

@@ -18,44 +18,44 @@ use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
 
-use crate::support::authority::{Authority, Issued};
+use crate::authority::{Authority, Issued};
 
 /// Attributes with their values as text.
-pub(crate) type Attributes = BTreeMap<String, String>;
+pub type Attributes = BTreeMap<String, String>;
 
 /// A span as it arrived, with ids in lower-case hex.
 #[derive(Clone, Debug)]
-pub(crate) struct Span {
-    pub(crate) service: String,
-    pub(crate) name: String,
-    pub(crate) trace_id: String,
-    pub(crate) span_id: String,
+pub struct Span {
+    pub service: String,
+    pub name: String,
+    pub trace_id: String,
+    pub span_id: String,
     /// Empty if the span has no parent.
-    pub(crate) parent_id: String,
-    pub(crate) start: SystemTime,
-    pub(crate) end: SystemTime,
-    pub(crate) attributes: Attributes,
-    pub(crate) events: Vec<SpanEvent>,
+    pub parent_id: String,
+    pub start: SystemTime,
+    pub end: SystemTime,
+    pub attributes: Attributes,
+    pub events: Vec<SpanEvent>,
     /// (trace, span)
-    pub(crate) links: Vec<(String, String)>,
-    pub(crate) is_error: bool,
+    pub links: Vec<(String, String)>,
+    pub is_error: bool,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct SpanEvent {
-    pub(crate) name: String,
-    pub(crate) at: SystemTime,
-    pub(crate) attributes: Attributes,
+pub struct SpanEvent {
+    pub name: String,
+    pub at: SystemTime,
+    pub attributes: Attributes,
 }
 
 impl Span {
-    pub(crate) fn duration(&self) -> Duration {
+    pub fn duration(&self) -> Duration {
         self.end.duration_since(self.start).unwrap()
     }
 }
 
 /// The spans in the complete trace of a write: node0 of three accepted it, and all nodes have it.
-pub(crate) const WHOLE: [(&str, &str); 5] = [
+pub const WHOLE: [(&str, &str); 5] = [
     ("node0", "PATCH /set"),
     ("node0", "replicate node1"),
     ("node0", "replicate node2"),
@@ -64,20 +64,20 @@ pub(crate) const WHOLE: [(&str, &str); 5] = [
 ];
 
 /// A running collector, which ends on drop.
-pub(crate) struct Collector {
-    pub(crate) address: SocketAddr,
+pub struct Collector {
+    pub address: SocketAddr,
     spans: watch::Receiver<Arc<Vec<Span>>>,
     server: JoinHandle<()>,
 }
 
 impl Collector {
     /// Listens on an address; port 0 means any free port.
-    pub(crate) async fn bind(address: &str) -> Self {
+    pub async fn bind(address: &str) -> Self {
         Self::served_by(Server::builder(), address).await
     }
 
     /// Does the same with TLS, for clients with a certificate of this authority.
-    pub(crate) async fn over_tls(own: &Issued, clients: &Authority) -> Self {
+    pub async fn over_tls(own: &Issued, clients: &Authority) -> Self {
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(&own.certificate, &own.key))
             .client_ca_root(Certificate::from_pem(clients.pem()));
@@ -95,43 +95,38 @@ impl Collector {
     }
 
     /// Returns the value for `OTEL_EXPORTER_OTLP_ENDPOINT` on this machine.
-    pub(crate) fn endpoint(&self) -> String {
+    pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.address.port())
     }
 
-    pub(crate) fn spans(&self) -> Arc<Vec<Span>> {
+    pub fn spans(&self) -> Arc<Vec<Span>> {
         self.spans.borrow().clone()
     }
 
-    pub(crate) fn trace(&self, trace_id: &str) -> Vec<Span> {
+    pub fn trace(&self, trace_id: &str) -> Vec<Span> {
         self.spans().iter().filter(|span| span.trace_id == trace_id).cloned().collect()
     }
 
-    pub(crate) fn named(&self, name: &str) -> Vec<Span> {
+    pub fn named(&self, name: &str) -> Vec<Span> {
         self.spans().iter().filter(|span| span.name == name).cloned().collect()
     }
 
-    /// Waits until `condition` returns a value for the received spans. Panics after `patience`.
-    pub(crate) async fn until<T>(&self, patience: Duration, mut condition: impl FnMut(&[Span]) -> Option<T>) -> T {
+    /// Waits until `condition` returns a value for the received spans. Panics after `timeout`.
+    pub async fn until<T>(&self, timeout: Duration, mut condition: impl FnMut(&[Span]) -> Option<T>) -> T {
         let mut spans = self.spans.clone();
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             let now = spans.borrow_and_update().clone();
             if let Some(value) = condition(&now) {
                 return value;
             }
             let more = tokio::time::timeout_at(deadline.into(), spans.changed()).await;
-            assert!(matches!(more, Ok(Ok(()))), "gave up after {patience:?}; spans: {:#?}", summary(&now));
+            assert!(matches!(more, Ok(Ok(()))), "gave up after {timeout:?}; spans: {:#?}", summary(&now));
         }
     }
 
     /// Waits until a trace has at least one of each of these spans, given as (service, name).
-    pub(crate) async fn until_trace_has(
-        &self,
-        patience: Duration,
-        trace_id: &str,
-        wanted: &[(&str, &str)],
-    ) -> Vec<Span> {
+    pub async fn until_trace_has(&self, timeout: Duration, trace_id: &str, wanted: &[(&str, &str)]) -> Vec<Span> {
         let complete = |spans: &[Span]| {
             let trace: Vec<Span> = spans.iter().filter(|span| span.trace_id == trace_id).cloned().collect();
             let has = |(service, name): &(&str, &str)| {
@@ -139,7 +134,7 @@ impl Collector {
             };
             wanted.iter().all(has).then_some(trace)
         };
-        self.until(patience, complete).await
+        self.until(timeout, complete).await
     }
 }
 

@@ -4,25 +4,25 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use super::client::Client;
+use crate::redis::client::Client;
 
 const PAUSE: Duration = Duration::from_millis(5);
 const MAX_ROUNDS: usize = 200_000;
 
 /// Repeats commands that must succeed, until it is stopped or dropped.
-pub(crate) struct BusyClient {
+pub struct BusyClient {
     running: Sender<()>,
     thread: JoinHandle<BusyReport>,
 }
 
-pub(crate) struct BusyReport {
-    pub(crate) rounds: usize,
-    pub(crate) longest_wait: Duration,
+pub struct BusyReport {
+    pub rounds: usize,
+    pub longest_wait: Duration,
 }
 
 impl BusyClient {
     /// Returns after the first round. In `commands`, `#` stands for the number of the round, from 0.
-    pub(crate) fn start(port: u16, commands: &str) -> Self {
+    pub fn start(port: u16, commands: &str) -> Self {
         let mut client = Client::connect(port);
         let commands = commands.to_owned();
         let mut run_round = move |round: usize| {
@@ -42,7 +42,7 @@ impl BusyClient {
         Self { running, thread }
     }
 
-    pub(crate) fn stop(self) -> BusyReport {
+    pub fn stop(self) -> BusyReport {
         drop(self.running);
         self.thread.join().unwrap()
     }

@@ -3,27 +3,27 @@
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
 
-use super::PATIENCE;
+use crate::HANG_TIMEOUT;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Event {
-    pub(crate) name: String,
-    pub(crate) id: Option<String>,
-    pub(crate) data: String,
+pub struct Event {
+    pub name: String,
+    pub id: Option<String>,
+    pub data: String,
 }
 
 impl Event {
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.data).unwrap_or_else(|error| panic!("{error}: {}", self.data))
     }
 
     /// Returns the id; panics if there is none.
-    pub(crate) fn cursor(&self) -> &str {
+    pub fn cursor(&self) -> &str {
         self.id.as_deref().unwrap_or_else(|| panic!("no id: {self:?}"))
     }
 }
 
-pub(crate) struct Events {
+pub struct Events {
     response: Response,
     buffer: Vec<u8>,
     /// Length of the buffer's start that was searched and contains no end of an event. It ends between characters.
@@ -32,11 +32,11 @@ pub(crate) struct Events {
 
 impl Events {
     /// Sends a request and returns the event stream, or the response if its status is not 200.
-    pub(crate) async fn open(request: RequestBuilder) -> Result<Result<Self, Response>, reqwest::Error> {
+    pub async fn open(request: RequestBuilder) -> Result<Result<Self, Response>, reqwest::Error> {
         let (client, request) = request.build_split();
         let mut request = request?;
         // The timeout covers the whole stream, which stays open during all the waits of a test.
-        request.timeout_mut().get_or_insert(10 * PATIENCE);
+        request.timeout_mut().get_or_insert(10 * HANG_TIMEOUT);
         let response = client.execute(request).await?;
         if response.status() != 200 {
             return Ok(Err(response));
@@ -47,7 +47,7 @@ impl Events {
     }
 
     /// Returns the next event, or `None` at the end of the stream. An event without an empty line after it is ignored.
-    pub(crate) async fn next(&mut self) -> Result<Option<Event>, reqwest::Error> {
+    pub async fn next(&mut self) -> Result<Option<Event>, reqwest::Error> {
         loop {
             let new = &self.buffer[self.looked_at..];
             // The buffer may end inside a character.

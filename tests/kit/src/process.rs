@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::api::Api;
-use super::until;
+use crate::api::Api;
+use crate::{build_directory, until};
 
 /// How to start a node; can be used repeatedly.
 #[derive(Clone, Debug)]
-pub(crate) struct Launch {
+pub struct Launch {
     /// The port for clients.
-    pub(crate) port: u16,
+    pub port: u16,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
     /// A command that runs the node, such as `strace` with its options.
@@ -30,7 +30,7 @@ pub(crate) struct Launch {
 
 impl Launch {
     /// Configures the node by arguments: `causeway ID PORT PEER_PORTS`.
-    pub(crate) fn by_arguments(directory: &Path, id: u32, port: u16, peer_ports: &[u16]) -> Self {
+    pub fn by_arguments(directory: &Path, id: u32, port: u16, peer_ports: &[u16]) -> Self {
         let peer_ports = peer_ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
         let arguments = vec![id.to_string(), port.to_string(), peer_ports];
         let directory = directory.to_owned();
@@ -39,12 +39,12 @@ impl Launch {
     }
 
     /// Configures the node by environment variables. `peers` has all nodes, and the ports where this one reaches them.
-    pub(crate) fn by_environment(directory: &Path, id: u32, port: u16, peers: &[(u32, u16)]) -> Self {
+    pub fn by_environment(directory: &Path, id: u32, port: u16, peers: &[(u32, u16)]) -> Self {
         Self::by_urls(directory, id, port, peers, "http")
     }
 
     /// Does the same, with this URL scheme for the peers.
-    pub(crate) fn by_urls(directory: &Path, id: u32, port: u16, peers: &[(u32, u16)], scheme: &str) -> Self {
+    pub fn by_urls(directory: &Path, id: u32, port: u16, peers: &[(u32, u16)], scheme: &str) -> Self {
         let peers = peers.iter().map(|(id, port)| format!("{id}={scheme}://127.0.0.1:{port}"));
         let mut launch = Self::by_arguments(directory, id, port, &[]);
         launch.arguments.clear();
@@ -55,46 +55,46 @@ impl Launch {
     }
 
     /// Configures the node by a file, in which `port` is the port for clients.
-    pub(crate) fn by_file(directory: &Path, file: &str, port: u16) -> Self {
+    pub fn by_file(directory: &Path, file: &str, port: u16) -> Self {
         Self { arguments: Vec::new(), ..Self::by_arguments(directory, 0, port, &[]) }.with("CAUSEWAY_CONFIG", file)
     }
 
     /// Runs the node under a command that must `exec` it, so that the process id is the node's.
-    pub(crate) fn under(mut self, wrapper: Vec<String>) -> Self {
+    pub fn under(mut self, wrapper: Vec<String>) -> Self {
         self.wrapper = wrapper;
         self
     }
 
     /// Runs another program; `None` is the binary under test.
-    pub(crate) fn of(mut self, program: Option<&Path>) -> Self {
+    pub fn of(mut self, program: Option<&Path>) -> Self {
         self.program = program.map(Path::to_owned);
         self
     }
 
     /// Loads a library into the node. A static binary would ignore it, so cargo's binary replaces `CAUSEWAY_TEST_BINARY`.
-    pub(crate) fn preloading(mut self, library: &Path) -> Self {
-        self.program.get_or_insert_with(|| env!("CARGO_BIN_EXE_causeway").into());
+    pub fn preloading(mut self, library: &Path) -> Self {
+        self.program.get_or_insert_with(built_binary);
         self.with("LD_PRELOAD", library.to_str().unwrap())
     }
 
     /// Adds an environment variable.
-    pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
+    pub fn with(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
     /// Makes the test's client use TLS and trust these authorities.
-    pub(crate) fn called_over_tls(mut self, authorities: &[String]) -> Self {
+    pub fn called_over_tls(mut self, authorities: &[String]) -> Self {
         self.authorities = authorities.to_vec();
         self
     }
 
-    pub(crate) fn data_dir(&self, id: u32) -> PathBuf {
+    pub fn data_dir(&self, id: u32) -> PathBuf {
         self.directory.join("causeway-data").join(id.to_string())
     }
 
     /// Starts the node without waiting for it.
-    pub(crate) fn start(&self) -> Process {
+    pub fn start(&self) -> Process {
         fs::create_dir_all(&self.directory).unwrap();
         let log_path = self.directory.join(format!("{}.log", self.port));
         let log = OpenOptions::new().create(true).append(true).open(&log_path).unwrap();
@@ -115,7 +115,7 @@ impl Launch {
         Process { child, log_path, earlier_log_bytes, api }
     }
 
-    pub(crate) async fn start_ready(&self) -> Process {
+    pub async fn start_ready(&self) -> Process {
         let mut process = self.start();
         process.until_ready().await;
         process
@@ -123,17 +123,23 @@ impl Launch {
 }
 
 /// Prepares to run the binary under test, or `CAUSEWAY_TEST_BINARY`, without settings in the environment.
-pub(crate) fn causeway() -> Command {
+pub fn causeway() -> Command {
     node(under_test(), &[])
 }
 
 /// Prepares to run another version's program, without settings in the environment.
-pub(crate) fn causeway_at(program: &Path) -> Command {
+pub fn causeway_at(program: &Path) -> Command {
     node(program.into(), &[])
 }
 
 fn under_test() -> OsString {
-    std::env::var_os("CAUSEWAY_TEST_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_causeway").into())
+    std::env::var_os("CAUSEWAY_TEST_BINARY").unwrap_or_else(|| built_binary().into())
+}
+
+fn built_binary() -> PathBuf {
+    let binary = build_directory().join("causeway");
+    assert!(binary.exists(), "{} is missing: run cargo build, or set CAUSEWAY_TEST_BINARY", binary.display());
+    binary
 }
 
 fn node(program: OsString, wrapper: &[String]) -> Command {
@@ -159,23 +165,23 @@ fn clone(file: &File) -> File {
 }
 
 /// A running node, killed on drop.
-pub(crate) struct Process {
+pub struct Process {
     child: Child,
     log_path: PathBuf,
     earlier_log_bytes: usize,
-    pub(crate) api: Api,
+    pub api: Api,
 }
 
 impl Process {
     /// Waits until the node is ready; panics if it exits.
-    pub(crate) async fn until_ready(&mut self) {
+    pub async fn until_ready(&mut self) {
         if let Some(status) = self.until_ready_or_ended().await {
             panic!("the node ended with {status}:\n{}", self.log());
         }
     }
 
     /// Waits until the node is ready or has exited; returns the exit status in the second case.
-    pub(crate) async fn until_ready_or_ended(&mut self) -> Option<ExitStatus> {
+    pub async fn until_ready_or_ended(&mut self) -> Option<ExitStatus> {
         let api = self.api.clone();
         let (child, log_path) = (&mut self.child, &self.log_path);
         let ready = async || match child.try_wait().unwrap() {
@@ -185,47 +191,47 @@ impl Process {
         until(ready, async || format!("not ready:\n{}", fs::read_to_string(log_path).unwrap())).await
     }
 
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Returns the peak memory use in bytes.
-    pub(crate) fn most_memory(&self) -> usize {
+    pub fn most_memory(&self) -> usize {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
         line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
     }
 
     /// Returns the CPU time of all threads so far, in steps of 10 ms.
-    pub(crate) fn cpu_time(&self) -> Duration {
+    pub fn cpu_time(&self) -> Duration {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.id())).unwrap();
         let (_, after_name) = stat.rsplit_once(") ").unwrap();
         let user_and_system = after_name.split(' ').skip(11).take(2);
         user_and_system.map(|ticks| Duration::from_millis(10) * ticks.parse::<u32>().unwrap()).sum()
     }
 
-    pub(crate) fn kill(mut self) {
+    pub fn kill(mut self) {
         self.crash();
     }
 
     /// Kills the node, but keeps its place in a cluster.
-    pub(crate) fn crash(&mut self) {
+    pub fn crash(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
     /// Makes the node refuse writes, and waits until its peers have all its data.
-    pub(crate) fn drain(&self) {
+    pub fn drain(&self) {
         let output = causeway().args(["drain", "--node", &self.api.url("")]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// Stops the node until it gets `SIGCONT`. On a busy machine, its threads go on for a while after the signal.
-    pub(crate) async fn freeze(&self) {
+    pub async fn freeze(&self) {
         self.signal(Signal::STOP);
         let is_stopped = |thread: fs::DirEntry| {
             fs::read_to_string(thread.path().join("status")).is_ok_and(|status| status.contains("State:\tT"))
@@ -235,7 +241,7 @@ impl Process {
     }
 
     /// Waits until the node has exited.
-    pub(crate) async fn ended(&mut self) -> ExitStatus {
+    pub async fn ended(&mut self) -> ExitStatus {
         let child = &mut self.child;
         let log_path = &self.log_path;
         until(
@@ -245,22 +251,22 @@ impl Process {
         .await
     }
 
-    pub(crate) fn log_path(&self) -> PathBuf {
+    pub fn log_path(&self) -> PathBuf {
         self.log_path.clone()
     }
 
     /// Sends SIGTERM and waits for the exit.
-    pub(crate) async fn terminate(mut self) -> ExitStatus {
+    pub async fn terminate(mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.ended().await
     }
 
-    pub(crate) fn log_of_this_start(&self) -> String {
+    pub fn log_of_this_start(&self) -> String {
         self.log().split_off(self.earlier_log_bytes)
     }
 
     /// Returns the log of all starts so far.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(&self.log_path).unwrap()
     }
 }

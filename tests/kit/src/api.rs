@@ -6,27 +6,27 @@ use reqwest::header::HeaderMap;
 use reqwest::{Certificate, Client, ClientBuilder, Method, RequestBuilder};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, until};
+use crate::{HANG_TIMEOUT, until};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: String,
+pub struct Answer {
+    pub status: u16,
+    pub headers: HeaderMap,
+    pub body: String,
 }
 
 impl Answer {
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.body))
     }
 
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
 }
 
 /// Configures an HTTP client. Over TLS, it trusts only certificates that one of these authorities issued.
-pub(crate) fn client(authorities: &[String]) -> ClientBuilder {
+pub fn client(authorities: &[String]) -> ClientBuilder {
     // This fails if another call installed the provider already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let authorities = authorities.iter().map(|pem| Certificate::from_pem(pem.as_bytes()).unwrap());
@@ -34,70 +34,70 @@ pub(crate) fn client(authorities: &[String]) -> ClientBuilder {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Api {
+pub struct Api {
     base: String,
     client: Client,
 }
 
 impl Api {
     /// Creates a client for the node at this port of this machine.
-    pub(crate) fn new(port: u16) -> Self {
+    pub fn new(port: u16) -> Self {
         Self::at(format!("http://127.0.0.1:{port}"), client(&[]))
     }
 
     /// Creates a client for a node that uses TLS with a certificate of one of these authorities.
-    pub(crate) fn over_tls(port: u16, authorities: &[String]) -> Self {
+    pub fn over_tls(port: u16, authorities: &[String]) -> Self {
         Self::at(format!("https://127.0.0.1:{port}"), client(authorities))
     }
 
     /// Creates a client for a base URL.
-    pub(crate) fn at(base: String, client: ClientBuilder) -> Self {
-        Self { base, client: client.timeout(PATIENCE).build().unwrap() }
+    pub fn at(base: String, client: ClientBuilder) -> Self {
+        Self { base, client: client.timeout(HANG_TIMEOUT).build().unwrap() }
     }
 
-    pub(crate) fn url(&self, path: &str) -> String {
+    pub fn url(&self, path: &str) -> String {
         format!("{}{path}", self.base)
     }
 
-    pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
+    pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
         self.client.request(method, self.url(path))
     }
 
     /// Prepares `PATCH /set` with these values. `query` starts with `?` or is empty.
-    pub(crate) fn patch(&self, query: &str, values: &Value) -> RequestBuilder {
+    pub fn patch(&self, query: &str, values: &Value) -> RequestBuilder {
         self.patch_body(query, &json!({ "values": values }))
     }
 
     /// Sends `PATCH /set` with this body and expects `200`.
-    pub(crate) async fn write(&self, body: Value) -> Answer {
+    pub async fn write(&self, body: Value) -> Answer {
         let answer = send(self.patch_body("", &body)).await.unwrap();
         assert_eq!(answer.status, 200, "{body} on {}: {}", self.base, answer.body);
         answer
     }
 
     /// Prepares `PATCH /set` with any body.
-    pub(crate) fn patch_body(&self, query: &str, body: &Value) -> RequestBuilder {
+    pub fn patch_body(&self, query: &str, body: &Value) -> RequestBuilder {
         let body = body.to_string();
         self.request(Method::PATCH, &format!("/set{query}")).header("content-type", "application/json").body(body)
     }
 
     /// Sends a `GET` request and accepts any status.
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> Answer {
         send(self.request(Method::GET, path)).await.unwrap()
     }
 
     /// Returns the value of a metric series: a metric's name with its labels, as `/metrics` prints them.
-    pub(crate) async fn metric(&self, series: &str) -> Option<f64> {
+    pub async fn metric(&self, series: &str) -> Option<f64> {
         reading(&self.get("/metrics").await.body, series)
     }
 
-    pub(crate) async fn until_metric(&self, series: &str, wanted: impl Fn(f64) -> bool) {
+    pub async fn until_metric(&self, series: &str, wanted: impl Fn(f64) -> bool) {
         let shows = async || self.metric(series).await.filter(|value| wanted(*value));
         until(shows, async || format!("{series} on {} is {:?}", self.base, self.metric(series).await)).await;
     }
 
     /// Waits until the node has trimmed its log to about `max_bytes`, so that the log no longer has old writes.
-    pub(crate) async fn until_trimmed(&self, max_bytes: u64) {
+    pub async fn until_trimmed(&self, max_bytes: u64) {
         /// The last commit may pass the end of its file. It has a push of 1 MiB, and one more value.
         const COMMIT_BYTES: u64 = 3 << 19;
         let log_bytes = async || self.metric("causeway_log_bytes").await.unwrap();
@@ -106,14 +106,14 @@ impl Api {
     }
 
     /// Writes one key and expects `200`.
-    pub(crate) async fn set(&self, key: &str, value: &str) -> Answer {
+    pub async fn set(&self, key: &str, value: &str) -> Answer {
         let answer = send(self.patch("", &json!({ key: value }))).await.unwrap();
         assert_eq!(answer.status, 200, "PATCH /set on {}: {}", self.base, answer.body);
         answer
     }
 
     /// Reads a key: returns the body of a `200`, or `None` for a `404`.
-    pub(crate) async fn read(&self, key: &str) -> Option<String> {
+    pub async fn read(&self, key: &str) -> Option<String> {
         let answer = self.get(&format!("/read?key={key}")).await;
         match answer.status {
             200 => Some(answer.body),
@@ -123,23 +123,23 @@ impl Api {
     }
 
     /// Returns all siblings of a key as (value, dot).
-    pub(crate) async fn siblings(&self, key: &str) -> BTreeSet<(String, String)> {
+    pub async fn siblings(&self, key: &str) -> BTreeSet<(String, String)> {
         let body = self.get(&format!("/read?key={key}&resolve=all")).await.json();
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         let siblings = body["siblings"].as_array().into_iter().flatten();
         siblings.map(|sibling| (text(&sibling["value"]), text(&sibling["dot"]))).collect()
     }
 
-    pub(crate) async fn status(&self) -> Value {
+    pub async fn status(&self) -> Value {
         self.get("/status").await.json()
     }
 
     /// Returns whether the node is ready for requests.
-    pub(crate) async fn is_ready(&self) -> bool {
+    pub async fn is_ready(&self) -> bool {
         send(self.request(Method::GET, "/readyz")).await.is_ok_and(|answer| answer.status == 200)
     }
 
-    pub(crate) async fn until_reads(&self, key: &str, value: &str) {
+    pub async fn until_reads(&self, key: &str, value: &str) {
         let reads = async || (self.read(key).await.as_deref() == Some(value)).then_some(());
         let describe = async || format!("{key} on {} reads {:?}, not {value}", self.base, self.read(key).await);
         until(reads, describe).await;
@@ -147,13 +147,13 @@ impl Api {
 }
 
 /// Finds the value of a series in the text of `/metrics`.
-pub(crate) fn reading(shown: &str, series: &str) -> Option<f64> {
+pub fn reading(shown: &str, series: &str) -> Option<f64> {
     let value = shown.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     value.map(|value| value.parse().unwrap())
 }
 
 /// Sends a request and reads the whole answer.
-pub(crate) async fn send(request: RequestBuilder) -> Result<Answer, reqwest::Error> {
+pub async fn send(request: RequestBuilder) -> Result<Answer, reqwest::Error> {
     let response = request.send().await?;
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     Ok(Answer { status, headers, body: response.text().await? })

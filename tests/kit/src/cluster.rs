@@ -5,27 +5,27 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::api::Api;
-use super::link::Link;
-use super::process::{Launch, Process};
-use super::{free_ports, until};
+use crate::api::Api;
+use crate::link::Link;
+use crate::process::{Launch, Process};
+use crate::{free_ports, until};
 
-pub(crate) struct Cluster {
-    pub(crate) nodes: Vec<Process>,
-    pub(crate) launches: Vec<Launch>,
+pub struct Cluster {
+    pub nodes: Vec<Process>,
+    pub launches: Vec<Launch>,
     /// (from, to) → link; empty unless the cluster was started by [`Cluster::linked`].
-    pub(crate) links: BTreeMap<(usize, usize), Link>,
-    _directory: TempDir,
+    pub links: BTreeMap<(usize, usize), Link>,
+    pub directory: TempDir,
 }
 
 impl Cluster {
     /// Starts three nodes that all reach each other, configured by command-line arguments.
-    pub(crate) async fn mesh() -> Self {
+    pub async fn mesh() -> Self {
         Self::mesh_with(|_, launch| launch).await
     }
 
     /// Does the same, with changes to how each node is started.
-    pub(crate) async fn mesh_with(change: impl Fn(u32, Launch) -> Launch) -> Self {
+    pub async fn mesh_with(change: impl Fn(u32, Launch) -> Launch) -> Self {
         let directory = TempDir::new().unwrap();
         let ports = free_ports::<3>();
         let launch = |(port, id): (&u16, u32)| {
@@ -36,7 +36,7 @@ impl Cluster {
     }
 
     /// Starts three nodes: node1 knows both others, which don't know each other.
-    pub(crate) async fn chain() -> Self {
+    pub async fn chain() -> Self {
         let directory = TempDir::new().unwrap();
         let ports = free_ports::<3>();
         let known: [&[u32]; 3] = [&[0, 1], &[0, 1, 2], &[1, 2]];
@@ -49,12 +49,12 @@ impl Cluster {
     }
 
     /// Starts three nodes whose connections go over links that can be cut.
-    pub(crate) async fn linked() -> Self {
+    pub async fn linked() -> Self {
         Self::linked_with(|_, launch| launch).await
     }
 
     /// Does the same, with changes to how each node is started.
-    pub(crate) async fn linked_with(change: impl Fn(u32, Launch) -> Launch) -> Self {
+    pub async fn linked_with(change: impl Fn(u32, Launch) -> Launch) -> Self {
         let directory = TempDir::new().unwrap();
         let ports = free_ports::<3>();
         let mut links = BTreeMap::new();
@@ -77,37 +77,33 @@ impl Cluster {
     }
 
     /// Starts the nodes and waits until all are ready.
-    pub(crate) async fn start(
-        directory: TempDir,
-        launches: Vec<Launch>,
-        links: BTreeMap<(usize, usize), Link>,
-    ) -> Self {
+    pub async fn start(directory: TempDir, launches: Vec<Launch>, links: BTreeMap<(usize, usize), Link>) -> Self {
         let mut nodes: Vec<Process> = launches.iter().map(Launch::start).collect();
         for node in &mut nodes {
             node.until_ready().await;
         }
-        Self { nodes, launches, links, _directory: directory }
+        Self { nodes, launches, links, directory }
     }
 
-    pub(crate) fn cut_off(&self, node: usize) {
+    pub fn cut_off(&self, node: usize) {
         let of_node = self.links.iter().filter(|((from, to), _)| [*from, *to].contains(&node));
         of_node.for_each(|(_, link)| link.cut());
     }
 
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.links.values().for_each(Link::heal);
     }
 
     /// Kills a node if it runs, and starts it again.
-    pub(crate) async fn restart(&mut self, node: usize) {
+    pub async fn restart(&mut self, node: usize) {
         self.nodes.remove(node).kill();
         self.nodes.insert(node, self.launches[node].start_ready().await);
     }
 
     /// Waits until all nodes have the same ops, and checks that they store the same data.
-    pub(crate) async fn until_converged(&self) {
+    pub async fn until_converged(&self) {
         let fingerprints = async || {
-            // A fingerprint reads all data, so one early round of them could use up the patience.
+            // A fingerprint reads all data, so one early round of them could use up the timeout.
             if !self.vectors().await.windows(2).all(|pair| pair[0] == pair[1]) {
                 return None;
             }
@@ -125,16 +121,16 @@ impl Cluster {
     }
 
     /// Returns how often a node has found a peer away.
-    pub(crate) fn times_away(&self) -> usize {
+    pub fn times_away(&self) -> usize {
         self.nodes.iter().map(|node| node.log().matches(" is away").count()).sum()
     }
 
-    pub(crate) fn api(&self, node: usize) -> &Api {
+    pub fn api(&self, node: usize) -> &Api {
         &self.nodes[node].api
     }
 
     /// Waits until all nodes have the same version vector, with at least `ops` ops in it.
-    pub(crate) async fn until_equal(&self, ops: u64) {
+    pub async fn until_equal(&self, ops: u64) {
         let equal = async || {
             let vectors = self.vectors().await;
             let count: u64 = vectors[0].as_object()?.values().filter_map(Value::as_u64).sum();
@@ -144,7 +140,7 @@ impl Cluster {
     }
 
     /// Waits until every node knows that all its peers are up to date.
-    pub(crate) async fn until_acknowledged(&self) {
+    pub async fn until_acknowledged(&self) {
         for node in &self.nodes {
             let status = async || node.api.status().await;
             let known = async || {

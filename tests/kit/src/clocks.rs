@@ -6,12 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
 
-use crate::support::api::Api;
-use crate::support::process::Launch;
-use crate::support::until;
+use crate::api::Api;
+use crate::process::Launch;
+use crate::until;
 
 /// The clocks of three nodes.
-pub(crate) struct Clocks {
+pub struct Clocks {
     library: PathBuf,
     /// Holds one file for each node, with the offset of its clock.
     directory: TempDir,
@@ -19,7 +19,7 @@ pub(crate) struct Clocks {
 
 impl Clocks {
     /// Returns clocks that are right.
-    pub(crate) fn new() -> Self {
+    pub fn install() -> Self {
         let architectures = fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
         let places = architectures.chain(["/usr/lib".into(), "/usr/lib64".into()]);
         let library = places.map(|place| place.join("faketime/libfaketimeMT.so.1")).find(|file| file.exists());
@@ -29,7 +29,7 @@ impl Clocks {
         clocks
     }
 
-    pub(crate) fn attach(&self, node: u32, launch: Launch) -> Launch {
+    pub fn attach(&self, node: u32, launch: Launch) -> Launch {
         launch
             .preloading(&self.library)
             .with("FAKETIME_TIMESTAMP_FILE", self.file(node).to_str().unwrap())
@@ -38,14 +38,14 @@ impl Clocks {
     }
 
     /// Sets how far a node's clock is ahead of the real time.
-    pub(crate) fn set(&self, node: u32, seconds: i64) {
+    pub fn set(&self, node: u32, seconds: i64) {
         // The node must never read half a file.
         let unfinished = self.file(node).with_extension("new");
         fs::write(&unfinished, format!("{seconds:+}\n")).unwrap();
         fs::rename(unfinished, self.file(node)).unwrap();
     }
 
-    pub(crate) fn set_all(&self, seconds: i64) {
+    pub fn set_all(&self, seconds: i64) {
         (0..3).for_each(|node| self.set(node, seconds));
     }
 
@@ -54,16 +54,16 @@ impl Clocks {
     }
 }
 
-pub(super) async fn cluster_time(api: &Api) -> SystemTime {
+pub async fn cluster_time(api: &Api) -> SystemTime {
     humantime::parse_rfc3339(api.status().await["cluster_time"].as_str().unwrap()).unwrap()
 }
 
-pub(super) async fn until_cluster_time(api: &Api, time: SystemTime) {
+pub async fn until_cluster_time(api: &Api, time: SystemTime) {
     let reached = async || (cluster_time(api).await >= time).then_some(());
     until(reached, async || api.status().await.to_string()).await;
 }
 
 /// Waits until a node has had time to look twice for values to remove.
-pub(crate) async fn until_removal_ran(api: &Api) {
+pub async fn until_removal_ran(api: &Api) {
     until_cluster_time(api, cluster_time(api).await + Duration::from_millis(2_500)).await;
 }

@@ -14,9 +14,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 /// One direction between two nodes: it carries the requests of one node, and their answers.
-pub(crate) struct Link {
+pub struct Link {
     /// The port where the first node reaches the second.
-    pub(crate) port: u16,
+    pub port: u16,
     state: watch::Sender<State>,
     requests: Arc<Traffic>,
 }
@@ -40,7 +40,7 @@ struct State {
 
 impl Link {
     /// Creates an open link to the port `target`. It lives as long as the runtime.
-    pub(crate) async fn to(target: u16) -> Self {
+    pub async fn to(target: u16) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let (state, gate) =
@@ -50,39 +50,39 @@ impl Link {
         Self { port, state, requests }
     }
 
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         self.state.send_modify(|state| state.open = false);
     }
 
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.state.send_modify(|state| (state.open, state.held_path) = (true, None));
     }
 
     /// Cuts the link only for the requests to one path.
-    pub(crate) fn hold(&self, path: &'static str) {
+    pub fn hold(&self, path: &'static str) {
         self.state.send_modify(|state| state.held_path = Some(path));
     }
 
-    pub(crate) fn held_requests(&self) -> usize {
+    pub fn held_requests(&self) -> usize {
         self.requests.held.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn request_bytes(&self) -> usize {
+    pub fn request_bytes(&self) -> usize {
         self.requests.bytes.load(Ordering::Relaxed)
     }
 
     /// Lets each connection carry at most 10 MB/s.
-    pub(crate) fn slow_down(&self) {
+    pub fn slow_down(&self) {
         self.state.send_modify(|state| state.byte_time = Duration::from_nanos(100));
     }
 
     /// Changes the target of new connections. An old connection closes as soon as something is sent on it.
-    pub(crate) fn lead_to(&self, target: u16) {
+    pub fn lead_to(&self, target: u16) {
         self.state.send_modify(|state| state.target = target);
     }
 
     /// Leaves existing connections half open: silent for ever, without a reset. New connections work.
-    pub(crate) fn break_connections(&self) {
+    pub fn break_connections(&self) {
         self.state.send_modify(|state| state.breaks += 1);
     }
 }

@@ -6,44 +6,44 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 
-use super::process::Launch;
+use crate::process::Launch;
 
-pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 /// A certificate for 127.0.0.1 and localhost, with its key, both in PEM.
 #[derive(Clone)]
-pub(crate) struct Issued {
-    pub(crate) certificate: String,
-    pub(crate) key: String,
+pub struct Issued {
+    pub certificate: String,
+    pub key: String,
 }
 
 impl Authority {
     /// Each authority needs its own name, because certificates identify their issuer by name.
-    pub(crate) fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         Self(CertifiedIssuer::self_signed(authority_params(name), KeyPair::generate().unwrap()).unwrap())
     }
 
     /// Returns an authority that this one certifies for so long from now on.
-    pub(crate) fn intermediate(&self, name: &str, lasts: Duration) -> Self {
+    pub fn intermediate(&self, name: &str, lasts: Duration) -> Self {
         let mut params = authority_params(name);
         params.not_after = (SystemTime::now() + lasts).into();
         Self(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &self.0).unwrap())
     }
 
-    pub(crate) fn pem(&self) -> String {
+    pub fn pem(&self) -> String {
         self.0.pem()
     }
 
-    pub(crate) fn issue(&self) -> Issued {
+    pub fn issue(&self) -> Issued {
         self.issue_until(4096)
     }
 
     /// Issues a certificate that expires at the start of this year.
-    pub(crate) fn issue_until(&self, year: i32) -> Issued {
+    pub fn issue_until(&self, year: i32) -> Issued {
         self.issue_with(|params| params.not_after = date_time_ymd(year, 1, 1))
     }
 
-    pub(crate) fn issue_with(&self, change: impl FnOnce(&mut CertificateParams)) -> Issued {
+    pub fn issue_with(&self, change: impl FnOnce(&mut CertificateParams)) -> Issued {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["127.0.0.1".to_owned(), "localhost".to_owned()]).unwrap();
         change(&mut params);
@@ -60,15 +60,15 @@ fn authority_params(name: &str) -> CertificateParams {
 }
 
 #[derive(Clone)]
-pub(crate) struct TlsFiles {
-    pub(crate) certificate: PathBuf,
-    pub(crate) key: PathBuf,
-    pub(crate) authorities: PathBuf,
+pub struct TlsFiles {
+    pub certificate: PathBuf,
+    pub key: PathBuf,
+    pub authorities: PathBuf,
 }
 
 impl TlsFiles {
     /// Writes the files; their names start with `name`.
-    pub(crate) fn new(directory: &Path, name: &str, issued: &Issued, trusted: &[&Authority]) -> Self {
+    pub fn new(directory: &Path, name: &str, issued: &Issued, trusted: &[&Authority]) -> Self {
         let path = |what: &str| directory.join(format!("{name}-{what}.pem"));
         let files = Self { certificate: path("certificate"), key: path("key"), authorities: path("authorities") };
         files.show(issued);
@@ -77,17 +77,17 @@ impl TlsFiles {
     }
 
     /// Replaces the certificate and its key, as a renewal does.
-    pub(crate) fn show(&self, issued: &Issued) {
+    pub fn show(&self, issued: &Issued) {
         replace(&self.certificate, &issued.certificate);
         replace(&self.key, &issued.key);
     }
 
-    pub(crate) fn trust(&self, trusted: &[&Authority]) {
+    pub fn trust(&self, trusted: &[&Authority]) {
         replace(&self.authorities, &trusted.iter().map(|authority| authority.pem()).collect::<String>());
     }
 
     /// Makes a node use these files, and its client trust the authorities `callers_trust`.
-    pub(crate) fn of(&self, launch: Launch, callers_trust: &[String]) -> Launch {
+    pub fn of(&self, launch: Launch, callers_trust: &[String]) -> Launch {
         let text = |path: &PathBuf| path.to_str().unwrap().to_owned();
         launch
             .with("CAUSEWAY_TLS_CERT_FILE", &text(&self.certificate))

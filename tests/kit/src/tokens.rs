@@ -3,16 +3,16 @@
 use std::fs;
 use std::path::Path;
 
-use super::process::causeway;
+use crate::process::causeway;
 
 /// A token and its line for the token file.
-pub(crate) struct Issued {
-    pub(crate) token: String,
-    pub(crate) line: String,
+pub struct Issued {
+    pub token: String,
+    pub line: String,
 }
 
 /// Runs `causeway token` with these arguments.
-pub(crate) fn issue(arguments: &[&str]) -> Issued {
+pub fn issue(arguments: &[&str]) -> Issued {
     let output = causeway().arg("token").args(arguments).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let printed = String::from_utf8(output.stdout).unwrap();
@@ -21,7 +21,7 @@ pub(crate) fn issue(arguments: &[&str]) -> Issued {
 }
 
 /// Writes a token file that contains exactly these tokens.
-pub(crate) fn write(path: &Path, issued: &[&Issued]) {
+pub fn write(path: &Path, issued: &[&Issued]) {
     let lines: Vec<&str> = issued.iter().map(|issued| &*issued.line).collect();
     fs::write(path, lines.join("\n")).unwrap();
 }

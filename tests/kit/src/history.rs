@@ -21,11 +21,11 @@ use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use super::api::{Answer, Api, send};
-use super::until;
+use crate::api::{Answer, Api, send};
+use crate::{build_directory, until};
 
 /// Records events with the time of one clock.
-pub(crate) struct Recorder {
+pub struct Recorder {
     began: Instant,
     events: Mutex<Vec<Event>>,
     values: AtomicU64,
@@ -33,32 +33,32 @@ pub(crate) struct Recorder {
 
 /// A causal context: the token for requests, and its content for the checker.
 #[derive(Clone, Debug)]
-pub(crate) struct Carried {
-    pub(crate) token: String,
-    pub(crate) context: Arc<Context>,
+pub struct Carried {
+    pub token: String,
+    pub context: Arc<Context>,
 }
 
 impl Recorder {
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Arc::new(Self { began: Instant::now(), events: Mutex::default(), values: AtomicU64::new(1) })
     }
 
-    pub(crate) fn now(&self) -> Micros {
+    pub fn now(&self) -> Micros {
         self.began.elapsed().as_micros() as Micros
     }
 
     /// Returns a new value, which no other write has.
-    pub(crate) fn value(&self) -> Value {
+    pub fn value(&self) -> Value {
         self.values.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Records that a node is about to go down ([`What::Down`]) or is up again ([`What::Up`]).
-    pub(crate) fn node(&self, node: NodeId, what: What) {
+    pub fn node(&self, node: NodeId, what: What) {
         self.push(|at| Event::Node(NodeEvent { at, node, what }));
     }
 
     /// Records a request that has just ended.
-    pub(crate) fn request(&self, sent: Sent, outcome: Outcome) {
+    pub fn request(&self, sent: Sent, outcome: Outcome) {
         let Sent { session, node, start, context, call } = sent;
         self.push(|end| Event::Request(Request { session, node, start, end, context, call, outcome }));
     }
@@ -70,12 +70,12 @@ impl Recorder {
         events.push(event);
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn event_count(&self) -> usize {
         self.events.lock().len()
     }
 
     /// Waits until all nodes hold the same data and have nothing to send, then records their final states.
-    pub(crate) async fn finals(&self, nodes: &[(NodeId, Api)]) {
+    pub async fn finals(&self, nodes: &[(NodeId, Api)]) {
         let equal = async || {
             let mut finals = Vec::new();
             for (node, api) in nodes {
@@ -96,7 +96,7 @@ impl Recorder {
     }
 
     /// Returns how often each outcome occurred.
-    pub(crate) fn outcomes(&self) -> BTreeMap<String, usize> {
+    pub fn outcomes(&self) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
         for event in self.events.lock().iter() {
             let Event::Request(request) = event else { continue };
@@ -112,7 +112,7 @@ impl Recorder {
     }
 
     /// Returns the acknowledged writes: dot → key → value, `None` for a delete.
-    pub(crate) fn written(&self) -> BTreeMap<causality::Dot, BTreeMap<String, Option<String>>> {
+    pub fn written(&self) -> BTreeMap<causality::Dot, BTreeMap<String, Option<String>>> {
         let mut written = BTreeMap::new();
         for event in self.events.lock().iter() {
             let Event::Request(Request { call, outcome: Outcome::Written { dot, .. }, .. }) = event else { continue };
@@ -126,12 +126,12 @@ impl Recorder {
         written
     }
 
-    pub(crate) fn report(&self) -> Report {
+    pub fn report(&self) -> Report {
         causeway_checker::check(&self.events.lock())
     }
 
     /// Panics if the history violates a guarantee. The message names the file with the history.
-    pub(crate) fn judge(&self, name: &str) {
+    pub fn judge(&self, name: &str) {
         eprintln!("{name}: {:?}", self.outcomes());
         let report = self.report();
         eprintln!("{name}: checked {:?}", report.checked);
@@ -144,8 +144,8 @@ impl Recorder {
     }
 
     /// Saves the history to a file and returns its path.
-    pub(crate) fn save(&self, name: &str) -> PathBuf {
-        let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
+    pub fn save(&self, name: &str) -> PathBuf {
+        let directory = build_directory().with_file_name("tmp");
         fs::create_dir_all(&directory).unwrap();
         let path = directory.join(format!("history-{name}-{}.jsonl", std::process::id()));
         let events = self.events.lock();
@@ -155,12 +155,12 @@ impl Recorder {
 }
 
 /// A request without an answer yet.
-pub(crate) struct Sent {
-    pub(crate) session: u32,
-    pub(crate) node: NodeId,
-    pub(crate) start: Micros,
-    pub(crate) context: Option<Arc<Context>>,
-    pub(crate) call: Call,
+pub struct Sent {
+    pub session: u32,
+    pub node: NodeId,
+    pub start: Micros,
+    pub context: Option<Arc<Context>>,
+    pub call: Call,
 }
 
 /// Returns what a node holds. Returns `None` if its state changed during the reads or a peer still lacks ops.
@@ -220,7 +220,7 @@ async fn all_keys(api: &Api) -> Option<(BTreeMap<Key, Vec<Shown>>, Arc<Context>)
 }
 
 /// Decodes a token that a node returned.
-pub(crate) fn carried(token: &str) -> Carried {
+pub fn carried(token: &str) -> Carried {
     let decoded = context::decode(token).unwrap_or_else(|error| panic!("a node gave {token}: {error}"));
     let context = Context {
         wait: vector(&decoded.wait),
@@ -270,7 +270,7 @@ fn plain(value: Option<&str>, siblings: usize) -> State {
     State { siblings, shown: value.map(|text| Shown { value: number(text), detail: None }).into_iter().collect() }
 }
 
-pub(crate) fn one_read(answer: &Answer, all: bool) -> (Outcome, Option<Carried>) {
+pub fn one_read(answer: &Answer, all: bool) -> (Outcome, Option<Carried>) {
     let state = match answer.status {
         404 if answer.body == "key not found" => plain(None, 0),
         200 if all => listed(&answer.json()),
@@ -284,7 +284,7 @@ pub(crate) fn one_read(answer: &Answer, all: bool) -> (Outcome, Option<Carried>)
 }
 
 /// Interprets an answer to `POST /read` with these keys.
-pub(crate) fn many_read(answer: &Answer, keys: &[Key], all: bool) -> (Outcome, Option<Carried>) {
+pub fn many_read(answer: &Answer, keys: &[Key], all: bool) -> (Outcome, Option<Carried>) {
     if answer.status != 200 {
         return (refused(answer), None);
     }
@@ -307,7 +307,7 @@ fn read(answer: &Answer, states: Vec<State>) -> (Outcome, Option<Carried>) {
     (Outcome::Read { states, context: carried.context.clone() }, Some(carried))
 }
 
-pub(crate) fn written(answer: &Answer) -> (Outcome, Option<Carried>) {
+pub fn written(answer: &Answer) -> (Outcome, Option<Carried>) {
     if answer.status != 200 {
         return (refused(answer), None);
     }
@@ -334,7 +334,7 @@ fn refused(answer: &Answer) -> Outcome {
 }
 
 /// Interprets a request without an answer.
-pub(crate) fn unanswered(error: &reqwest::Error) -> Outcome {
+pub fn unanswered(error: &reqwest::Error) -> Outcome {
     // Without a connection, nothing was sent. After any other error, the node may have received the request.
     if error.is_connect() { Outcome::Refused { refusal: Refusal::Unreachable } } else { Outcome::Unknown }
 }

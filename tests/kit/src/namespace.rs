@@ -29,7 +29,7 @@ const MOUNTS: Kind = Kind {
 };
 
 /// Returns `true` inside a network namespace. Outside, runs the test again in a new one and returns `false`.
-pub(crate) fn enter() -> bool {
+pub fn enter() -> bool {
     let inside = enter_one_of(&NETWORK);
     if inside {
         run("ip", &["link", "set", "lo", "up"]);
@@ -38,7 +38,7 @@ pub(crate) fn enter() -> bool {
 }
 
 /// Does the same as [`enter`] with a mount namespace.
-pub(crate) fn enter_mounts() -> bool {
+pub fn enter_mounts() -> bool {
     enter_one_of(&MOUNTS)
 }
 
@@ -77,23 +77,23 @@ fn unshare(kind: &Kind) -> Command {
 }
 
 /// An in-memory file system of a limited size, unmounted on drop. It needs a mount namespace.
-pub(crate) struct SmallDisk(PathBuf);
+pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    pub(crate) fn mount(at: &Path, bytes: u64) -> Self {
+    pub fn mount(at: &Path, bytes: u64) -> Self {
         fs::create_dir_all(at).unwrap();
         run("mount", &["-t", "tmpfs", "-o", &format!("size={bytes}"), "none", at.to_str().unwrap()]);
         Self(at.to_owned())
     }
 
-    pub(crate) fn free(&self) -> u64 {
+    pub fn free(&self) -> u64 {
         let space = rustix::fs::statvfs(&self.0).unwrap();
         space.f_bavail * space.f_frsize
     }
 
     /// Resizes the file `ballast` so that `free` bytes are left. Fewer stay if the other files are too large for that, as
     /// they may be during a compaction.
-    pub(crate) fn leave(&self, ballast: &Path, free: u64) {
+    pub fn leave(&self, ballast: &Path, free: u64) {
         let file = fs::OpenOptions::new().create(true).append(true).open(ballast).unwrap();
         for _ in 0..1_000 {
             let allocated = file.metadata().unwrap().len();
@@ -118,7 +118,7 @@ impl Drop for SmallDisk {
 }
 
 /// Drops all packets to and from the port, like `block` in docs/tutorial/partitions.md.
-pub(crate) fn block(port: u16) {
+pub fn block(port: u16) {
     for (chain, side) in [("INPUT", "--dport"), ("OUTPUT", "--sport")] {
         for protocol in ["tcp", "udp"] {
             run("iptables", &["-A", chain, "-p", protocol, side, &port.to_string(), "-j", "DROP"]);
@@ -126,7 +126,7 @@ pub(crate) fn block(port: u16) {
     }
 }
 
-pub(crate) fn heal() {
+pub fn heal() {
     run("iptables", &["-F"]);
 }
 

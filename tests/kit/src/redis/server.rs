@@ -5,18 +5,18 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::client::Client;
-use crate::support::{free_ports, until};
+use crate::redis::client::Client;
+use crate::{free_ports, until};
 
 /// An empty `redis-server` 7.0, which ends when this is dropped.
-pub(super) struct RealRedis {
-    pub(super) port: u16,
+pub struct RealRedis {
+    pub port: u16,
     process: Child,
     _directory: TempDir,
 }
 
 impl RealRedis {
-    pub(super) async fn start(options: &[&str]) -> Self {
+    pub async fn start(options: &[&str]) -> Self {
         let version = Command::new("redis-server").arg("--version").output();
         let is_known = version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0."));
         assert!(is_known, "this test needs redis-server 7.0");
@@ -31,7 +31,7 @@ impl RealRedis {
         redis
     }
 
-    pub(super) fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         Client::connect(self.port)
     }
 }

@@ -10,9 +10,9 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Map, Value as Json, json};
 use tokio::task::JoinHandle;
 
-use super::api::{Answer, Api, send};
-use super::history::{Carried, Recorder, Sent, many_read, one_read, unanswered, written};
-use super::random::Random;
+use crate::api::{Answer, Api, send};
+use crate::history::{Carried, Recorder, Sent, many_read, one_read, unanswered, written};
+use crate::random::Random;
 
 /// How long a client waits for an answer. After that, the outcome of its request is unknown.
 const GIVE_UP: Duration = Duration::from_secs(10);
@@ -23,27 +23,27 @@ const KEPT: usize = 8;
 
 /// The parameters of a load.
 #[derive(Clone)]
-pub(crate) struct Plan {
-    pub(crate) seed: u64,
-    pub(crate) sessions: u32,
+pub struct Plan {
+    pub seed: u64,
+    pub sessions: u32,
     /// The number of different keys.
-    pub(crate) keys: u64,
+    pub keys: u64,
     /// The minimum length of a value; shorter numbers get leading zeros.
-    pub(crate) value_digits: usize,
+    pub value_digits: usize,
     /// The maximum pause of a session between two requests.
-    pub(crate) think: Duration,
+    pub think: Duration,
     /// The maximum number of requests of all sessions together.
-    pub(crate) requests: usize,
-    pub(crate) nodes: Vec<(NodeId, Api)>,
+    pub requests: usize,
+    pub nodes: Vec<(NodeId, Api)>,
 }
 
-pub(crate) struct Load {
+pub struct Load {
     stop: Arc<AtomicBool>,
     sessions: Vec<JoinHandle<()>>,
 }
 
 impl Load {
-    pub(crate) fn start(plan: &Plan, recorder: &Arc<Recorder>) -> Self {
+    pub fn start(plan: &Plan, recorder: &Arc<Recorder>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let board = Arc::new(Mutex::new(Vec::new()));
         let sessions = (0..plan.sessions).map(|number| {
@@ -61,7 +61,7 @@ impl Load {
     }
 
     /// Stops the sessions and waits for their last answers.
-    pub(crate) async fn stop(self) {
+    pub async fn stop(self) {
         self.stop.store(true, Ordering::Relaxed);
         for session in self.sessions {
             session.await.unwrap();
@@ -69,7 +69,7 @@ impl Load {
     }
 }
 
-pub(crate) fn key(number: u64) -> Key {
+pub fn key(number: u64) -> Key {
     format!("key{number:03}").into()
 }
 
@@ -86,7 +86,7 @@ struct Session {
 
 impl Session {
     async fn work(mut self, stop: Arc<AtomicBool>) {
-        while !stop.load(Ordering::Relaxed) && self.recorder.len() < self.plan.requests {
+        while !stop.load(Ordering::Relaxed) && self.recorder.event_count() < self.plan.requests {
             let request = self.next();
             let (sent, answer) = request.send(&self.recorder).await;
             let (outcome, carried) = match &answer {
@@ -254,7 +254,7 @@ fn understood(call: &Call, answer: &Answer) -> (Outcome, Option<Carried>) {
 const READER: u32 = 1_000;
 
 /// Reads all keys of a load from one node and records the answer. Returns whether the node answered.
-pub(crate) async fn read_all(plan: &Plan, recorder: &Recorder, node: NodeId, api: &Api) -> bool {
+pub async fn read_all(plan: &Plan, recorder: &Recorder, node: NodeId, api: &Api) -> bool {
     let keys: Vec<Key> = (0..plan.keys).map(key).collect();
     let names: Vec<&str> = keys.iter().map(|key| &**key).collect();
     let request = api.request(Method::POST, "/read?resolve=all").header("content-type", "application/json");

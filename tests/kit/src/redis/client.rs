@@ -11,94 +11,107 @@ use redis_protocol::resp3::types::OwnedFrame as Frame3;
 use redis_protocol::{resp2, resp3};
 use serde_json::{Value, json};
 
-use crate::support::{PATIENCE, until};
+use crate::{HANG_TIMEOUT, until};
 
 /// Words that stand for other bytes, as they do in inline commands.
-pub(super) const EMPTY: &str = r#""""#;
-pub(super) const BINARY: &str = r#""\xff\x00\r\n""#;
+pub const EMPTY: &str = r#""""#;
+pub const BINARY: &str = r#""\xff\x00\r\n""#;
 
-pub(crate) struct Client<S = TcpStream> {
-    pub(super) stream: S,
+pub struct Client<S = TcpStream> {
+    pub stream: S,
     received: Vec<u8>,
 }
 
 impl Client {
-    pub(crate) fn connect(port: u16) -> Self {
+    pub fn connect(port: u16) -> Self {
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(HANG_TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Self::over(stream)
     }
 }
 
 impl<S: Read + Write> Client<S> {
-    pub(super) fn over(stream: S) -> Self {
+    pub fn over(stream: S) -> Self {
         Self { stream, received: Vec::new() }
     }
 
     /// Sends commands at once, and returns their replies.
     #[track_caller]
-    pub(crate) fn pipeline(&mut self, commands: &str) -> Vec<Value> {
+    pub fn pipeline(&mut self, commands: &str) -> Vec<Value> {
         self.send(&encode(commands));
         commands.split("; ").map(|_| self.reply()).collect()
     }
 
     /// Sends one command whose words are any bytes, and returns its reply.
-    pub(super) fn ask(&mut self, words: &[&[u8]]) -> Value {
+    pub fn ask(&mut self, words: &[&[u8]]) -> Value {
         self.send(&encode_words(words.iter().map(|word| word.to_vec())));
         self.reply()
     }
 
     /// Sends commands that must succeed, and returns the last reply.
     #[track_caller]
-    pub(crate) fn call(&mut self, commands: &str) -> Value {
+    pub fn call(&mut self, commands: &str) -> Value {
         let mut replies = self.pipeline(commands);
         assert!(!replies.iter().any(is_error), "{commands:.200}: {replies:?}");
         replies.pop().unwrap()
     }
 
     #[track_caller]
-    pub(crate) fn expect(&mut self, commands: &str, replies: Value) {
+    pub fn expect(&mut self, commands: &str, replies: Value) {
         assert_eq!(Value::from(self.pipeline(commands)), replies, "{commands:.200}");
     }
 
     /// Expects that the last command gets an error with this text in it.
     #[track_caller]
-    pub(crate) fn expect_error(&mut self, commands: &str, text: &str) {
+    pub fn expect_error(&mut self, commands: &str, text: &str) {
         assert_error(&self.pipeline(commands).pop().unwrap(), text);
     }
 
     /// Returns the node's cluster time in milliseconds.
-    pub(crate) fn time_ms(&mut self) -> u64 {
+    pub fn time_ms(&mut self) -> u64 {
         let time = self.call("TIME");
         let [seconds, micros] = [0, 1].map(|at| time[at].as_str().unwrap().parse::<u64>().unwrap());
         seconds * 1_000 + micros / 1_000
     }
 
     /// Waits until the node's cluster time is later than this.
-    pub(crate) async fn until_after(&mut self, time_ms: u64) {
+    pub async fn until_after(&mut self, time_ms: u64) {
         until(async || (self.time_ms() > time_ms).then_some(()), async || format!("{time_ms} does not pass")).await;
     }
 
     /// Sends a command for each thousand of the arguments.
-    pub(crate) fn call_in_batches(&mut self, command: &str, arguments: impl IntoIterator<Item = String>) {
+    pub fn call_in_batches(&mut self, command: &str, arguments: impl IntoIterator<Item = String>) {
         for batch in Vec::from_iter(arguments).chunks(1_000) {
             self.call(&format!("{command} {}", batch.join(" ")));
         }
     }
 
-    pub(crate) fn send(&mut self, bytes: &[u8]) {
+    /// Runs a script without keys or arguments.
+    pub fn script(&mut self, source: &str) -> Value {
+        self.ask(&[b"EVAL", source.as_bytes(), b"0"])
+    }
+
+    /// Returns the command that runs the script, for a pipeline.
+    #[track_caller]
+    pub fn loaded(&mut self, source: &str) -> String {
+        let sha = self.ask(&[b"SCRIPT", b"LOAD", source.as_bytes()]);
+        assert!(sha.as_str().is_some_and(|sha| sha.len() == 40), "{sha}");
+        format!("EVALSHA {} 0", sha.as_str().unwrap())
+    }
+
+    pub fn send(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).unwrap();
     }
 
     #[track_caller]
-    pub(crate) fn reply(&mut self) -> Value {
+    pub fn reply(&mut self) -> Value {
         self.next_reply().expect("the server closed the connection")
     }
 
     /// Returns `None` if the server has closed the connection.
-    pub(crate) fn next_reply(&mut self) -> Option<Value> {
+    pub fn next_reply(&mut self) -> Option<Value> {
         let mut chunk = [0; 16 << 10];
         loop {
             if let Some((reply, length)) = decode(&self.received) {
@@ -116,20 +129,20 @@ impl<S: Read + Write> Client<S> {
 
 /// Returns the items of an array of strings.
 #[track_caller]
-pub(crate) fn strings(reply: &Value) -> Vec<String> {
+pub fn strings(reply: &Value) -> Vec<String> {
     serde_json::from_value(reply.clone()).unwrap()
 }
 
-pub(crate) fn is_error(reply: &Value) -> bool {
+pub fn is_error(reply: &Value) -> bool {
     reply.as_str().is_some_and(|text| matches!(text.as_bytes(), [b'-', b'A'..=b'Z', ..]))
 }
 
 #[track_caller]
-pub(super) fn assert_error(reply: &Value, text: &str) {
+pub fn assert_error(reply: &Value, text: &str) {
     assert!(is_error(reply) && reply.to_string().contains(text), "no '{text}' in {:.200}", reply.to_string());
 }
 
-pub(crate) fn encode(commands: &str) -> Vec<u8> {
+pub fn encode(commands: &str) -> Vec<u8> {
     let word = |word: &str| match word {
         EMPTY => Vec::new(),
         BINARY => b"\xff\0\r\n".to_vec(),
@@ -138,7 +151,7 @@ pub(crate) fn encode(commands: &str) -> Vec<u8> {
     commands.split("; ").map(|command| encode_words(command.split(' ').map(word))).collect::<Vec<_>>().concat()
 }
 
-pub(super) fn encode_words(words: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+pub fn encode_words(words: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let frame = Frame2::Array(words.map(Frame2::BulkString).collect());
     let mut bytes = vec![0; frame.encode_len(false)];
     resp2::encode::encode(&mut bytes, &frame, false).unwrap();

@@ -8,22 +8,22 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use serde_json::{Map, Value};
 
 #[derive(Debug)]
-pub(crate) struct Document(Value);
+pub struct Document(Value);
 
 impl Document {
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         Self(serde_json::from_str(text).unwrap())
     }
 
     /// Returns each path with its documented methods.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = (&String, Vec<String>)> {
+    pub fn paths(&self) -> impl Iterator<Item = (&String, Vec<String>)> {
         let paths = self.0["paths"].as_object().unwrap().iter();
         paths.map(|(path, item)| (path, item.as_object().unwrap().keys().map(|name| name.to_uppercase()).collect()))
     }
 
     /// Returns the calls whose path has no variable parts: method, path, and the required parameters as the start of a
     /// query.
-    pub(crate) fn calls(&self) -> Vec<(String, String, String)> {
+    pub fn calls(&self) -> Vec<(String, String, String)> {
         let mut calls = Vec::new();
         for (path, methods) in self.paths().filter(|(path, _)| !path.contains('{')) {
             for method in methods {
@@ -36,7 +36,7 @@ impl Document {
     }
 
     /// Returns the name of a query parameter of a call, if it has any.
-    pub(crate) fn parameter(&self, method: &str, path: &str) -> Option<&str> {
+    pub fn parameter(&self, method: &str, path: &str) -> Option<&str> {
         self.parameters(method, path).find(|parameter| parameter["in"] == "query").map(|found| text(&found["name"]))
     }
 
@@ -45,7 +45,7 @@ impl Document {
     }
 
     /// Returns whether the document lists this type of `400` problem for a call.
-    pub(crate) fn refuses(&self, method: &str, path: &str, kind: &str) -> bool {
+    pub fn refuses(&self, method: &str, path: &str, kind: &str) -> bool {
         let content = &self.operation(method, path).unwrap()["responses"]["400"]["content"];
         let schema = &content["application/problem+json"]["schema"];
         let choices = schema["oneOf"].as_array().cloned().unwrap_or_else(|| vec![schema.clone()]);
@@ -55,14 +55,7 @@ impl Document {
 
     /// Panics unless the answer matches the document. Ignores paths and methods that are not in the document: the
     /// router's own tests cover them.
-    pub(crate) fn check(
-        &self,
-        method: &str,
-        path: &str,
-        status: u16,
-        header: impl Fn(&str) -> Option<String>,
-        body: &str,
-    ) {
+    pub fn check(&self, method: &str, path: &str, status: u16, header: impl Fn(&str) -> Option<String>, body: &str) {
         let Some(operation) = self.operation(method, path) else { return };
         let call = format!("{method} {path}: {status} {body}");
         let answer = operation["responses"].get(status.to_string());

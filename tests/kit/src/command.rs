@@ -1,0 +1,61 @@
+//! Commands that run to their end, and their output.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use crate::process::causeway;
+
+/// The result of a command.
+#[derive(Debug)]
+pub struct Run {
+    pub code: Option<i32>,
+    pub out: String,
+    pub err: String,
+}
+
+impl Run {
+    pub fn of(mut command: Command, input: &[u8]) -> Self {
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        // A command that does not read its input has closed it.
+        let _ = child.stdin.take().unwrap().write_all(input);
+        let output = child.wait_with_output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        let run = Self { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) };
+        assert!(!run.out.contains('\u{1b}') && !run.err.contains('\u{1b}'), "it is no terminal: {run:?}");
+        run
+    }
+
+    /// The output of a command that succeeded without any message.
+    #[track_caller]
+    pub fn printed(self) -> String {
+        assert_eq!((self.code, &*self.err), (Some(0), ""), "{self:?}");
+        self.out
+    }
+
+    /// The only line that the command printed. It says why the command ended with this code.
+    #[track_caller]
+    pub fn failed(self, code: i32) -> String {
+        assert_eq!((self.code, &*self.out), (Some(code), ""), "{self:?}");
+        assert!(self.err.starts_with("causeway: ") && self.err.lines().count() == 1, "{self:?}");
+        self.err
+    }
+}
+
+/// Runs `causeway` with these arguments.
+pub fn run(arguments: &[&str]) -> Run {
+    run_with(arguments, b"")
+}
+
+/// Runs `causeway` with these arguments and this input.
+pub fn run_with(arguments: &[&str], input: &[u8]) -> Run {
+    let mut command = causeway();
+    command.args(arguments);
+    Run::of(command, input)
+}
+
+/// Runs a command for the node at this port.
+pub fn ask(port: u16, arguments: &[&str]) -> Run {
+    let mut command = causeway();
+    command.args(arguments).args(["--node", &port.to_string()]);
+    Run::of(command, b"")
+}

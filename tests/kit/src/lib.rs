@@ -1,0 +1,103 @@
+//! The kit for all tests and benchmarks that run processes.
+//!
+//! | subject | modules |
+//! |---|---|
+//! | nodes and commands of the real binary | [`process`], [`cluster`], [`command`] |
+//! | clients | [`api`], [`sse`], [`redis`] |
+//! | faults | [`link`], [`clocks`], [`namespace`] |
+//! | credentials | [`authority`], [`tokens`] |
+//! | judges of what nodes answer and export | [`document`], [`load`], [`history`], [`otlp`] |
+//!
+//! A function panics if it fails, and says why. The kit sees a node from outside: of the product's crates it uses only
+//! the protocol, to decode contexts.
+#![allow(clippy::unwrap_used)]
+
+pub mod api;
+pub mod authority;
+pub mod clocks;
+pub mod cluster;
+pub mod command;
+pub mod document;
+pub mod history;
+pub mod link;
+pub mod load;
+pub mod namespace;
+pub mod otlp;
+pub mod process;
+pub mod random;
+pub mod redis;
+pub mod sse;
+pub mod tokens;
+
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+/// The time after which a test gives up on anything that hangs. No test measures speed with it.
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Waits until `condition` returns a value. After [`HANG_TIMEOUT`], panics with the text of `describe`.
+pub async fn until<T>(condition: impl AsyncFnMut() -> Option<T>, describe: impl AsyncFnOnce() -> String) -> T {
+    until_within(HANG_TIMEOUT, condition, describe).await
+}
+
+/// Does the same as [`until`], for something that takes long even if nothing hangs.
+pub async fn until_within<T>(
+    timeout: Duration,
+    mut condition: impl AsyncFnMut() -> Option<T>,
+    describe: impl AsyncFnOnce() -> String,
+) -> T {
+    let began = Instant::now();
+    while began.elapsed() < timeout {
+        if let Some(value) = condition().await {
+            return value;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("gave up after {timeout:?}: {}", describe().await)
+}
+
+pub fn free_ports<const N: usize>() -> [u16; N] {
+    std::array::from_fn(|_| free_port())
+}
+
+/// Returns a free port that no other test gets, in any process. It is below the system's ephemeral ports: a connection
+/// of another test could take one of those before the node listens on it.
+pub fn free_port() -> u16 {
+    const BLOCK: u16 = 50;
+    static RESERVED: Mutex<Range<u16>> = Mutex::new(0..0);
+    // A process owns a block of TCP ports as long as it holds the UDP port with the block's first number.
+    let reserve = |first: &u16| UdpSocket::bind((Ipv4Addr::LOCALHOST, *first)).map(std::mem::forget).is_ok();
+    let mut reserved = RESERVED.lock().unwrap();
+    loop {
+        if let Some(port) = reserved.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()) {
+            return port;
+        }
+        let first = (20_000..30_000).step_by(BLOCK.into()).find(reserve).expect("a free block of ports");
+        *reserved = first..first + BLOCK;
+    }
+}
+
+/// Returns a variable that a step of `tests/run` sets for the tests that it selects.
+pub fn setting(name: &str) -> String {
+    std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set: run this test with tests/run"))
+}
+
+/// Returns the revision that the tested binary names. Only the static binary has one.
+pub fn revision() -> Option<String> {
+    std::env::var("CAUSEWAY_TEST_REVISION").ok().filter(|revision| revision != "unknown")
+}
+
+/// Scales a size of a long test by `CAUSEWAY_TEST_PERCENT`, for a quick trial.
+pub fn scaled(size: usize) -> usize {
+    let percent = std::env::var("CAUSEWAY_TEST_PERCENT").map_or(100, |percent| percent.parse().unwrap());
+    size * percent / 100
+}
+
+/// Returns the directory in which cargo has built the running program and the node, such as `target/debug`.
+pub fn build_directory() -> PathBuf {
+    let program = std::env::current_exe().unwrap();
+    program.ancestors().skip(1).find(|directory| !directory.ends_with("deps")).unwrap().to_owned()
+}
