@@ -17,7 +17,9 @@ use causeway_cli::config::{self, Arguments, Config, ConfigProblem, ConfigSources
 use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::secrets;
-use causeway_node::{AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode};
+use causeway_node::{
+    AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired, keep_sweeping,
+};
 use causeway_observability::metrics::{self, MetricsOptions, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
@@ -159,8 +161,8 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     telemetry.attach(running.handle.clone());
     metrics.attach(&registry, running.handle.clone(), metrics_options(&config));
     tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, running.handle.clone())));
-    tokio::spawn(watched("the removal of expired values", running.handle.clone().keep_removing_expired()));
-    tokio::spawn(watched("the sweep of removed elements", running.handle.clone().keep_sweeping()));
+    tokio::spawn(watched("the removal of expired values", keep_removing_expired(running.handle.clone())));
+    tokio::spawn(watched("the sweep of removed elements", keep_sweeping(running.handle.clone())));
     let listeners = bind(&config).await?;
     let urls = config.peers.iter().map(|peer| peer.url.clone()).collect();
     let (orders, report_requests) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
@@ -170,7 +172,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let (clients, _watching_tokens) = secrets::start_tokens(config.tokens.clone(), &registry);
     let (files, material) = config.tls.clone();
     let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
-    let roles = running.handle.role_report().takes_part().then(start_role_thread).transpose()?;
+    let roles = running.handle.roles().report().takes_part().then(start_role_thread).transpose()?;
     let role_runtime = roles.as_ref().and_then(|express| express.workers.runtimes().next());
     let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), role_runtime, ..sender_options(&config) };
     let (stop, _) = watch::channel(false);
@@ -271,10 +273,10 @@ fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNod
     let running = running.map_err(system("can't start the node's threads"))?;
     let address = |(host, port)| causeway_node::ClientAddress { host, port };
     if let Some(redis) = config.redis_advertise.clone() {
-        running.handle.advertise(address(redis), config.sentinel_advertise.clone().map(address));
+        running.handle.roles().advertise(address(redis), config.sentinel_advertise.clone().map(address));
     }
     if let Some(settings) = config.ordered {
-        running.handle.order(settings, getrandom::u64()?);
+        running.handle.ordering().enable(settings, getrandom::u64()?);
     }
     Ok(running)
 }
@@ -351,7 +353,7 @@ async fn finish(
 
 /// Stops accepting requests, waits for those in progress, then stops the node after its last commit.
 async fn stop_node(running: RunningNode, servers: Vec<ListenerTask>, stop: watch::Sender<bool>) -> bool {
-    running.handle.resign().await;
+    running.handle.ordering().resign().await;
     stop.send_replace(true);
     let stopped = join_all(servers).await;
     let cut: usize = stopped.iter().map(|stopped| stopped.as_ref().map_or(1, |stopped| stopped.cut)).sum();

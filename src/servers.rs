@@ -144,13 +144,13 @@ pub(super) fn serve(
             servers.push(tokio::spawn(watched("the Sentinel port", serving)));
         }
         let options = options("redis", tls.clients(), connections);
-        node.set_event_flags(config.event_flags, |_| true);
-        tokio::spawn(watched("the announcer of expired keys", node.clone().keep_announcing_expired()));
+        node.events().set_flags(config.event_flags, |_| true);
+        tokio::spawn(watched("the announcer of expired keys", node.events().clone().keep_announcing_expired()));
         let server = RedisServer::new(node.clone(), redis, &options);
         tokio::spawn(watched("the announcer of the Redis port", server.clone().keep_announcing()));
         // Connections wait for the count, so that their first `INFO` has it.
         let serving = listen::serve_protocol(listener, server, options, shutdown());
-        servers.push(tokio::spawn(watched("the Redis port", node.clone().start_counting_keys().then(|()| serving))));
+        servers.push(tokio::spawn(watched("the Redis port", node.key_counter().clone().start().then(|()| serving))));
     }
     let options = ListenOptions { express, ..options("clients", tls.clients(), http_connections) };
     servers

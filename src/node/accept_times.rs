@@ -77,12 +77,12 @@ mod tests {
     const ORIGIN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
 
     /// Records and returns times as milliseconds since `start`.
-    struct Noted {
+    struct TimedWrites {
         accepted: AcceptTimes,
         start: Instant,
     }
 
-    impl Noted {
+    impl TimedWrites {
         fn new() -> Self {
             Self { accepted: AcceptTimes::default(), start: Instant::now() }
         }
@@ -100,29 +100,29 @@ mod tests {
 
     #[test]
     fn accept_times_are_found_by_op_range() {
-        let mut noted = Noted::new();
-        assert_eq!(noted.of(1, 9), []);
+        let mut writes = TimedWrites::new();
+        assert_eq!(writes.of(1, 9), []);
         for (counter, at) in [(1, 10), (2, 10), (3, 12), (4, 20), (5, 20)] {
-            noted.note(ORIGIN.dot(counter), at);
+            writes.note(ORIGIN.dot(counter), at);
         }
-        assert_eq!(noted.of(1, 5), [(10, 2), (12, 1), (20, 2)]);
-        assert_eq!(noted.of(2, 4), [(10, 1), (12, 1), (20, 1)]);
-        assert_eq!(noted.of(5, 9), [(20, 1)], "not those that are still to come");
+        assert_eq!(writes.of(1, 5), [(10, 2), (12, 1), (20, 2)]);
+        assert_eq!(writes.of(2, 4), [(10, 1), (12, 1), (20, 1)]);
+        assert_eq!(writes.of(5, 9), [(20, 1)], "not those that are still to come");
         let other = Origin { incarnation: Incarnation(8), ..ORIGIN };
-        assert_eq!(noted.accepted.of(OpRange { origin: other, first: 1, last: 5 }).count(), 0);
-        noted.note(other.dot(1), 30);
-        assert_eq!(noted.of(1, 5), []);
+        assert_eq!(writes.accepted.of(OpRange { origin: other, first: 1, last: 5 }).count(), 0);
+        writes.note(other.dot(1), 30);
+        assert_eq!(writes.of(1, 5), []);
     }
 
     #[test]
     fn accept_times_count_all_ops_in_bounded_memory() {
-        let mut noted = Noted::new();
+        let mut writes = TimedWrites::new();
         let ops = 10 * MAX_GROUPS as u64;
-        (1..=ops).for_each(|counter| noted.note(ORIGIN.dot(counter), counter));
-        assert!(noted.accepted.groups.len() <= MAX_GROUPS);
-        let found = noted.of(1, ops);
+        (1..=ops).for_each(|counter| writes.note(ORIGIN.dot(counter), counter));
+        assert!(writes.accepted.groups.len() <= MAX_GROUPS);
+        let found = writes.of(1, ops);
         assert_eq!(found.iter().map(|(_, count)| count).sum::<u64>(), ops);
         assert_eq!(found.first().map(|(at, _)| *at), Some(1));
-        assert_eq!(noted.of(ops, ops), [(ops, 1)], "the newest is known exactly");
+        assert_eq!(writes.of(ops, ops), [(ops, 1)], "the newest is known exactly");
     }
 }

@@ -147,7 +147,8 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.admission.requests.fetch_sub(1, Relaxed);
+        let before = self.admission.requests.fetch_sub(1, Relaxed);
+        debug_assert!(before > 0, "each permit was counted");
     }
 }
 

@@ -13,17 +13,9 @@
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{Input, LinkView, MonoMs, Statement, View};
 use tokio::sync::watch;
-use tokio::time::timeout;
-
-use super::NodeHandle;
-
-/// How long after the start requests wait for the peers.
-const START_WAIT: Duration = Duration::from_secs(2);
 
 /// A peer that pushes nothing for this long can't reach this node. A peer aborts a stalled push after 2 s.
 const SILENCE_MS: u64 = 5_000;
@@ -55,7 +47,14 @@ impl CatchUp {
      of the other nodes and restart them, or let them reach its port"
 )]
 pub struct StalledJoin {
-    peer: NodeId,
+    pub(super) peer: NodeId,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct CatchUpStatus {
+    pub(super) state: CatchUp,
+    /// Whether the node had never caught up before this start.
+    pub(super) is_new: bool,
 }
 
 /// What is known of one peer since the start.
@@ -69,21 +68,21 @@ enum PeerTarget {
 /// Follows the owner's inputs and views, and publishes the node's [`CatchUp`].
 pub(super) struct CatchUpTracker {
     own: NodeId,
-    is_new: bool,
     has_joined: bool,
     /// One for each link; empty once the node has caught up.
     targets: Vec<PeerTarget>,
-    state: watch::Sender<CatchUp>,
+    status: watch::Sender<CatchUpStatus>,
 }
 
 impl CatchUpTracker {
     pub(super) fn new(own: NodeId, peers: usize, is_new: bool) -> Self {
-        let state = watch::Sender::new(if peers == 0 { CatchUp::Done } else { CatchUp::UnderWay });
-        Self { own, is_new, has_joined: false, targets: vec![PeerTarget::Unanswered; peers], state }
+        let state = if peers == 0 { CatchUp::Done } else { CatchUp::UnderWay };
+        let status = watch::Sender::new(CatchUpStatus { state, is_new });
+        Self { own, has_joined: false, targets: vec![PeerTarget::Unanswered; peers], status }
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<CatchUp> {
-        self.state.subscribe()
+    pub(super) fn subscribe(&self) -> watch::Receiver<CatchUpStatus> {
+        self.status.subscribe()
     }
 
     /// Returns `true` once, when a new node has caught up with a peer.
@@ -136,15 +135,16 @@ impl CatchUpTracker {
                 *target = PeerTarget::Reached { was_empty: statement.vector.is_empty() };
             }
         }
-        let state = self.state_at(now, &view.links);
+        let is_new = self.status.borrow().is_new;
+        let state = self.state_at(now, &view.links, is_new);
         if state == CatchUp::Done {
             self.targets.clear();
-            self.has_joined = self.is_new;
+            self.has_joined = is_new;
         }
-        if self.state.send_if_modified(|before| std::mem::replace(before, state) != state) {
+        if self.status.send_if_modified(|before| std::mem::replace(&mut before.state, state) != state) {
             match state {
                 CatchUp::UnderWay => tracing::info!("this node is catching up with its peers"),
-                CatchUp::Stalled(peer) if self.is_new => tracing::warn!("{}", StalledJoin { peer }),
+                CatchUp::Stalled(peer) if is_new => tracing::warn!("{}", StalledJoin { peer }),
                 CatchUp::Stalled(peer) => {
                     tracing::warn!("this node can't catch up: node {peer} answers, but sends nothing");
                 }
@@ -154,7 +154,7 @@ impl CatchUpTracker {
         }
     }
 
-    fn state_at(&self, now: MonoMs, links: &[LinkView]) -> CatchUp {
+    fn state_at(&self, now: MonoMs, links: &[LinkView], is_new: bool) -> CatchUp {
         let (mut stalling_peer, mut has_reached_one) = (None, false);
         let has_reached_all = self.targets.iter().all(|target| matches!(target, PeerTarget::Reached { .. }));
         for (target, link) in self.targets.iter().zip(links) {
@@ -163,13 +163,13 @@ impl CatchUpTracker {
                 PeerTarget::Unanswered if is_away => {}
                 PeerTarget::Awaited { statement, last_push, last_answer } if now.since(*last_push) >= SILENCE_MS => {
                     // The peer may be restarting to list this node.
-                    let may_return = self.is_new && now.since(*last_answer) < SILENCE_MS;
+                    let may_return = is_new && now.since(*last_answer) < SILENCE_MS;
                     if !is_away || may_return {
                         stalling_peer = stalling_peer.or(Some(statement.node));
                     }
                 }
                 PeerTarget::Unanswered | PeerTarget::Awaited { .. } => return CatchUp::UnderWay,
-                PeerTarget::Reached { was_empty: true } if self.is_new && !has_reached_all => {}
+                PeerTarget::Reached { was_empty: true } if is_new && !has_reached_all => {}
                 PeerTarget::Reached { .. } => has_reached_one = true,
             }
         }
@@ -178,41 +178,5 @@ impl CatchUpTracker {
             None if has_reached_one => CatchUp::Done,
             None => CatchUp::CutOff,
         }
-    }
-}
-
-impl NodeHandle {
-    pub fn catch_up(&self) -> CatchUp {
-        *self.shared.catch_up.borrow()
-    }
-
-    /// Whether this node is new, and may lack ops of a peer that answers.
-    pub(super) fn is_joining(&self) -> bool {
-        self.shared.began_new && self.catch_up().is_behind()
-    }
-
-    pub fn check_join(&self) -> Result<(), StalledJoin> {
-        match self.catch_up() {
-            CatchUp::Stalled(peer) if self.shared.began_new => Err(StalledJoin { peer }),
-            _ => Ok(()),
-        }
-    }
-
-    /// Whether reads may lack older writes of a peer: after the start, or during any state transfer to this node.
-    pub fn expects_older_writes(&self) -> bool {
-        self.catch_up().is_behind() || self.is_receiving_state()
-    }
-
-    /// Waits while the node is catching up, but only during the first 2 s after its start.
-    pub async fn wait_for_catch_up(&self) {
-        let Some(left) = self.start_wait_left() else { return };
-        let mut state = self.shared.catch_up.clone();
-        // After the time limit, and on a node that has ended, the request goes on with what the node has.
-        let _ = timeout(left, state.wait_for(|state| *state != CatchUp::UnderWay)).await;
-    }
-
-    /// Returns how much longer requests may wait for the peers.
-    pub(super) fn start_wait_left(&self) -> Option<Duration> {
-        START_WAIT.checked_sub(self.shared.epoch.elapsed())
     }
 }

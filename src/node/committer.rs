@@ -43,7 +43,7 @@ impl Committer {
         match work {
             Work::Commit { batch, checkpoint } => {
                 let began = Instant::now();
-                let outcome = attempt(|| self.events.commit(&*self.storage, &batch, &checkpoint));
+                let outcome = attempt(|| self.events.commit(&batch, &checkpoint));
                 if outcome.is_ok() {
                     self.observer.committed(batch.len(), began.elapsed());
                 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
-use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
-use parking_lot::{Mutex, MutexGuard};
+use causeway_protocol::replica::{LinkId, OpRange, View};
+use parking_lot::Mutex;
 
-use super::handle::NodeHandle;
+use super::contacts::Contacts;
+use super::views::Views;
 use super::wall_now;
 
 /// This node takes no client writes because it is being drained. Nothing changed.
@@ -63,7 +64,8 @@ pub(super) struct OpenWrite(Arc<WriteGate>);
 
 impl Drop for OpenWrite {
     fn drop(&mut self) {
-        self.0.writes.fetch_sub(1, Ordering::SeqCst);
+        let before = self.0.writes.fetch_sub(1, Ordering::SeqCst);
+        debug_assert!(before > 0, "each open write was counted");
     }
 }
 
@@ -71,73 +73,58 @@ impl WriteGate {
     pub(super) fn enter(self: &Arc<Self>) -> Result<OpenWrite, Draining> {
         // The first check is before the count: a client that is refused again and again must not look like a write
         // under way.
-        if self.closed.load(Ordering::SeqCst) {
+        if self.is_closed() {
             return Err(Draining);
         }
         self.writes.fetch_add(1, Ordering::SeqCst);
         let entered = OpenWrite(self.clone());
         // The second check is after the count: if no write is counted once the gate is closed, none can follow.
-        match self.closed.load(Ordering::SeqCst) {
+        match self.is_closed() {
             true => Err(Draining),
             false => Ok(entered),
         }
     }
 
-    fn began(&self) -> MutexGuard<'_, Option<DrainStart>> {
-        self.began.lock()
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
     }
-}
 
-impl NodeHandle {
-    /// Begins or ends the draining of this node. Beginning again extends it to what the node has now.
-    pub fn set_draining(&self, draining: bool) {
-        let gate = &self.shared.gate;
-        let mut began = gate.began();
-        gate.closed.store(draining, Ordering::SeqCst);
+    pub(super) fn set_closed(&self, is_closed: bool) {
+        let mut began = self.began.lock();
+        self.closed.store(is_closed, Ordering::SeqCst);
         let since = began.take().map_or_else(wall_now, |before| before.since);
-        *began = draining.then_some(DrainStart { since, all: None });
-        self.choose_roles(|_| {});
+        *began = is_closed.then_some(DrainStart { since, all: None });
     }
 
-    pub fn is_draining(&self) -> bool {
-        self.shared.gate.closed.load(Ordering::SeqCst)
-    }
-
-    /// The progress of draining; `None` if this node is not being drained.
-    pub fn drain(&self) -> Option<DrainProgress> {
-        let gate = &self.shared.gate;
-        let mut began = gate.began();
+    /// Returns `None` if the gate is open.
+    pub(super) fn progress(&self, views: &Views, addresses: &[String], contacts: &Contacts) -> Option<DrainProgress> {
+        let mut began = self.began.lock();
         let DrainStart { since, all } = began.as_mut()?;
-        let writes_under_way = gate.writes.load(Ordering::SeqCst);
+        let writes_under_way = self.writes.load(Ordering::SeqCst);
         // The view is read after the count, so it includes all writes answered by then.
-        let view = self.view();
-        let behind = match (&*all, writes_under_way) {
-            (None, 0) => self.behind(&view, all.insert(view.vector.clone())),
-            (None, _) => self.behind(&view, &view.vector),
-            (Some(all), _) => self.behind(&view, all),
-        };
+        let view = views.latest().clone();
+        if writes_under_way == 0 {
+            all.get_or_insert_with(|| view.vector.clone());
+        }
+        let behind = peers_behind(&view, all.as_ref().unwrap_or(&view.vector), addresses, contacts);
         let done = writes_under_way == 0 && behind.is_empty() && !view.links.is_empty();
         Some(DrainProgress { since: *since, writes_under_way, behind, done })
     }
+}
 
-    fn behind(&self, view: &View, all: &VersionVector) -> Vec<PeerBehind> {
-        let behind = view.links.iter().enumerate().filter_map(|(index, link)| {
-            let lacks = view.lacks_of(link, all);
-            let has_all = link.vector.is_some() && lacks.is_empty();
-            // A peer that is away may have lost its disk since its last statement.
-            let is_heard = link.away_since.is_none();
-            (!has_all || !is_heard).then(|| self.behind_of(link, index, &lacks))
-        });
-        behind.collect()
-    }
-
-    fn behind_of(&self, link: &LinkView, index: usize, lacks: &[OpRange]) -> PeerBehind {
-        PeerBehind {
+fn peers_behind(view: &View, all: &VersionVector, addresses: &[String], contacts: &Contacts) -> Vec<PeerBehind> {
+    let behind = view.links.iter().enumerate().filter_map(|(index, link)| {
+        let lacks = view.lacks_of(link, all);
+        let has_all = link.vector.is_some() && lacks.is_empty();
+        // A peer that is away may have lost its disk since its last statement.
+        let is_heard = link.away_since.is_none();
+        (!has_all || !is_heard).then(|| PeerBehind {
             node: link.node,
-            address: self.members().addresses.get(index).cloned().unwrap_or_default(),
+            address: addresses.get(index).cloned().unwrap_or_default(),
             ops: link.vector.as_ref().map(|_| lacks.iter().map(OpRange::count).sum()),
             away_since: link.away_since,
-            why: link.away_since.and_then(|_| self.failure(LinkId(index))),
-        }
-    }
+            why: link.away_since.and_then(|_| contacts.failure(LinkId(index))),
+        })
+    });
+    behind.collect()
 }

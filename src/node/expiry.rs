@@ -1,15 +1,12 @@
-//! Cluster time for readers, and the task that removes expired values. The task only finds the records; the replica checks
+//! The task that removes expired values. The task only finds the records; the replica checks
 //! each again. A removal is a write like any other, so it pauses while the node is drained or overloaded. Like every
 //! delete, it may use the disk reserve.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
-use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Write, WriteError};
-use causeway_protocol::types::{Change, DueGarbage, Horizon, Key, MinProtocol, Name, NameRange, Unreadable};
-use causeway_storage::Storage;
+use causeway_protocol::types::{Change, DueGarbage, Horizon, Key, KeyStates, Name, NameRange, Unreadable};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -29,7 +26,7 @@ const MAX_READ_BYTES: usize = 16 << 20;
 /// Each op is found in a new snapshot. One snapshot for the whole search would keep every table that compaction replaces
 /// meanwhile, and writes would wait while the store deletes them all at the end.
 struct GarbageSearch {
-    storage: Arc<dyn Storage>,
+    node: NodeHandle,
     horizon: Horizon,
     keys: VecDeque<Key>,
     /// What was due when the search of the first key began, and the elements that are not searched yet. A clearing that
@@ -40,16 +37,16 @@ struct GarbageSearch {
 impl GarbageSearch {
     /// Returns the changes of the next op.
     fn next_changes(&mut self) -> Result<Vec<(Key, Change)>, Unreadable> {
+        let storage = self.node.disk();
         let mut changes = Vec::new();
         let (mut elements, mut bytes, mut read_bytes) = (0, 0, 0);
         while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
             let (garbage, rest) = match self.begun.take() {
                 Some(begun) => begun,
-                None => (self.storage.siblings(&key)?.garbage(self.horizon), NameRange::all()),
+                None => (storage.siblings(&key)?.garbage(self.horizon), NameRange::all()),
             };
             let mut names: Vec<Name> = Vec::new();
-            for record in garbage.concerns_elements().then(|| self.storage.elements(&key, &rest)).into_iter().flatten()
-            {
+            for record in garbage.concerns_elements().then(|| storage.elements(&key, &rest)).into_iter().flatten() {
                 let (name, record) = record?;
                 if !garbage.has(&name, &record) {
                     continue;
@@ -71,53 +68,45 @@ impl GarbageSearch {
     }
 }
 
-impl NodeHandle {
-    /// Returns the time by which values expire; see [`Siblings::show`](causeway_protocol::types::Siblings::show).
-    pub fn cluster_time(&self) -> WallMs {
-        self.shared.view.borrow().time.at(self.mono_time())
+/// Removes expired values whenever they are due. Never returns.
+pub async fn keep_removing_expired(node: NodeHandle) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        while remove_expired(&node).await {}
     }
+}
 
-    /// Removes expired values whenever they are due. Never returns.
-    pub async fn keep_removing_expired(self) {
-        loop {
-            sleep(CHECK_INTERVAL).await;
-            while self.remove_expired().await {}
-        }
-    }
-
-    /// Removes the garbage of one batch of keys. Returns whether more may be due.
-    async fn remove_expired(&self) -> bool {
-        let node = self.clone();
-        // The store notes a damaged record, and the owner logs it.
-        let Ok(Ok(Some(mut search))) = spawn_blocking(move || node.begin_search()).await else { return false };
-        let (is_full, mut has_removed) = (search.keys.len() == MAX_KEYS, false);
-        while !search.keys.is_empty() {
-            let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
-            let Ok(Ok((continued, entries))) = found else { return false };
-            search = continued;
-            match self.write(Write::new(entries)).await {
-                Ok(_) => has_removed = true,
-                Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
-                // The search can't go on: it would end a clearing before all that it hides is removed.
-                Err(error) => {
-                    tracing::debug!(%error, "no expired values were removed");
-                    return false;
-                }
+/// Removes the garbage of one batch of keys. Returns whether more may be due.
+async fn remove_expired(node: &NodeHandle) -> bool {
+    let searching = node.clone();
+    // The store notes a damaged record, and the owner logs it.
+    let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching)).await else { return false };
+    let (is_full, mut has_removed) = (search.keys.len() == MAX_KEYS, false);
+    while !search.keys.is_empty() {
+        let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
+        let Ok(Ok((continued, entries))) = found else { return false };
+        search = continued;
+        match node.write(Write::new(entries)).await {
+            Ok(_) => has_removed = true,
+            Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
+            // The search can't go on: it would end a clearing before all that it hides is removed.
+            Err(error) => {
+                tracing::debug!(%error, "no expired values were removed");
+                return false;
             }
         }
-        is_full && has_removed
     }
+    is_full && has_removed
+}
 
-    fn begin_search(&self) -> Result<Option<GarbageSearch>, Unreadable> {
-        let view = self.view();
-        let Some(horizon) = view.horizon.filter(|_| self.shared.storage.disk().versions().held > MinProtocol::V1)
-        else {
-            return Ok(None);
-        };
-        let (snapshot, mut keys) = (self.snapshot()?, VecDeque::new());
-        for through in view.due_removals(self.members().own) {
-            keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
-        }
-        Ok(Some(GarbageSearch { storage: self.shared.storage.clone(), horizon, keys, begun: None }))
+fn begin_search(node: &NodeHandle) -> Result<Option<GarbageSearch>, Unreadable> {
+    let view = node.view();
+    let Some(horizon) = view.horizon.filter(|_| node.versions().may_hold_expiries()) else {
+        return Ok(None);
+    };
+    let (snapshot, mut keys) = (node.snapshot()?, VecDeque::new());
+    for through in view.due_removals(node.members().own) {
+        keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
     }
+    Ok(Some(GarbageSearch { node: node.clone(), horizon, keys, begun: None }))
 }

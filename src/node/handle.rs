@@ -1,34 +1,29 @@
-//! [`NodeHandle`]: how other modules write to a node and read from it. `waiting`, `draining`, `expiry`,
-//! `messages`, `keyspace_events`, `roles`, `ordering`, `transaction` and `state_transfer` add the methods for their subjects.
+//! [`NodeHandle`]: how other crates write to a node, read from it, and reach its parts. `transaction` adds the writes that
+//! depend on present values, and `state_transfer` the chunks of peers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
-use causeway_protocol::replica::{
-    AcceptedWrite, Input, LinkId, MonoMs, OpRange, Push, PushAnswer, Rejection, View, Write, WriteError,
-};
-use causeway_storage::{BatchLimit, LogHold, LogId, Snapshot, Storage, StorageError, StoredOp};
-use tokio::sync::{oneshot, watch};
+use causeway_protocol::replica::{AcceptedWrite, Input, LinkId, Push, PushAnswer, Rejection, View, Write, WriteError};
+use causeway_storage::{DiskStorage, Snapshot, Storage, StorageError};
+use tokio::sync::oneshot;
 
-use super::admission::{Admission, Overloaded, Permit};
-use super::catch_up::CatchUp;
+use super::admission::Admission;
 use super::command::{AdmittedRequest, Command, WriteReply};
-use super::disk_reserve::{DiskReserve, DiskReserveReached, SpaceDemand, Spender};
-use super::draining::{Draining, WriteGate};
+use super::disk_reserve::{DiskReserve, SpaceDemand, Spender};
+use super::draining::WriteGate;
 use super::history::History;
 use super::inbox::Inbox;
-use super::keyspace_events::KeyspaceEvents;
-use super::messages::SinkSlot;
-use super::ordering::OrderedWrites;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
-use super::roles::Roles;
-use super::state_transfer::{TransferReceiver, Transfers};
-use super::versions::OlderPeer;
-use super::waiters::KeyWaiters;
+use super::state_transfer::TransferReceiver;
+use super::versions::VersionCheck;
+use super::{
+    Contacts, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet,
+    NodeHealth, OlderPeer, OrderedWrites, Overloaded, Permit, Roles, Transfers, Views,
+};
 
 /// The members of the cluster by this node's configuration.
 #[derive(Clone, Debug)]
@@ -45,37 +40,32 @@ pub struct ConfiguredMembers {
 /// The interface of a running node. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeHandle {
-    pub(super) shared: Arc<HandleShared>,
+    pub(super) shared: Arc<NodeParts>,
 }
 
-pub(super) struct HandleShared {
+pub(super) struct NodeParts {
     pub(super) members: ConfiguredMembers,
-    pub(super) commands: Arc<Inbox>,
-    pub(super) view: watch::Receiver<Arc<View>>,
-    pub(super) catch_up: watch::Receiver<CatchUp>,
-    /// Whether the node had never caught up before this start.
-    pub(super) began_new: bool,
+    pub(super) started: WallMs,
+    pub(super) inbox: Arc<Inbox>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) writes: Arc<Admission>,
     pub(super) pushes: Arc<Admission>,
     pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) gate: Arc<WriteGate>,
-    pub(super) history: Arc<History>,
-    pub(super) peers: PeerReports,
-    pub(super) roles: Roles,
+    pub(super) versions: VersionCheck,
+    pub(super) views: Arc<Views>,
+    pub(super) health: Arc<NodeHealth>,
+    pub(super) roles: Arc<Roles>,
     pub(super) ordering: OrderedWrites,
     pub(super) transfers: Arc<Transfers>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
-    pub(super) sink: SinkSlot,
+    pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) waiters: Arc<KeyWaiters>,
-    pub(super) started: WallMs,
-    /// The zero of the replica's monotonic time.
-    pub(super) epoch: Instant,
-    /// The number of the beat in which the replica last got [`Input::Hurry`].
-    pub(super) hurried_beat: AtomicU64,
-    /// A lower bound of [`StoredVersions::held`](causeway_storage::StoredVersions), which saves a lock.
-    pub(super) held_protocol: AtomicU32,
+    pub(super) key_counter: KeyCounter,
+    pub(super) contacts: Contacts,
+    pub(super) history: Arc<History>,
+    pub(super) reports: PeerReports,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -115,32 +105,69 @@ impl NodeHandle {
         &self.shared.members
     }
 
+    pub fn views(&self) -> &Views {
+        &self.shared.views
+    }
+
+    pub fn health(&self) -> &NodeHealth {
+        &self.shared.health
+    }
+
+    pub fn roles(&self) -> &Roles {
+        &self.shared.roles
+    }
+
+    pub fn ordering(&self) -> &OrderedWrites {
+        &self.shared.ordering
+    }
+
+    pub fn transfers(&self) -> &Transfers {
+        &self.shared.transfers
+    }
+
+    pub fn messages(&self) -> &MessageOutlet {
+        &self.shared.messages
+    }
+
+    pub fn events(&self) -> &Arc<KeyspaceEvents> {
+        &self.shared.events
+    }
+
+    pub fn waiters(&self) -> &Arc<KeyWaiters> {
+        &self.shared.waiters
+    }
+
+    pub fn key_counter(&self) -> &KeyCounter {
+        &self.shared.key_counter
+    }
+
+    pub fn contacts(&self) -> &Contacts {
+        &self.shared.contacts
+    }
+
+    pub(super) fn versions(&self) -> &VersionCheck {
+        &self.shared.versions
+    }
+
+    pub fn inspector(&self) -> Inspector {
+        Inspector { node: self.clone() }
+    }
+
     /// Returns a permit for a write of `bytes`, or the reason why the node takes no such write now. [`Self::write`]
     /// calls this itself; call it earlier and drop the permit to refuse a write before its body is read. The write
     /// may be a delete, so a part of the disk reserve counts as room.
     pub fn reserve(&self, bytes: usize) -> Result<Permit, SubmitError> {
-        self.check_writable()?;
+        self.health().check_writable()?;
         Ok(self.shared.writes.reserve(bytes)?)
-    }
-
-    /// Returns the reason why the node takes no write at all, if there is one.
-    pub fn check_writable(&self) -> Result<(), SubmitError> {
-        if self.is_draining() {
-            return Err(Draining.into());
-        }
-        if self.shared.view.borrow().read_only {
-            return Err(WriteError::ReadOnly.into());
-        }
-        Ok(self.take_disk_space(0, Spender::Delete)?)
     }
 
     /// Writes, and returns once the write is durable and visible on this node.
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
-        self.wait_for_versions(&write).await;
-        self.check_peers_can_read(&write)?;
+        self.versions().wait_for_versions(&write).await;
+        self.versions().check_peers_can_read(&write)?;
         let bytes = write.size();
         let permit = self.reserve(bytes)?;
-        self.take_disk_space(bytes, Spender::of_write(&write))?;
+        self.shared.disk_reserve.take(bytes, Spender::of_write(&write))?;
         let outcome = self.submit(bytes, permit, |request| Command::Write(write, request))?;
         Ok(outcome.await.map_err(|_| SubmitError::Stopping)??)
     }
@@ -155,7 +182,7 @@ impl NodeHandle {
         let under_way = Some(self.shared.gate.enter()?);
         let (reply, outcome) = ReplySender::here();
         let command = command(AdmittedRequest { reply, permit, under_way });
-        self.shared.commands.send_write(command, bytes).map_err(|_| SubmitError::Stopping)?;
+        self.shared.inbox.send_write(command, bytes).map_err(|_| SubmitError::Stopping)?;
         Ok(outcome)
     }
 
@@ -169,39 +196,50 @@ impl NodeHandle {
         }
         let (reply, outcome) = ReplySender::here();
         let waiting = AdmittedRequest { reply, permit, under_way: None };
-        self.shared.commands.send(Command::Push(push, waiting)).map_err(|_| PushError::Stopping)?;
+        self.shared.inbox.send(Command::Push(push, waiting)).map_err(|_| PushError::Stopping)?;
         Ok(outcome.await.map_err(|_| PushError::Stopping)??)
     }
 
     /// Passes on a peer's answer to a [`SendOrder`](causeway_protocol::replica::SendOrder).
     pub fn answered(&self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) {
-        self.shared.peers.boots.note_answer(link, answer.receiver.boot);
-        self.feed(Input::Answered { link, carried, answer });
+        self.contacts().note_answer(link, answer.receiver.boot);
+        self.shared.inbox.feed(Input::Answered { link, carried, answer });
+    }
+
+    /// Passes on a peer's answer to a chunk of this node's state.
+    pub fn chunk_answered(&self, link: LinkId, answer: PushAnswer, accepted: bool) {
+        self.shared.inbox.feed(Input::ChunkAnswered { link, answer, accepted });
     }
 
     /// Reports how long the answer to a digest took.
     pub fn note_round_trip(&self, link: LinkId, took: Duration) {
-        self.feed(Input::RoundTrip { link, took_ms: took.as_millis() as u64 });
+        self.shared.inbox.feed(Input::RoundTrip { link, took_ms: took.as_millis() as u64 });
     }
 
     /// Reports that a [`SendOrder`](causeway_protocol::replica::SendOrder) failed.
     pub fn send_failed(&self, link: LinkId, rejection: Option<Rejection>) {
-        self.feed(Input::SendFailed { link, rejection });
+        self.shared.inbox.feed(Input::SendFailed { link, rejection });
     }
 
-    /// Returns the replica's monotonic time.
-    pub(super) fn mono_time(&self) -> MonoMs {
-        MonoMs(self.shared.epoch.elapsed().as_millis() as u64)
+    /// Begins or ends the draining of this node. Beginning again extends it to what the node has now.
+    pub fn set_draining(&self, draining: bool) {
+        self.shared.gate.set_closed(draining);
+        self.roles().choose(|_| {});
     }
 
-    pub(super) fn feed(&self, input: Input) {
-        // A stopping node does not need the input.
-        let _ = self.shared.commands.send(Command::Input(input));
+    /// Waits until the node takes no more commands.
+    pub async fn ended(&self) {
+        self.shared.inbox.closed().await;
     }
 
-    /// Keeps all ops from now on in the log until the hold is dropped.
-    pub fn hold_log(&self) -> LogHold {
-        self.shared.storage.disk().hold_log()
+    /// The store, to read its log and its sizes. Only the node may change it.
+    pub fn disk(&self) -> &DiskStorage {
+        self.shared.storage.disk()
+    }
+
+    /// Returns the time by which values expire; see [`Siblings::show`](causeway_protocol::types::Siblings::show).
+    pub fn cluster_time(&self) -> WallMs {
+        self.views().cluster_time()
     }
 
     /// The whole state as of the last commit. Taking the snapshot is cheap; reading from it may wait for the disk.
@@ -209,41 +247,8 @@ impl NodeHandle {
         self.shared.storage.snapshot()
     }
 
-    /// Ops of the log, in order of their positions.
-    pub fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        self.shared.storage.disk().ops(ranges, limit)
-    }
-
-    /// Whether [`Self::ops`] needs no read from the disk.
-    pub fn has_ops_in_memory(&self, ranges: &[OpRange]) -> bool {
-        self.shared.storage.disk().has_ops_in_memory(ranges)
-    }
-
-    /// All ops after a position of the log, in order and without a gap. May read from the disk.
-    pub fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        self.shared.storage.disk().ops_after(position, limit)
-    }
-
-    /// The position after which the log can be read without a gap.
-    pub fn log_start(&self) -> u64 {
-        self.shared.storage.disk().log_start()
-    }
-
-    pub fn log_id(&self) -> LogId {
-        self.shared.storage.disk().log_id()
-    }
-
-    /// Checks whether the disk has space for writes.
-    pub fn has_room(&self) -> Result<(), DiskReserveReached> {
-        self.take_disk_space(0, Spender::ClientWrite)
-    }
-
-    pub(super) fn take_disk_space(&self, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
-        self.shared.disk_reserve.take(bytes, spender)
-    }
-
     /// What the replica knew at its last commit or message.
     pub fn view(&self) -> Arc<View> {
-        self.shared.view.borrow().clone()
+        self.views().latest().clone()
     }
 }

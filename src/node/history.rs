@@ -67,10 +67,16 @@ impl History {
     pub(super) fn visible(&self, through: u64, at: WallMs) {
         let commits = &mut *self.commits.lock();
         let after = std::mem::replace(&mut commits.through, through);
+        debug_assert!(after < through, "each commit follows the one before");
         commits.visible.push_back(CommitTime { after, through, at });
         if commits.visible.len() > MAX_COMMITS {
             commits.visible.pop_front();
         }
+    }
+
+    /// Returns the position up to which the committer has reported ops as durable.
+    pub(super) fn durable(&self) -> u64 {
+        self.commits.lock().through
     }
 
     /// When the op at a position became visible, if that is remembered.

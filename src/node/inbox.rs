@@ -76,6 +76,11 @@ impl Inbox {
         })
     }
 
+    pub(super) fn feed(&self, input: Input) {
+        // A stopping node does not need the input.
+        let _ = self.send(Command::Input(input));
+    }
+
     /// Sends a client's write with `bytes` of keys and values.
     pub(super) fn send_write(&self, write: Command, bytes: usize) -> Result<(), InboxClosed> {
         self.change(|state| {
@@ -131,6 +136,7 @@ impl Inbox {
             state.bytes -= bytes;
             taken.push((command, bytes));
         }
+        debug_assert!(!state.commands.is_empty() || state.bytes == 0, "only queued commands count");
         if !state.commands.is_empty()
             && let Some(sleeper) = state.sleepers.pop()
         {

@@ -8,9 +8,10 @@ use causeway_protocol::format::report::{
     DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, TransferReport, UnknownMember, WriteReceipt,
 };
 use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
-use causeway_storage::{BatchLimit, Damage, DiskSpace, LogSize, StorageError, StoredOp};
+use causeway_storage::{BatchLimit, Damage, DiskSpace, StorageError, StoredOp};
 
-use super::handle::{ConfiguredMembers, NodeHandle};
+use super::draining::DrainProgress;
+use super::handle::NodeHandle;
 use super::state_transfer::{TransferProgress, TransferTotals};
 use super::versions;
 
@@ -18,12 +19,6 @@ use super::versions;
 #[derive(Clone)]
 pub struct Inspector {
     pub(super) node: NodeHandle,
-}
-
-impl NodeHandle {
-    pub fn inspector(&self) -> Inspector {
-        Inspector { node: self.clone() }
-    }
 }
 
 /// The state of a node at one instant.
@@ -55,14 +50,10 @@ impl From<TransferProgress> for TransferReport {
 }
 
 impl Inspector {
-    pub fn members(&self) -> &ConfiguredMembers {
-        self.node.members()
-    }
-
     pub fn status(&self) -> NodeStatus {
         let shared = &self.node.shared;
         NodeStatus {
-            view: shared.view.borrow().clone(),
+            view: self.node.view(),
             sending: shared.transfers.sending(),
             incoming: shared.transfers.incoming(),
             moved: shared.transfers.totals(),
@@ -73,17 +64,10 @@ impl Inspector {
         }
     }
 
-    /// The encoded bytes of the ops of these ranges that are in the log.
-    pub fn op_bytes(&self, ranges: &[OpRange]) -> Result<u64, StorageError> {
-        self.node.shared.storage.disk().op_bytes(ranges)
-    }
-
-    pub fn log_size(&self) -> Result<LogSize, StorageError> {
-        self.node.shared.storage.disk().log_size()
-    }
-
-    pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        self.node.shared.storage.disk().disk_bytes()
+    /// The progress of draining; `None` if this node is not being drained.
+    pub fn drain(&self) -> Option<DrainProgress> {
+        let node = &self.node;
+        node.shared.gate.progress(node.views(), &node.members().addresses, node.contacts())
     }
 
     pub fn damage(&self) -> Damage {
@@ -115,7 +99,7 @@ impl Inspector {
             keys: view.totals.keys,
             siblings: view.totals.siblings,
             conflicts: view.totals.conflicts,
-            disk_bytes: self.disk_bytes()?,
+            disk_bytes: self.node.disk().disk_bytes()?,
             read_only: view.read_only,
             waiting_requests: status.waiting_requests as u64,
             waiting_ops: view.waiting_ops as u64,
@@ -124,12 +108,12 @@ impl Inspector {
             links: links.collect::<Result<_, StorageError>>()?,
             receipt: about.map(|dot| self.receipt(view, dot)).transpose()?,
             incoming_transfer: status.incoming.map(TransferReport::from),
-            log_ops: Some(self.log_size()?.ops),
+            log_ops: Some(self.node.disk().log_size()?.ops),
             duplicate_ids: view.duplicate_ids.keys().map(|node| node.0).collect(),
             members: Some(self.members_report(view)),
             damage: (keys || log).then_some(DamageReport { keys, log }),
-            primary: self.node.role_report().primary,
-            ordered: self.node.ordered_settings(),
+            primary: self.node.roles().report().primary,
+            ordered: self.node.ordering().settings(),
             two_primaries: view.two_primaries.as_ref().map(Into::into),
         })
     }
@@ -139,7 +123,7 @@ impl Inspector {
         MembersReport {
             removed: self.node.members().removed.iter().map(|node| node.0).collect(),
             unknown: unknown.map(|(node, heard)| UnknownMember { node: node.0, heard_ms: heard.0 }).collect(),
-            draining: self.node.is_draining(),
+            draining: self.node.health().is_draining(),
         }
     }
 
@@ -155,14 +139,14 @@ impl Inspector {
     /// The op with this dot, if the log has it.
     pub fn logged(&self, dot: Dot) -> Result<Option<StoredOp>, StorageError> {
         let range = OpRange { origin: dot.origin, first: dot.counter, last: dot.counter };
-        Ok(self.node.ops(&[range], BatchLimit { ops: 1, bytes: 1 })?.into_iter().next())
+        Ok(self.node.disk().ops(&[range], BatchLimit { ops: 1, bytes: 1 })?.into_iter().next())
     }
 
     fn link_report(&self, view: &View, index: usize) -> Result<LinkReport, StorageError> {
         let link: &LinkView = &view.links[index];
         let lacks = view.lacks(link);
-        let failure = link.away_since.and_then(|_| self.node.failure(LinkId(index)));
-        let unreadable = || versions::unreadable_for(link, self.node.shared.storage.disk().versions().held);
+        let failure = link.away_since.and_then(|_| self.node.contacts().failure(LinkId(index)));
+        let unreadable = || versions::unreadable_for(link, self.node.disk().versions().held);
         let why = failure.or_else(|| not_understood(view, link, &lacks)).or_else(unreadable);
         Ok(LinkReport {
             to: link.node.map(|node| node.0),
@@ -172,7 +156,7 @@ impl Inspector {
             heard_ms: link.heard.map(|at| at.0),
             up_to_date: link.vector.as_ref().map(|theirs| view.ancestry.includes(theirs, &view.vector)),
             ops_to_ship: lacks.iter().map(OpRange::count).sum(),
-            bytes_to_ship: self.op_bytes(&lacks)?,
+            bytes_to_ship: self.node.disk().op_bytes(&lacks)?,
             oldest_waiting_ms: self.oldest(&lacks)?.map(|at| at.0),
             latency: link.node.and_then(|node| self.node.shared.history.recent_latency(node, super::wall_now())),
             state_transfer: None,
@@ -184,7 +168,7 @@ impl Inspector {
         if ranges.is_empty() {
             return Ok(None);
         }
-        let Some(stored) = self.node.ops(ranges, BatchLimit { ops: 1, bytes: 1 })?.into_iter().next() else {
+        let Some(stored) = self.node.disk().ops(ranges, BatchLimit { ops: 1, bytes: 1 })?.into_iter().next() else {
             return Ok(None);
         };
         match format::op::decode(&stored.bytes) {

@@ -4,7 +4,7 @@
 //! key states. The *committer* makes staged writes durable. Two threads, the [`writers`], take turns in both roles. Writes
 //! that arrive during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in
 //! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
-//! through [`NodeHandle`]; telemetry and metrics watch it through [`Observer`].
+//! through [`NodeHandle`] and the parts that it hands out; telemetry and metrics watch it through [`Observer`].
 //!
 //! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk; there are
 //! limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This crate
@@ -12,15 +12,16 @@
 
 mod accept_times;
 mod admission;
-mod boots;
 mod catch_up;
 mod command;
 mod committer;
+mod contacts;
 mod disk_reserve;
 mod draining;
 mod expiry;
 mod gathering;
 mod handle;
+mod health;
 mod history;
 mod inbox;
 mod inspector;
@@ -34,7 +35,6 @@ mod owner;
 mod peer_reports;
 mod replies;
 mod roles;
-mod service;
 mod start;
 mod state_transfer;
 mod sweeping;
@@ -43,35 +43,40 @@ mod tests;
 mod transaction;
 mod trimming;
 mod versions;
+mod views;
 mod waiters;
-mod waiting;
 mod writers;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
-pub use boots::BootId;
 pub use catch_up::{CatchUp, StalledJoin};
 use causeway_protocol::causality::WallMs;
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use causeway_protocol::roles::{Directory, ListedPeer};
+pub use contacts::{BootId, Contacts};
 pub use disk_reserve::{DiskReserveReached, Growth};
 pub use draining::{DrainProgress, Draining, PeerBehind};
+pub use expiry::keep_removing_expired;
 pub use handle::{ConfiguredMembers, NodeHandle, PushError, SubmitError};
+pub use health::{NodeHealth, ServiceState};
 pub use history::STEP_MS;
 pub use inspector::{Inspector, NodeStatus};
-pub use messages::MessageSink;
+pub use key_counts::KeyCounter;
+pub use keyspace_events::KeyspaceEvents;
+pub use messages::{MessageOutlet, MessageSink};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
-pub use ordering::{BatchRunner, BundleItem, OrderRefusal, OrderedWrite};
+pub use ordering::{BatchRunner, BundleItem, OrderRefusal, OrderedWrite, OrderedWrites};
 pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
-pub use service::ServiceState;
+pub use roles::Roles;
 pub use start::{NodeOptions, RunningNode, start};
-pub use state_transfer::{TransferProgress, TransferTotals};
+pub use state_transfer::{TransferProgress, TransferTotals, Transfers};
+pub use sweeping::keep_sweeping;
 pub use transaction::{KeyReader, TransactionOp, TransactionWrite};
 pub use versions::OlderPeer;
-pub use waiters::{Awaited, Waiter};
-pub use waiting::{NotReached, OriginGap};
+pub use views::{ContextNotReached, OriginGap, Views};
+pub use waiters::{KeyWaiters, WaitTarget, Waiter};
 pub use writers::TRANSACTION_STACK_BYTES;
 
 /// The time by this machine's clock.

@@ -7,8 +7,6 @@ use std::sync::{Arc, OnceLock};
 
 use causeway_protocol::types::Message;
 
-use super::NodeHandle;
-
 /// Takes the messages for a node's subscribers. The owner calls it, so its methods must return at once.
 pub trait MessageSink: Send + Sync + 'static {
     /// Takes the messages of an op. Readers see the op already, and its writer has no answer yet.
@@ -21,12 +19,17 @@ pub trait MessageSink: Send + Sync + 'static {
     fn has_event_subscribers(&self) -> bool;
 }
 
-/// Empty if the node has no Redis port.
-pub(super) type SinkSlot = Arc<OnceLock<Arc<dyn MessageSink>>>;
+/// The way to the node's subscribers. It has no sink if the node has no Redis port.
+#[derive(Default)]
+pub struct MessageOutlet(OnceLock<Arc<dyn MessageSink>>);
 
-impl NodeHandle {
+impl MessageOutlet {
     /// Sends all later messages to `sink`. A node has one sink; further calls have no effect.
-    pub fn set_message_sink(&self, sink: Arc<dyn MessageSink>) {
-        self.shared.sink.get_or_init(|| sink);
+    pub fn set_sink(&self, sink: Arc<dyn MessageSink>) {
+        self.0.get_or_init(|| sink);
+    }
+
+    pub(super) fn sink(&self) -> Option<&dyn MessageSink> {
+        self.0.get().map(Arc::as_ref)
     }
 }

@@ -11,6 +11,7 @@ use causeway_protocol::replica::{
     SendOrder, View, Visible, Write,
 };
 use causeway_storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::catch_up::CatchUpTracker;
@@ -20,12 +21,11 @@ use super::disk_reserve::DiskReserve;
 use super::history::History;
 use super::key_warnings::KeyWarnings;
 use super::keyspace_events::KeyspaceEvents;
-use super::messages::SinkSlot;
+use super::messages::MessageOutlet;
 use super::observer::Observer;
 use super::replies::ReplyBatches;
-use super::state_transfer::TransferProgress;
-use super::state_transfer::TransferReceiver;
-use super::trimming::{CHECK_INTERVAL, Trimming};
+use super::state_transfer::{TransferProgress, TransferReceiver};
+use super::trimming::{CHECK_INTERVAL, TrimPolicy};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
 use super::wall_now;
@@ -38,20 +38,20 @@ pub(super) struct Owner {
     pub(super) started: Instant,
     pub(super) history: Arc<History>,
     pub(super) transfer_receiver: Arc<TransferReceiver>,
-    pub(super) trimming: Trimming,
+    pub(super) trimming: TrimPolicy,
     pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
-    pub(super) sink: SinkSlot,
+    pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) waiters: Arc<KeyWaiters>,
     pub(super) view: watch::Sender<Arc<View>>,
-    pub(super) waiting: InProgress,
+    pub(super) state: OwnerState,
 }
 
 #[derive(Default)]
-pub(super) struct InProgress {
+pub(super) struct OwnerState {
     stopping: bool,
     /// Staged ops that the committer does not have yet.
     staged: CommitBatch,
@@ -97,16 +97,16 @@ impl Owner {
 
     /// Deferred work stages ops, so it waits whenever writes and pushes do.
     fn may_resume(&self) -> bool {
-        self.replica.has_deferred_work() && !self.waiting.stopping && self.waiting.installation.is_none()
+        self.replica.has_deferred_work() && !self.state.stopping && self.state.installation.is_none()
     }
 
     /// Returns how many writes of clients wait for their commit.
     pub(super) fn open_writes(&self) -> usize {
-        self.waiting.writes.len()
+        self.state.writes.len()
     }
 
     pub(super) fn has_stopped(&self) -> bool {
-        self.waiting.stopping && !self.waiting.committing && self.waiting.staged.is_empty()
+        self.state.stopping && !self.state.committing && self.state.staged.is_empty()
     }
 
     /// Returns how long the next step can wait. Even without commands, the owner checks the log and the store for damage.
@@ -128,11 +128,9 @@ impl Owner {
             // If a stopping node took more requests, a busy one would never stop. Dropping the command tells the
             // requester that the node is stopping.
             Command::Write(..) | Command::Transaction(..) | Command::Push(..) | Command::Install { .. }
-                if self.waiting.stopping => {}
-            Command::Write(..) | Command::Transaction(..) | Command::Push(..)
-                if self.waiting.installation.is_some() =>
-            {
-                self.waiting.held_back.push_back(command);
+                if self.state.stopping => {}
+            Command::Write(..) | Command::Transaction(..) | Command::Push(..) if self.state.installation.is_some() => {
+                self.state.held_back.push_back(command);
             }
             Command::Write(write, waiting) => {
                 self.update_writable();
@@ -148,16 +146,17 @@ impl Owner {
             }
             Command::Push(push, waiting) => {
                 let request = self.name_request();
-                self.waiting.pushes.insert(request, waiting);
+                self.state.pushes.insert(request, waiting);
                 self.feed(Input::Push { request, push });
             }
             Command::Input(input) => self.feed(input),
-            // There is no other installation: no transfer begins before this one is installed.
             Command::Install { builder, progress, reply } => {
-                self.waiting.installation = Some(Installation { builder: Some(builder), progress, reply });
+                debug_assert!(self.state.installation.is_none(), "no transfer begins before the last one is installed");
+                self.state.installation = Some(Installation { builder: Some(builder), progress, reply });
             }
             Command::Done(outcome) => {
-                self.waiting.committing = false;
+                debug_assert!(self.state.committing, "only work that was begun ends");
+                self.state.committing = false;
                 match outcome {
                     WorkOutcome::Commit(outcome) => self.committed(outcome),
                     WorkOutcome::Trim(outcome) => self.trimmed(outcome),
@@ -167,7 +166,7 @@ impl Owner {
                     WorkOutcome::Identity(Err(error)) => tracing::warn!(%error, "can't store what the peers have told"),
                 }
             }
-            Command::Stop => self.waiting.stopping = true,
+            Command::Stop => self.state.stopping = true,
         }
     }
 
@@ -178,7 +177,7 @@ impl Owner {
 
     fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
         let request = self.name_request();
-        self.waiting.writes.insert(request, waiting);
+        self.state.writes.insert(request, waiting);
         self.feed_at(now, Input::Write { request, write });
     }
 
@@ -203,14 +202,15 @@ impl Owner {
 
     fn stop_writing(&mut self, error: &StorageError) {
         tracing::error!(%error, "commits fail: this node is READ-ONLY until it is restarted");
-        self.waiting.staged = CommitBatch::default();
-        self.waiting.staged_own = None;
+        self.state.staged = CommitBatch::default();
+        self.state.staged_own = None;
         self.feed(Input::PersistFailed);
         self.lose_messages();
     }
 
     fn installed(&mut self, outcome: Result<Box<InstalledState>, StorageError>) {
-        let Some(Installation { progress, reply, .. }) = self.waiting.installation.take() else { return };
+        let Some(Installation { progress, reply, .. }) = self.state.installation.take() else { return };
+        assert!(self.state.staged.is_empty(), "an op was staged on a state that is being replaced");
         let TransferProgress { peer, began, keys, bytes, .. } = progress;
         let outcome = match outcome {
             Ok(installed) => {
@@ -232,17 +232,17 @@ impl Owner {
             }
         };
         let _ = reply.send(outcome);
-        for command in std::mem::take(&mut self.waiting.held_back) {
+        for command in std::mem::take(&mut self.state.held_back) {
             self.take(command);
         }
     }
 
     fn next_work(&mut self) -> Option<Work> {
-        if self.waiting.committing {
+        if self.state.committing {
             return None;
         }
         let work = self.upkeep().or_else(|| self.group()).or_else(|| self.installation());
-        self.waiting.committing = work.is_some();
+        self.state.committing = work.is_some();
         work
     }
 
@@ -251,13 +251,13 @@ impl Owner {
             return Some(Work::NoteJoined);
         }
         let work = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
-        work.or_else(|| std::mem::take(&mut self.waiting.is_directory_check_due).then_some(Work::CheckDirectory))
+        work.or_else(|| std::mem::take(&mut self.state.is_directory_check_due).then_some(Work::CheckDirectory))
     }
 
     /// Reacts to newly found damage, and to its repair.
     fn note_damage(&mut self) {
         let damage = self.storage.damage();
-        let before = std::mem::replace(&mut self.waiting.damage, damage);
+        let before = std::mem::replace(&mut self.state.damage, damage);
         let Damage { keys, log, .. } = damage;
         if log && !before.log {
             tracing::error!(
@@ -302,8 +302,8 @@ impl Owner {
         if view.read_only {
             return None;
         }
-        self.waiting.is_directory_check_due = true;
-        if self.waiting.damage.log {
+        self.state.is_directory_check_due = true;
+        if self.state.damage.log {
             return Some(Work::DropDamagedLog);
         }
         if self.trimming.closes(self.storage.disk().open_section_bytes(), self.replica.checkpoint().hlc, wall_now()) {
@@ -315,19 +315,24 @@ impl Owner {
     }
 
     fn group(&mut self) -> Option<Work> {
-        if self.waiting.staged.is_empty() {
+        if self.state.staged.is_empty() {
             return None;
         }
-        if let Some((ops, since)) = self.waiting.staged_own.take() {
+        if let Some((ops, since)) = self.state.staged_own.take() {
             self.history.accepted(ops, since);
         }
-        let batch = std::mem::take(&mut self.waiting.staged);
-        Some(Work::Commit { batch, checkpoint: self.replica.checkpoint() })
+        let batch = std::mem::take(&mut self.state.staged);
+        let checkpoint = self.replica.checkpoint();
+        debug_assert!(
+            batch.appends().iter().map(|append| append.position).eq(self.history.durable() + 1..=checkpoint.position),
+            "a commit has all ops between the last commit and its checkpoint"
+        );
+        Some(Work::Commit { batch, checkpoint })
     }
 
     /// The installation of a peer's state. It comes last, so that everything staged is durable first.
     fn installation(&mut self) -> Option<Work> {
-        let builder = self.waiting.installation.as_mut()?.builder.take()?;
+        let builder = self.state.installation.as_mut()?.builder.take()?;
         Some(Work::Install { builder })
     }
 
@@ -349,17 +354,20 @@ impl Owner {
             self.publish();
         }
         for effect in effects {
+            debug_assert!(self.may_carry_out(&effect), "{effect:?} is ahead of the published view");
             self.carry_out(effect);
         }
-        self.waiting.batches.send();
+        self.state.batches.send();
     }
 
     fn publish(&mut self) {
         let view = Arc::new(self.replica.view());
+        debug_assert!(view.position <= self.history.durable(), "a view is never ahead of the disk");
         let before = self.view.send_replace(view.clone());
+        debug_assert!(before.position <= view.position, "a view never goes back");
         self.peer_versions.note(&before, &view);
         let now = self.now().mono;
-        if let Some(installation) = &self.waiting.installation {
+        if let Some(installation) = &self.state.installation {
             self.catch_up.pushed(now, installation.progress.peer);
         }
         self.catch_up.note_view(now, &view);
@@ -371,27 +379,45 @@ impl Owner {
         }
     }
 
+    /// Whether an effect tells only of published ops, which are durable. After a failed commit, no op may be staged.
+    fn may_carry_out(&self, effect: &Effect) -> bool {
+        let view = self.view.borrow();
+        let is_published = |dot| view.ancestry.covers(&view.vector, dot);
+        match effect {
+            Effect::Append(_) => !view.read_only,
+            Effect::Written { outcome: Ok(accepted), .. } => is_published(accepted.dot),
+            Effect::Visible(visible) => is_published(visible.op.dot),
+            Effect::Pushed { outcome: Ok(answer), .. } => answer.receiver.vector == view.vector,
+            Effect::Send(order) => order.push.sender.vector == view.vector,
+            _ => true,
+        }
+    }
+
     fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Append(append) => {
                 self.note_own(append.op.dot);
                 // A transaction sees staged ops, so a waiter need not wait for their commit.
                 self.waiters.changed(&append.op.entries);
-                self.waiting.staged.push(append);
+                self.state.staged.push(append);
             }
             Effect::Written { request, outcome } => {
-                if let Some(waiting) = self.waiting.writes.remove(&request) {
-                    waiting.answer(outcome, &mut self.waiting.batches);
+                if let Some(waiting) = self.state.writes.remove(&request) {
+                    waiting.answer(outcome, &mut self.state.batches);
                 }
             }
             Effect::Pushed { request, outcome } => {
-                if let Some(waiting) = self.waiting.pushes.remove(&request) {
-                    waiting.answer(outcome, &mut self.waiting.batches);
+                if let Some(waiting) = self.state.pushes.remove(&request) {
+                    waiting.answer(outcome, &mut self.state.batches);
                 }
             }
             Effect::Send(send) => {
-                // The channel has room for all orders in flight. A sender that has ended needs no orders.
-                let _ = self.orders[send.link.0].try_send(send);
+                // A sender that has ended needs no orders.
+                let sent = self.orders[send.link.0].try_send(send);
+                debug_assert!(
+                    !matches!(sent, Err(TrySendError::Full(_))),
+                    "the channel has room for all orders in flight"
+                );
             }
             Effect::Visible(visible) => self.visible(&visible),
             Effect::Acknowledged { peer, ops, by_state } => {
@@ -401,8 +427,8 @@ impl Owner {
             Effect::Peer { link, node, change } => self.observer.peer(link, node, change),
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
-            Effect::DoublePop { key } => self.waiting.warnings.double_pop(&key),
-            Effect::LostUpdate { key } => self.waiting.warnings.lost_update(&key),
+            Effect::DoublePop { key } => self.state.warnings.double_pop(&key),
+            Effect::LostUpdate { key } => self.state.warnings.lost_update(&key),
             Effect::ResetsLeftOut { key } => tracing::warn!(
                 key = &*key,
                 "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"
@@ -412,11 +438,11 @@ impl Owner {
 
     fn visible(&mut self, visible: &Visible) {
         if let Some(other) = visible.concurrent_with {
-            self.waiting.warnings.concurrent_ordered_write(&visible.op, other);
+            self.state.warnings.concurrent_ordered_write(&visible.op, other);
         }
         self.events.deliver(visible.op.dot);
         self.waiters.visible(&visible.op.entries);
-        if let (Some(sink), messages @ [_, ..]) = (self.sink.get(), visible.messages()) {
+        if let (Some(sink), messages @ [_, ..]) = (self.messages.sink(), visible.messages()) {
             sink.deliver(messages);
         }
         self.observer.visible(visible);
@@ -424,7 +450,7 @@ impl Owner {
 
     fn lose_messages(&self) {
         self.events.reset();
-        if let Some(sink) = self.sink.get() {
+        if let Some(sink) = self.messages.sink() {
             sink.lose();
         }
     }
@@ -434,15 +460,15 @@ impl Owner {
         if origin.node != self.own {
             return;
         }
-        match &mut self.waiting.staged_own {
+        match &mut self.state.staged_own {
             Some((ops, _)) if ops.origin == origin => ops.last = counter,
             staged => *staged = Some((OpRange { origin, first: counter, last: counter }, Instant::now())),
         }
     }
 
     fn name_request(&mut self) -> RequestId {
-        self.waiting.next_request += 1;
-        RequestId(self.waiting.next_request)
+        self.state.next_request += 1;
+        RequestId(self.state.next_request)
     }
 
     fn now(&self) -> Now {

@@ -9,12 +9,10 @@ use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::replica::LinkId;
 use causeway_storage::StorageError;
 use futures_util::future::join_all;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::boots::KnownBoots;
-use super::handle::NodeHandle;
 use super::inspector::Inspector;
 
 /// A peer is not asked again within this time, and this node's own report is used again.
@@ -68,25 +66,12 @@ pub(super) struct PeerReports {
     report_requests: Vec<mpsc::Sender<PendingReport>>,
     slots: Mutex<Vec<PeerSlot>>,
     own: Mutex<Option<OwnReport>>,
-    /// Why the last attempt to reach each peer failed, in a sentence.
-    failures: Vec<Mutex<Option<String>>>,
-    pub(super) boots: KnownBoots,
 }
 
 impl PeerReports {
-    pub(super) fn new(report_requests: Vec<mpsc::Sender<PendingReport>>, own_boot: u64) -> Self {
+    pub(super) fn new(report_requests: Vec<mpsc::Sender<PendingReport>>) -> Self {
         let slots = Mutex::new(vec![PeerSlot::default(); report_requests.len()]);
-        Self {
-            failures: report_requests.iter().map(|_| Mutex::default()).collect(),
-            boots: KnownBoots::new(own_boot, report_requests.len()),
-            report_requests,
-            slots,
-            own: Mutex::default(),
-        }
-    }
-
-    fn slots(&self) -> MutexGuard<'_, Vec<PeerSlot>> {
-        self.slots.lock()
+        Self { report_requests, slots, own: Mutex::default() }
     }
 }
 
@@ -106,7 +91,7 @@ impl Inspector {
     /// lost or came back.
     pub fn recent_report(&self) -> Result<Arc<NodeReport>, StorageError> {
         let away: Vec<bool> = self.node.view().links.iter().map(|link| link.away_since.is_some()).collect();
-        let mut own = self.node.shared.peers.own.lock();
+        let mut own = self.node.shared.reports.own.lock();
         if let Some(last) = own.as_ref().filter(|last| last.at.elapsed() < FRESH && last.away == away) {
             return Ok(last.content.clone());
         }
@@ -119,7 +104,7 @@ impl Inspector {
     /// The program version in a peer's last report.
     pub fn version_of(&self, link: LinkId) -> Option<String> {
         let node = self.node.view().links.get(link.0)?.node?;
-        let report = self.node.shared.peers.slots().get(link.0)?.report.clone()?;
+        let report = self.node.shared.reports.slots.lock().get(link.0)?.report.clone()?;
         // Another node may have had this address when it reported.
         (report.content.node == node.0).then(|| report.content.version.clone())
     }
@@ -129,7 +114,7 @@ impl Inspector {
     pub async fn ask(&self, about: Option<Dot>, wait: Duration) -> Vec<Option<PeerReport>> {
         let view = self.node.view();
         let asked = view.links.iter().enumerate().map(|(index, link)| async move {
-            if about.is_none() && !self.node.shared.peers.slots()[index].may_be_asked() {
+            if about.is_none() && !self.node.shared.reports.slots.lock()[index].may_be_asked() {
                 return None;
             }
             let (reply, answer) = oneshot::channel();
@@ -141,10 +126,10 @@ impl Inspector {
                 from: Some(self.node.members().own.0),
             };
             // There is no answer if too many requests wait, or if no task sends them.
-            self.node.shared.peers.report_requests[index].try_send(PendingReport { request, reply }).ok()?;
+            self.node.shared.reports.report_requests[index].try_send(PendingReport { request, reply }).ok()?;
             let content = timeout(wait, answer).await.ok()?.ok()?;
             let report = PeerReport { content: Arc::new(content), at: Instant::now() };
-            let before = self.node.shared.peers.slots()[index].report.replace(report.clone());
+            let before = self.node.shared.reports.slots.lock()[index].report.replace(report.clone());
             self.log_ordered_settings(before, &report.content);
             Some(report)
         });
@@ -155,7 +140,7 @@ impl Inspector {
 
     /// Logs when the settings of a peer's ordered databases begin or cease to differ from this node's.
     fn log_ordered_settings(&self, before: Option<PeerReport>, report: &NodeReport) {
-        let own = self.node.ordered_settings();
+        let own = self.node.ordering().settings();
         if report.ordered == before.map_or(own, |before| before.content.ordered) {
             return;
         }
@@ -174,12 +159,12 @@ impl Inspector {
     /// Returns the peers whose last report has other settings for ordered databases than this node.
     pub fn differently_ordered_peers(&self) -> Vec<u32> {
         let reports = self.last_reports().into_iter().flatten().map(|report| report.content);
-        reports.filter(|report| report.ordered != self.node.ordered_settings()).map(|report| report.node).collect()
+        reports.filter(|report| report.ordered != self.node.ordering().settings()).map(|report| report.node).collect()
     }
 
     /// The last report of each peer, in the configured order.
     pub fn last_reports(&self) -> Vec<Option<PeerReport>> {
-        self.node.shared.peers.slots().iter().map(|slot| slot.report.clone()).collect()
+        self.node.shared.reports.slots.lock().iter().map(|slot| slot.report.clone()).collect()
     }
 }
 
@@ -190,17 +175,4 @@ fn as_variables(settings: OrderedSettings) -> String {
         _ => settings.numbers().map(|number| number.to_string()).collect::<Vec<_>>().join(","),
     };
     format!("CAUSEWAY_REDIS_ORDERED={databases} CAUSEWAY_REDIS_ORDERED_MAJORITY={}", u8::from(settings.needs_majority))
-}
-
-impl NodeHandle {
-    /// Records why the last attempt to reach a peer failed, in a sentence; `None` if it succeeded.
-    pub fn tried(&self, link: LinkId, failure: Option<String>) {
-        if let Some(slot) = self.shared.peers.failures.get(link.0) {
-            *slot.lock() = failure;
-        }
-    }
-
-    pub(super) fn failure(&self, link: LinkId) -> Option<String> {
-        self.shared.peers.failures.get(link.0)?.lock().clone()
-    }
 }

@@ -15,21 +15,18 @@ use super::catch_up::CatchUpTracker;
 use super::command::Command;
 use super::committer::Committer;
 use super::disk_reserve::DiskReserve;
-use super::handle::{ConfiguredMembers, HandleShared, NodeHandle};
+use super::draining::WriteGate;
+use super::handle::{ConfiguredMembers, NodeHandle, NodeParts};
 use super::history::History;
 use super::inbox::Inbox;
-use super::keyspace_events::KeyspaceEvents;
-use super::messages::SinkSlot;
 use super::observer::Observer;
-use super::ordering::OrderedWrites;
-use super::owner::{InProgress, Owner};
+use super::owner::{Owner, OwnerState};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
-use super::roles::Roles;
 use super::state_transfer::{TransferReceiver, Transfers};
-use super::trimming::Trimming;
-use super::versions::PeerVersions;
-use super::wall_now;
+use super::trimming::TrimPolicy;
+use super::versions::{PeerVersions, VersionCheck};
 use super::writers::Writers;
+use super::{Contacts, KeyCounter, KeyspaceEvents, MessageOutlet, NodeHealth, OrderedWrites, Roles, Views, wall_now};
 
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
@@ -61,7 +58,7 @@ impl RunningNode {
     /// Finishes the accepted work and ends the node's threads. Blocks until they have ended.
     pub fn stop(self) {
         // If the threads have already ended, there is nothing to stop.
-        let _ = self.handle.shared.commands.send(Command::Stop);
+        let _ = self.handle.shared.inbox.send(Command::Stop);
         if self.writers.join().is_err() {
             tracing::error!("a writer thread had panicked");
         }
@@ -75,69 +72,88 @@ pub fn start(
     recovered: Recovered,
     observer: Arc<dyn Observer>,
 ) -> io::Result<RunningNode> {
-    let NodeOptions { replica: replica_options, seed, admission, addresses, min_free_bytes, max_log_bytes } = options;
-    let members = members(&replica_options, addresses);
-    let began_new = storage.disk().is_new();
-    let (request_senders, report_requests) = channel_per_peer(&replica_options, MAX_REPORT_REQUESTS);
-    let history = Arc::new(History::behind(recovered.checkpoint.position));
-    let (order_senders, orders) = channel_per_peer(&replica_options, replica_options.max_in_flight);
-    let (replica, epoch) = start_replica(replica_options, seed, recovered);
-    let (view_sender, view) = watch::channel(Arc::new(replica.view()));
-    let (commands, sink) = (Arc::new(Inbox::default()), SinkSlot::default());
-    let events = Arc::new(KeyspaceEvents::new(sink.clone(), view.clone(), epoch));
-    let (ended_sender, ended) = oneshot::channel();
-    let transfers = Arc::new(Transfers::new(orders.len()));
-    let transfer_receiver = Arc::new(TransferReceiver::new(transfers.clone()));
-    let (writes, pushes) = (Admission::new(admission), Admission::new(admission));
-    let disk_reserve = disk_reserve(min_free_bytes, storage.clone(), [&writes, &pushes], transfers.clone());
-    let committer = Committer { storage: storage.clone(), observer: observer.clone(), events: events.clone() };
+    let own = options.replica.node;
+    let (request_senders, report_requests) = channel_per_peer(&options.replica, MAX_REPORT_REQUESTS);
+    let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
+    let (replica, epoch) = start_replica(options.replica.clone(), options.seed, recovered);
+    let (view, published) = watch::channel(Arc::new(replica.view()));
+    let catch_up = CatchUpTracker::new(own, orders.len(), storage.disk().is_new());
+    let parts = parts(&options, storage.clone(), published, epoch, &catch_up, request_senders);
+    let committer = Committer { storage: storage.clone(), observer: observer.clone(), events: parts.events.clone() };
     let owner = Owner {
-        own: members.own,
+        own,
         replica,
-        storage: storage.clone(),
+        peer_versions: PeerVersions::new(parts.members.addresses.clone(), storage.disk().versions()),
+        storage,
         observer,
         started: epoch,
-        history: history.clone(),
-        transfer_receiver: transfer_receiver.clone(),
-        trimming: Trimming::new(max_log_bytes),
-        disk_reserve: disk_reserve.clone(),
-        peer_versions: PeerVersions::new(members.addresses.clone(), storage.disk().versions()),
-        catch_up: CatchUpTracker::new(members.own, orders.len(), began_new),
-        orders: order_senders,
-        sink: sink.clone(),
-        events: events.clone(),
-        waiters: Arc::default(),
-        view: view_sender,
-        waiting: InProgress::default(),
-    };
-    let (catch_up, waiters) = (owner.catch_up.subscribe(), owner.waiters.clone());
-    let writers = Writers { owner: owner.into(), committer, inbox: commands.clone() }.spawn(ended_sender)?;
-    let shared = HandleShared {
-        roles: Roles::new(members.own, orders.len()),
-        ordering: OrderedWrites::default(),
-        members,
-        commands,
-        view,
+        history: parts.history.clone(),
+        transfer_receiver: parts.transfer_receiver.clone(),
+        trimming: TrimPolicy::new(options.max_log_bytes),
+        disk_reserve: parts.disk_reserve.clone(),
         catch_up,
-        began_new,
-        disk_reserve,
+        orders: order_senders,
+        messages: parts.messages.clone(),
+        events: parts.events.clone(),
+        waiters: parts.waiters.clone(),
+        view,
+        state: OwnerState::default(),
+    };
+    let (ended_sender, ended) = oneshot::channel();
+    let writers = Writers { owner: owner.into(), committer, inbox: parts.inbox.clone() }.spawn(ended_sender)?;
+    Ok(RunningNode { handle: NodeHandle { shared: parts.into() }, orders, report_requests, ended, writers })
+}
+
+fn parts(
+    options: &NodeOptions,
+    storage: Arc<dyn Storage>,
+    published: watch::Receiver<Arc<View>>,
+    epoch: Instant,
+    catch_up: &CatchUpTracker,
+    report_requests: Vec<mpsc::Sender<PendingReport>>,
+) -> NodeParts {
+    let ReplicaOptions { cluster, node: own, peers, removed, .. } = options.replica.clone();
+    let addresses: Arc<[String]> = options.addresses.clone().into();
+    let history = Arc::new(History::behind(published.borrow().position));
+    let inbox = Arc::new(Inbox::default());
+    let gate = Arc::new(WriteGate::default());
+    let messages = Arc::new(MessageOutlet::default());
+    let views = Arc::new(Views::new(own, published, inbox.clone(), epoch));
+    let transfers = Arc::new(Transfers::new(peers.len()));
+    let (writes, pushes) = (Admission::new(options.admission), Admission::new(options.admission));
+    let disk_reserve = disk_reserve(options.min_free_bytes, storage.clone(), [&writes, &pushes], transfers.clone());
+    let health = Arc::new(NodeHealth::new(
+        views.clone(),
+        gate.clone(),
+        disk_reserve.clone(),
+        catch_up.subscribe(),
+        transfers.clone(),
+    ));
+    let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));
+    NodeParts {
+        versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
+        members: ConfiguredMembers { cluster, own, count: peers.len() + 1, addresses, removed: removed.into() },
+        started: wall_now(),
+        ordering: OrderedWrites::new(own, views.clone(), health.clone(), roles.clone()),
+        transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
+        events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
+        waiters: Arc::default(),
+        key_counter: KeyCounter::new(storage.clone(), views.clone()),
+        contacts: Contacts::new(options.seed.boot, peers.len()),
+        reports: PeerReports::new(report_requests),
+        inbox,
         storage,
         writes,
         pushes,
-        gate: Arc::default(),
-        history,
+        disk_reserve,
+        gate,
+        views,
+        health,
+        roles,
         transfers,
-        transfer_receiver,
-        peers: PeerReports::new(request_senders, seed.boot),
-        sink,
-        events,
-        waiters,
-        started: wall_now(),
-        epoch,
-        hurried_beat: u64::MAX.into(),
-        held_protocol: (causeway_protocol::types::MinProtocol::V1 as u32).into(),
-    };
-    Ok(RunningNode { handle: NodeHandle { shared: shared.into() }, orders, report_requests, ended, writers })
+        messages,
+        history,
+    }
 }
 
 fn channel_per_peer<T>(options: &ReplicaOptions, capacity: usize) -> (Vec<mpsc::Sender<T>>, Vec<mpsc::Receiver<T>>) {
@@ -167,16 +183,6 @@ fn disk_reserve(
         let waiting: u64 = waiting.iter().map(|admission| admission.bytes() as u64).sum();
         free.saturating_sub(waiting + transfers.unflushed_bytes())
     }))
-}
-
-fn members(options: &ReplicaOptions, addresses: Vec<String>) -> ConfiguredMembers {
-    ConfiguredMembers {
-        cluster: options.cluster.clone(),
-        own: options.node,
-        count: options.peers.len() + 1,
-        addresses: addresses.into(),
-        removed: Arc::new(options.removed.clone()),
-    }
 }
 
 /// Logs when this node's id has few incarnations left, or none: then the node takes no writes.

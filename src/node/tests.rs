@@ -16,7 +16,7 @@ use causeway_protocol::causality::{CausalContext, NodeId, VersionVector};
 use causeway_protocol::replica::*;
 use causeway_storage::{BatchLimit, Storage};
 
-use self::gated::Gated;
+use self::gated::GatedStorage;
 use super::*;
 
 fn options(admission: AdmissionLimit) -> NodeOptions {
@@ -30,7 +30,7 @@ fn options(admission: AdmissionLimit) -> NodeOptions {
     }
 }
 
-fn start_on(storage: Arc<Gated>, admission: AdmissionLimit) -> RunningNode {
+fn start_on(storage: Arc<GatedStorage>, admission: AdmissionLimit) -> RunningNode {
     start(options(admission), storage, Recovered::default(), Arc::new(NoObserver)).unwrap()
 }
 
@@ -54,14 +54,14 @@ async fn acknowledged_write_is_visible_at_once() {
     let handle = running.handle.clone();
     let written = handle.write(write("k", "v")).await.unwrap();
     assert_eq!(handle.snapshot().unwrap().siblings("k").unwrap().latest().unwrap().value, "v".into());
-    handle.reached(&written.context.wait, Duration::ZERO).await.unwrap();
-    assert_eq!(handle.durable_on(written.dot, 1, Duration::ZERO).await, [NodeId(0)].into());
+    handle.views().reached(&written.context.wait, Duration::ZERO).await.unwrap();
+    assert_eq!(handle.views().durable_on(written.dot, 1, Duration::ZERO).await, [NodeId(0)].into());
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
 }
 
 #[tokio::test]
 async fn writes_during_a_commit_form_the_next_group() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
@@ -89,7 +89,7 @@ async fn writes_during_a_commit_form_the_next_group() {
 
 #[tokio::test]
 async fn large_write_is_staged_during_a_commit() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let held = storage.gate.lock().await;
     let mut writes = Vec::new();
@@ -124,13 +124,13 @@ async fn a_panic_of_one_writer_ends_the_node() {
 
 #[tokio::test]
 async fn log_waiter_wakes_on_commit_and_on_stop() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
     let waiting = tokio::spawn({
         let handle = handle.clone();
-        async move { handle.advanced(0).await }
+        async move { handle.views().advanced(0).await }
     });
     let written = tokio::spawn({
         let handle = handle.clone();
@@ -142,16 +142,16 @@ async fn log_waiter_wakes_on_commit_and_on_stop() {
     drop(held);
     let dot = written.await.unwrap().unwrap().dot;
     assert_eq!(waiting.await.unwrap().unwrap().position, 1);
-    let ops = handle.ops_after(0, BatchLimit { ops: 9, bytes: 9 }).unwrap();
+    let ops = handle.disk().ops_after(0, BatchLimit { ops: 9, bytes: 9 }).unwrap();
     assert_eq!(ops.iter().map(|op| (op.position, op.dot)).collect::<Vec<_>>(), [(1, dot)]);
-    let waiting = tokio::spawn(async move { handle.advanced(1).await });
+    let waiting = tokio::spawn(async move { handle.views().advanced(1).await });
     tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
     assert!(waiting.await.unwrap().is_none());
 }
 
 #[tokio::test]
 async fn failed_commit_makes_the_node_read_only() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let handle = running.handle.clone();
     handle.write(write("k", "before")).await.unwrap();
@@ -168,12 +168,12 @@ async fn failed_commit_makes_the_node_read_only() {
 
 #[tokio::test]
 async fn a_read_only_node_trims_nothing() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let options = NodeOptions { max_log_bytes: 0, ..options(ROOMY) };
     let running = start(options, storage.clone(), Recovered::default(), Arc::new(NoObserver)).unwrap();
     let handle = running.handle.clone();
     // The hold keeps the ops in the log, so there is always something to trim.
-    let _hold = handle.hold_log();
+    let _hold = handle.disk().hold_log();
     for value in ["1", "2"] {
         handle.write(write("k", value)).await.unwrap();
     }
@@ -189,7 +189,7 @@ async fn a_read_only_node_trims_nothing() {
 
 #[tokio::test]
 async fn past_its_limit_a_node_refuses_at_once_and_recovers() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running =
         start_on(storage.clone(), AdmissionLimit { requests: 2, bytes: 1 << 20, wait: Duration::from_millis(20) });
     let handle = running.handle.clone();
@@ -224,7 +224,7 @@ async fn draining_node_refuses_writes_before_their_body() {
 
 #[tokio::test]
 async fn a_refused_write_takes_no_disk_space_from_others() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let min_free_bytes = storage.disk_space().unwrap().free - 1_000;
     let options = NodeOptions { min_free_bytes, ..options(AdmissionLimit { requests: 1, ..ROOMY }) };
     let running = start(options, storage, Recovered::default(), Arc::new(NoObserver)).unwrap();
@@ -241,7 +241,7 @@ async fn a_refused_write_takes_no_disk_space_from_others() {
 /// Pushes are admitted however many client writes wait.
 #[tokio::test]
 async fn writes_that_wait_do_not_keep_pushes_out() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), AdmissionLimit { requests: 1, ..ROOMY });
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
@@ -272,7 +272,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
 
 #[tokio::test]
 async fn abandoned_writes_hold_permits_until_committed() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running =
         start_on(storage.clone(), AdmissionLimit { requests: 2, bytes: 1 << 20, wait: Duration::from_millis(20) });
     let handle = running.handle.clone();
@@ -290,7 +290,7 @@ async fn abandoned_writes_hold_permits_until_committed() {
 
 #[tokio::test]
 async fn stop_finishes_admitted_writes() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;

@@ -86,10 +86,11 @@ impl NodeHandle {
         Ok(KeyReader::new(self.snapshot()?, self.cluster_time()))
     }
 
-    /// Like [`reader`](Self::reader), with the number of the keys. May [take long](Self::count_keys).
+    /// Like [`reader`](Self::reader), with the number of the keys. May read all keys, unless they
+    /// [were just counted](super::KeyCounter::until_counted).
     pub fn counted_reader(&self) -> Result<KeyReader<'static>, StorageError> {
         let now = self.cluster_time();
-        let counted = Arc::new(self.count_keys(now)?);
+        let counted = Arc::new(self.disk().count_keys(now)?);
         Ok(KeyReader { counted: Some(counted.clone()), ..KeyReader::new(counted.snapshot.clone(), now) })
     }
 
@@ -126,7 +127,7 @@ impl NodeHandle {
             Some((write?, report_staged))
         });
         let permit = self.shared.writes.wait_for_permit(bytes).await;
-        self.check_writable()?;
+        self.health().check_writable()?;
         // Without a write, the owner drops the request.
         let written = self.submit(bytes, permit, |request| Command::Transaction(transaction, request))?.await;
         let (result, has_write, position) = decision.try_recv().map_err(|_| SubmitError::Stopping)?;
@@ -142,7 +143,7 @@ impl NodeHandle {
 
     /// Checks a write whose permit was given for `expected` bytes. A short command may rewrite a large value.
     fn admit(&self, write: &Write, growth: Growth, expected: usize, permit: &mut Permit) -> Result<(), SubmitError> {
-        self.check_peers_can_read(write)?;
+        self.versions().check_peers_can_read(write)?;
         let bytes = write.size();
         if bytes > expected {
             permit.grow(bytes - expected)?;
@@ -151,7 +152,7 @@ impl NodeHandle {
     }
 
     async fn durable_through(&self, position: u64) -> Result<(), SubmitError> {
-        let mut view = self.shared.view.clone();
+        let mut view = self.views().subscribe();
         match view.wait_for(|view| view.position >= position || view.read_only).await {
             Ok(view) if view.position >= position => Ok(()),
             Ok(_) => Err(WriteError::ReadOnly.into()),

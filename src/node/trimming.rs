@@ -20,7 +20,7 @@ const MIN_SECTION_BYTES: u64 = 1 << 20;
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Trimming {
+pub(super) struct TrimPolicy {
     max_bytes: u64,
     /// Whether ops that a peer lacks stay even beyond the size limit.
     keeps: bool,
@@ -33,7 +33,7 @@ pub(super) struct Trimming {
     failed: bool,
 }
 
-impl Trimming {
+impl TrimPolicy {
     /// For a log of about `max_bytes` at most.
     pub(super) fn new(max_bytes: u64) -> Self {
         Self {
@@ -132,7 +132,7 @@ mod tests {
     }
 
     fn through(max_mib: u64, sections: &[LogSection], view: &View) -> Option<u64> {
-        Trimming::new(max_mib * MIB).through(sections, view, NOW)
+        TrimPolicy::new(max_mib * MIB).through(sections, view, NOW)
     }
 
     #[test]
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(through(32, &many, &none), Some(20));
         assert_eq!(through(4, &many, &none), Some(50));
         assert_eq!(through(4, &[], &none), None);
-        let mut keeping = Trimming::new(4 * MIB);
+        let mut keeping = TrimPolicy::new(4 * MIB);
         keeping.keep_what_peers_lack(true);
         assert_eq!(keeping.through(&many, &none, NOW), None);
         assert_eq!(keeping.through(&sections(&[64 * MIB, 64 * MIB], 0), &peers(&[Some(10)]), NOW), Some(10));
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn low_disk_keeps_only_what_peers_lack_and_not_more_than_the_keys() {
-        let (young, mut trimming) = (sections(&[10 * MIB; 5], 0), Trimming::new(1_024 * MIB));
+        let (young, mut trimming) = (sections(&[10 * MIB; 5], 0), TrimPolicy::new(1_024 * MIB));
         trimming.set_low_on_space(Some(50 * MIB));
         assert_eq!(trimming.through(&young, &peers(&[Some(35)]), NOW), Some(30));
         assert_eq!(trimming.through(&young, &peers(&[None]), NOW), None);
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn open_section_is_closed_when_old_or_on_a_low_disk() {
-        let mut trimming = Trimming::new(1_024 * MIB);
+        let mut trimming = TrimPolicy::new(1_024 * MIB);
         let ago = |ms| Hlc::at(WallMs(NOW.0 - ms));
         assert!(!trimming.closes(MIB, ago(KEEP_MS - 1), NOW));
         assert!(!trimming.closes(MIB - 1, ago(KEEP_MS), NOW));
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn only_first_consecutive_failure_is_reported() {
-        let mut trimming = Trimming::new(4 * MIB);
+        let mut trimming = TrimPolicy::new(4 * MIB);
         let news = [true, true, false, true, true].map(|failed| trimming.is_news(failed));
         assert_eq!(news, [true, false, false, true, false]);
     }

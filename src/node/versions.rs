@@ -7,14 +7,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{LinkView, View, Write};
 use causeway_protocol::types::MinProtocol;
-use causeway_storage::StoredVersions;
+use causeway_storage::{Storage, StoredVersions};
 
-use super::NodeHandle;
+use super::views::Views;
 
 /// The newest protocol of release 0.1.0, which did not store the versions of its peers.
 const FIRST_RELEASE_PROTOCOL: u32 = 2;
@@ -39,33 +39,73 @@ pub struct OlderPeer {
     needed: MinProtocol,
 }
 
-impl NodeHandle {
+/// Tells which forms this node may write.
+pub(super) struct VersionCheck {
+    storage: Arc<dyn Storage>,
+    views: Arc<Views>,
+    addresses: Arc<[String]>,
+    /// A lower bound of [`StoredVersions::held`], which saves a lock.
+    held: AtomicU32,
+}
+
+impl VersionCheck {
+    pub(super) fn new(storage: Arc<dyn Storage>, views: Arc<Views>, addresses: Arc<[String]>) -> Self {
+        Self { storage, views, addresses, held: (MinProtocol::V1 as u32).into() }
+    }
+
     /// Right after the start, lets a write that needs a newer protocol wait until each peer of unknown version has
     /// answered or failed. So a new node in an older cluster learns that in time.
     pub(super) async fn wait_for_versions(&self, write: &Write) {
-        let Some(left) = self.start_wait_left().filter(|_| write.min_protocol() > MinProtocol::V1) else { return };
-        let addresses = &self.members().addresses;
-        let stored = known_at_start(self.shared.storage.disk().versions(), addresses);
+        let Some(left) = self.views.start_wait_left().filter(|_| write.min_protocol() > MinProtocol::V1) else {
+            return;
+        };
+        let addresses = &self.addresses;
+        let stored = known_at_start(self.storage.disk().versions(), addresses);
         let is_settled = |(address, link): (&String, &LinkView)| {
             stored.contains_key(address) || link.protocol.is_some() || link.away_since.is_some()
         };
-        self.until(left, |view| addresses.iter().zip(&view.links).all(is_settled)).await;
+        self.views.until(left, |view| addresses.iter().zip(&view.links).all(is_settled)).await;
     }
 
     /// Checks that no peer is known to be too old for the op. Once this node holds an op of a version, refusing others
     /// would help no peer.
     pub(super) fn check_peers_can_read(&self, write: &Write) -> Result<(), OlderPeer> {
         let needed = write.min_protocol();
-        if needed as u32 <= self.shared.held_protocol.load(Ordering::Relaxed) {
+        if needed as u32 <= self.held.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let stored = self.shared.storage.disk().versions();
-        self.shared.held_protocol.fetch_max(stored.held as u32, Ordering::Relaxed);
+        let stored = self.storage.disk().versions();
+        self.held.fetch_max(stored.held as u32, Ordering::Relaxed);
         if needed <= stored.held {
             return Ok(());
         }
-        check(needed, stored, &self.members().addresses, &self.view().links)
+        let view = self.views.latest().clone();
+        check(needed, stored, &self.addresses, &view.links)
     }
+
+    /// Whether the store has ever held a value that can expire.
+    pub(super) fn may_hold_expiries(&self) -> bool {
+        self.storage.disk().versions().held > MinProtocol::V1
+    }
+
+    /// A node can go back to release 0.3.0 for as long as a peer may still run it.
+    pub(super) fn may_migrate_elements(&self) -> bool {
+        let stored = self.storage.disk().versions();
+        let is_upgraded = |address| stored.peers.get(address).is_some_and(|newest| *newest >= MinProtocol::V5 as u32);
+        match stored.held {
+            MinProtocol::V1 | MinProtocol::V3 => false,
+            MinProtocol::V4 => self.addresses.iter().all(is_upgraded),
+            MinProtocol::V5 => true,
+        }
+    }
+}
+
+/// Returns a peer that answers, but whose release has no role reports.
+pub(super) fn peer_without_roles(view: &View) -> Option<NodeId> {
+    let is_older = |link: &&LinkView| {
+        link.away_since.is_none() && link.protocol.is_some_and(|spoken| spoken.newest < MinProtocol::V5 as u32)
+    };
+    view.links.iter().filter(is_older).find_map(|link| link.node)
 }
 
 fn check(
@@ -122,7 +162,7 @@ impl PeerVersions {
     }
 
     /// Returns the newest protocol whose forms this node may write, by the same rule as
-    /// [`check_peers_can_read`](NodeHandle::check_peers_can_read). `held` is that of [`StoredVersions`].
+    /// [`check_peers_can_read`](VersionCheck::check_peers_can_read). `held` is that of [`StoredVersions`].
     pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> MinProtocol {
         let oldest_peer = self.addresses.iter().filter_map(|address| self.known.get(address)).min();
         match oldest_peer {

@@ -21,10 +21,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::NodeHandle;
-
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Awaited {
+pub enum WaitTarget {
     /// To pop it.
     Element(CollectionType),
     /// An entry of a stream, from this consumer group.
@@ -35,7 +33,7 @@ pub enum Awaited {
 
 /// By ticket.
 type WaiterQueue = BTreeMap<u64, QueuedWaiter>;
-type KeyQueues = BTreeMap<Awaited, WaiterQueue>;
+type KeyQueues = BTreeMap<WaitTarget, WaiterQueue>;
 
 struct QueuedWaiter {
     signal: Arc<Notify>,
@@ -43,7 +41,7 @@ struct QueuedWaiter {
 }
 
 #[derive(Default)]
-pub(super) struct KeyWaiters {
+pub struct KeyWaiters {
     queues: Mutex<HashMap<Key, KeyQueues>>,
     next_ticket: AtomicU64,
 }
@@ -51,7 +49,7 @@ pub(super) struct KeyWaiters {
 /// A place in the queues of some keys. It is left on drop.
 pub struct Waiter {
     waiters: Arc<KeyWaiters>,
-    awaited: Awaited,
+    awaited: WaitTarget,
     ticket: u64,
     keys: Vec<Key>,
     signal: Arc<Notify>,
@@ -70,11 +68,11 @@ fn wake_first(queue: &WaiterQueue) {
 }
 
 fn wake_takers(queues: &KeyQueues) {
-    queues.range(..Awaited::Entry).for_each(|(_, queue)| wake_first(queue));
+    queues.range(..WaitTarget::Entry).for_each(|(_, queue)| wake_first(queue));
 }
 
 fn wake_readers(queues: &KeyQueues) {
-    queues.get(&Awaited::Entry).into_iter().flatten().for_each(|(_, reader)| reader.signal.notify_one());
+    queues.get(&WaitTarget::Entry).into_iter().flatten().for_each(|(_, reader)| reader.signal.notify_one());
 }
 
 impl KeyWaiters {
@@ -103,19 +101,16 @@ impl KeyWaiters {
             wake_readers(queues);
         }
     }
-}
 
-impl NodeHandle {
     /// Returns a waiter that comes after all present ones. It is in no queue until it [enters](Waiter::enter).
-    pub fn waiter(&self, keys: Vec<Key>, awaited: Awaited) -> Waiter {
-        let waiters = self.shared.waiters.clone();
-        let ticket = waiters.next_ticket.fetch_add(1, Ordering::Relaxed);
-        Waiter { waiters, awaited, ticket, keys, signal: Arc::default(), alarm: Mutex::default() }
+    pub fn waiter(self: &Arc<Self>, keys: Vec<Key>, awaited: WaitTarget) -> Waiter {
+        let ticket = self.next_ticket.fetch_add(1, Ordering::Relaxed);
+        Waiter { waiters: self.clone(), awaited, ticket, keys, signal: Arc::default(), alarm: Mutex::default() }
     }
 
     /// Whether no other client waits for this key before `waiter`, or before a client that does not wait yet.
-    pub fn has_turn(&self, key: &str, awaited: &Awaited, waiter: Option<&Waiter>) -> bool {
-        let first = self.shared.waiters.queues.lock().get(key).and_then(|queues| Some(first(queues.get(awaited)?)?.0));
+    pub fn has_turn(&self, key: &str, awaited: &WaitTarget, waiter: Option<&Waiter>) -> bool {
+        let first = self.queues.lock().get(key).and_then(|queues| Some(first(queues.get(awaited)?)?.0));
         first.is_none_or(|first| waiter.is_some_and(|waiter| waiter.ticket <= first))
     }
 }
@@ -125,7 +120,7 @@ impl Waiter {
         &self.keys
     }
 
-    pub fn awaited(&self) -> &Awaited {
+    pub fn awaited(&self) -> &WaitTarget {
         &self.awaited
     }
 
@@ -165,7 +160,7 @@ impl Waiter {
             let was_fetching = queue.remove(&self.ticket).is_some_and(|waiter| waiter.is_fetching);
             if queue.is_empty() {
                 of_key.remove(&self.awaited);
-            } else if (was_first || was_fetching) && self.awaited != Awaited::Entry {
+            } else if (was_first || was_fetching) && self.awaited != WaitTarget::Entry {
                 wake_first(queue);
             }
             if of_key.is_empty() {
@@ -182,7 +177,7 @@ impl Waiter {
 
     /// Lets a consumer wake when the first of its streams expires. A change of an expiry wakes it too, and it sets the alarm again.
     pub fn set_alarm(&self, keys: &Keyspace) -> Result<(), KeyspaceError> {
-        let Awaited::Delivery(_) = self.awaited else { return Ok(()) };
+        let WaitTarget::Delivery(_) = self.awaited else { return Ok(()) };
         let now = keys.now();
         let mut ends = Vec::new();
         for key in &self.keys {

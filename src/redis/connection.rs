@@ -81,7 +81,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
 
     pub(super) async fn serve(mut self, closing: impl Future<Output = ()>) -> io::Result<()> {
         let mut closing = pin!(maybe_done(closing));
-        self.server.node.wait_for_catch_up().await;
+        self.server.node.health().wait_for_catch_up().await;
         while !self.pipeline.has_ended {
             let steps = tokio::select! {
                 biased;

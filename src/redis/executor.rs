@@ -219,7 +219,7 @@ impl<'a> Executor<'a> {
         if !session.has(Scope::Write) || !self.has(plan, |spec| spec.access == Access::Script) {
             return (Place::ScriptThread, None);
         }
-        match self.server.node.check_writable() {
+        match self.server.node.health().check_writable() {
             Ok(()) => (Place::Writer, None),
             Err(refusal) => (Place::ScriptThread, Some(refusal.into())),
         }
@@ -269,7 +269,7 @@ impl<'a> Executor<'a> {
             // If the keys must be read for that, other writes must not wait for it.
             let mut counting = TurnPermits::default();
             turns.wait_for_reader(&mut counting).await;
-            node.until_keys_are_counted().await?;
+            node.key_counter().until_counted().await?;
         }
         permits.is_long = plan.is_long;
         if plan.is_large {
@@ -280,7 +280,7 @@ impl<'a> Executor<'a> {
         } else if plan.is_long {
             turns.wait_for_long_script(&mut permits, options.limits.scripts.time).await?;
             // Only `DBSIZE` needs this, and it reports an error itself.
-            let _ = node.until_keys_are_counted().await;
+            let _ = node.key_counter().until_counted().await;
         }
         Ok(permits)
     }

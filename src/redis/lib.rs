@@ -163,8 +163,8 @@ impl RedisServer {
             started: Instant::now(),
         });
         if !state.options.only_sentinel {
-            state.node.set_message_sink(state.broker.clone());
-            state.node.set_batch_runner(Arc::<ServerState>::downgrade(&state));
+            state.node.messages().set_sink(state.broker.clone());
+            state.node.ordering().set_runner(Arc::<ServerState>::downgrade(&state));
         }
         Self(state)
     }

@@ -125,14 +125,14 @@ impl MasterKind {
 
 /// Follows the node's directory until the node has ended.
 pub(super) async fn keep_announcing(server: Arc<ServerState>) {
-    let mut changes = server.node.watch_directory();
-    let mut before = server.node.directory(SentinelDemand::None);
+    let mut changes = server.node.roles().watch_directory();
+    let mut before = server.node.roles().directory(SentinelDemand::None);
     loop {
         tokio::select! {
             () = server.node.ended() => return,
             _ = timeout(CHECK_INTERVAL, changes.changed()) => {}
         }
-        let now = server.node.directory(SentinelDemand::None);
+        let now = server.node.roles().directory(SentinelDemand::None);
         for MasterName { text, kind } in server.options.master_names.all() {
             let Some(new) = kind.master(&now) else { continue };
             if let Some(old) = kind.master(&before).filter(|old| *old != new) {

@@ -77,7 +77,7 @@ impl BundleSender {
     }
 
     async fn send(self: Arc<Self>, items: Vec<BundleItem>) {
-        self.node.send_bundle(items, |bundle| self.call(bundle)).await;
+        self.node.ordering().send_bundle(items, |bundle| self.call(bundle)).await;
     }
 
     async fn call(&self, bundle: Bundle) -> Option<BundleAnswer> {

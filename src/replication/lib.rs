@@ -137,14 +137,15 @@ pub fn spawn(
         let asking = reports::ask(url.clone(), report_requests, calls(), connector.clone());
         senders.spawn(watched(format!("the task for node reports of {url}"), asking));
     }
-    for (url, items) in urls.iter().zip(handle.bundle_items()).filter(|_| handle.ordered_settings().is_some()) {
+    let ordering = handle.ordering();
+    for (url, items) in urls.iter().zip(ordering.bundle_items()).filter(|_| ordering.settings().is_some()) {
         let transport = Transport::new(url, &options, calls(), connector.clone());
         let sending = forwarding::keep_sending(items, transport, handle.clone());
         senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
     }
     for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
         let transport = |connector| Transport::new(&url, &options, calls(), connector);
-        if handle.role_report().takes_part() {
+        if handle.roles().report().takes_part() {
             let asking = roles::keep_asking(LinkId(index), transport(connector.marking(ROLE_MARK)), handle.clone());
             let asking = watched(format!("the task for role reports of {url}"), asking);
             senders.spawn_on(asking, &options.role_runtime.clone().unwrap_or_else(Handle::current));

@@ -109,7 +109,7 @@ impl Endpoint {
             return Ok(forwarding::encode_answer(&forwarding::BundleAnswer::Declined));
         };
         let bundle = decode(read(request.into_body(), length).await?, forwarding::decode_bundle).await??;
-        Ok(forwarding::encode_answer(&self.node.answer_bundle(bundle).await))
+        Ok(forwarding::encode_answer(&self.node.ordering().answer_bundle(bundle).await))
     }
 
     async fn take(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {

@@ -32,7 +32,7 @@ pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHa
         if is_first_failure {
             continue;
         }
-        node.heard_role(link, answer.map(|report| (report, began.elapsed())));
+        node.roles().hear(link, answer.map(|report| (report, began.elapsed())));
         tokio::select! {
             () = node.ended() => return,
             () = sleep(PAUSE) => {}
@@ -41,6 +41,6 @@ pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHa
 }
 
 pub(super) async fn answer(State(node): State<NodeHandle>, request: Request) -> Response {
-    let report = read_request(&node, request).await.map(|_| role::encode(&node.role_report()));
+    let report = read_request(&node, request).await.map(|_| role::encode(&node.roles().report()));
     report.map(|report| ([(CONTENT_TYPE, message::CONTENT_TYPE)], report)).into_response()
 }

@@ -236,7 +236,7 @@ impl Sender {
             None => TransferSender::begin(&self.handle, peer, span.clone()).await?,
         };
         let chunk = transfer.next(push, self.pace.chunk_bytes(self.limit.bytes)).await;
-        self.handle.set_transfer_progress(self.link, Some(transfer.progress()));
+        self.handle.transfers().set_sending(self.link, Some(transfer.progress()));
         self.transfer = Some(transfer);
         let chunk = chunk?;
         let outcome = self.transport.chunk(chunk.body.clone(), chunk.is_last).await;
@@ -265,7 +265,7 @@ impl Sender {
         if !has_moved {
             return Err(PushFailure::NotTaken);
         }
-        self.handle.chunk_sent(chunk.keys, chunk.body.len() as u64);
+        self.handle.transfers().note_sent(chunk.keys, chunk.body.len() as u64);
         let TransferProgress { keys, bytes, all_keys, .. } = transfer.progress();
         if is_first && (chunk.is_last || *outcome != ChunkOutcome::All) {
             tracing::info!(
@@ -279,7 +279,7 @@ impl Sender {
             tracing::info!(%peer, keys, bytes, seconds, "node{peer} has this node's whole state after {seconds:.1} s: {keys} keys, {bytes} bytes");
             self.end_transfer();
         } else {
-            self.handle.set_transfer_progress(self.link, Some(transfer.progress()));
+            self.handle.transfers().set_sending(self.link, Some(transfer.progress()));
         }
         Ok(())
     }
@@ -296,7 +296,7 @@ impl Sender {
     fn end_transfer(&mut self) {
         self.transfer = None;
         self.oversized = None;
-        self.handle.set_transfer_progress(self.link, None);
+        self.handle.transfers().set_sending(self.link, None);
     }
 
     /// Logs once, not at every attempt, that the peer must be upgraded.
@@ -318,9 +318,9 @@ impl Sender {
         }
         let (handle, limit) = (self.handle.clone(), self.limit);
         let (observer, url) = (self.observer.clone(), self.url.clone());
-        let is_in_memory = handle.has_ops_in_memory(&wanted);
+        let is_in_memory = handle.disk().has_ops_in_memory(&wanted);
         let read = move || {
-            let stored = if probe { Ok(Vec::new()) } else { handle.ops(&wanted, limit) };
+            let stored = if probe { Ok(Vec::new()) } else { handle.disk().ops(&wanted, limit) };
             let batch = stored.map(|stored| {
                 let ops = ranges(stored.iter().map(|op| op.dot));
                 EncodedPush { body: encode(&push, &stored), ops }
@@ -359,7 +359,7 @@ impl Sender {
         outcome: Result<&PushAnswer, &PushFailure>,
         span: Span,
     ) {
-        self.handle.tried(self.link, outcome.err().map(PushFailure::to_string));
+        self.handle.contacts().tried(self.link, outcome.err().map(PushFailure::to_string));
         let (node, error) = match outcome {
             Ok(answer) => (Some(answer.receiver.node), None),
             Err(failure) => (expected, Some((failure.error_type(), failure.to_string()))),

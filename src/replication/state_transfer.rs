@@ -82,11 +82,11 @@ impl TransferSender {
     /// Begins a transfer of the present state. Dropping it ends the transfer and its span.
     pub(super) async fn begin(handle: &NodeHandle, peer: NodeId, span: Span) -> Result<Self, PushFailure> {
         // The hold comes first, so that no op is trimmed that the snapshot does not include.
-        let hold = handle.hold_log();
+        let hold = handle.disk().hold_log();
         let snapshot = handle.snapshot().map_err(unreadable)?;
         // The snapshot may be newer than the view. Wait until the view's ancestry covers it.
         let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
-        if !handle.until(PUBLISHED, includes).await {
+        if !handle.views().until(PUBLISHED, includes).await {
             return Err(PushFailure::Unreadable("the newest commit is not published".to_owned()));
         }
         let view = handle.view();

@@ -275,7 +275,7 @@ impl Cluster {
     pub(crate) async fn all_reach(&self, context: &str) {
         let context = format::context::decode(context).unwrap();
         for node in &self.nodes {
-            node.handle.reached(&context.wait, DEADLINE).await.unwrap();
+            node.handle.views().reached(&context.wait, DEADLINE).await.unwrap();
         }
     }
 }
@@ -289,7 +289,7 @@ async fn carry(mut orders: Receiver<SendOrder>, from: NodeHandle, to: NodeHandle
         }
         let outcome = if up.load(Ordering::SeqCst) {
             if !probe {
-                let stored = from.ops(&ops, BatchLimit { ops: 100, bytes: 1 << 20 }).unwrap();
+                let stored = from.disk().ops(&ops, BatchLimit { ops: 100, bytes: 1 << 20 }).unwrap();
                 push.ops = stored.iter().map(|op| Arc::new(format::op::decode(&op.bytes).unwrap())).collect();
             }
             // Report the last op of each origin.

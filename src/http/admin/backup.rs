@@ -101,9 +101,9 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
 
 /// Refuses a backup that would look complete although it lacks the cluster's data.
 async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
-    node.wait_for_catch_up().await;
-    let why = match node.catch_up() {
-        _ if node.is_receiving_state() => "this node is receiving a state transfer",
+    node.health().wait_for_catch_up().await;
+    let why = match node.health().catch_up() {
+        _ if node.health().is_receiving_state() => "this node is receiving a state transfer",
         CatchUp::UnderWay => "this node may still lack writes from before its start",
         CatchUp::Stalled(_) => "this node lacks writes of a peer that does not send them",
         CatchUp::CutOff if node.view().totals.keys == 0 => "this node is empty, and reaches no peer that has data",
@@ -117,7 +117,7 @@ async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, Back
     let snapshot = node.snapshot()?;
     // The store has a commit a moment before the node publishes the parents of the incarnations that began with it.
     let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
-    if !node.until(PUBLISHED, includes).await {
+    if !node.views().until(PUBLISHED, includes).await {
         return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
     }
     let view = node.view();

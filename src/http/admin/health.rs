@@ -59,10 +59,10 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
                       with another id must take its place";
         return Err(Problem::new(Kind::TooManyIncarnations, detail).with("limit", MAX_INCARNATIONS));
     }
-    if state.node.is_draining() {
+    if state.node.health().is_draining() {
         return Err(Draining.into());
     }
-    state.node.has_room()?;
+    state.node.health().has_room()?;
     Ok(HEALTHY)
 }
 
@@ -82,8 +82,8 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
 pub(super) async fn strictly_ready(state: SharedAdminState) -> Result<Healthy, Problem> {
     let node = state.node.clone();
     let healthy = ready(state).await?;
-    node.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
-    if node.service_state() == ServiceState::CatchingUp {
+    node.health().check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
+    if node.health().state() == ServiceState::CatchingUp {
         return Err(Problem::new(Kind::CatchingUp, "this node may still lack writes from before its start"));
     }
     Ok(healthy)

@@ -283,9 +283,9 @@ impl ClusterWatcher {
             let node = &self.state.node;
             let before = away(&node.view());
             // A link that fails or recovers is shown at once.
-            node.until(SHORTEST_PAUSE, |view| away(view) != before).await;
+            node.views().until(SHORTEST_PAUSE, |view| away(view) != before).await;
             // If the node has ended, the call above does not wait.
-            if node.has_ended() {
+            if node.views().has_ended() {
                 return Err(StreamEnd::Stopping);
             }
             let asking = node.clone();

@@ -81,7 +81,7 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
         Problem::new(Kind::UnknownPeer, detail).with("peer", peer.0)
     })?;
     let lacks = view.lacks(link);
-    let stored = state.node.ops(&lacks, LOOKED_AT)?;
+    let stored = state.node.disk().ops(&lacks, LOOKED_AT)?;
     let mut keys: BTreeMap<Key, Dot> = BTreeMap::new();
     let mut messages = 0;
     for op in &stored {
@@ -95,7 +95,7 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
     Ok(PendingView {
         peer: peer.0,
         ops: lacks.iter().map(OpRange::count).sum(),
-        bytes: state.inspector.op_bytes(&lacks)?,
+        bytes: state.node.disk().op_bytes(&lacks)?,
         oldest: state.inspector.oldest(&lacks)?.map(time),
         keys: keys.into_iter().take(MAX_KEYS).map(PendingKeyView::from).collect(),
         keys_left_out,

@@ -263,7 +263,7 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 
 fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusView, Problem> {
     // Read first, so that a node that has caught up shows what it got.
-    let (state, caught_up) = (node.service_state().name(), !node.catch_up().is_behind());
+    let (state, caught_up) = (node.health().state().name(), !node.health().catch_up().is_behind());
     let view: &View = &node.view();
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
@@ -298,7 +298,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
         primary: report.primary,
         ordered,
         ordered_differs: node.inspector().differently_ordered_peers(),
-        draining: node.drain().map(DrainView::from),
+        draining: node.inspector().drain().map(DrainView::from),
         removed: members.removed,
         unknown_members: members.unknown.iter().map(UnknownMemberView::from).collect(),
         waiting_requests: report.waiting_requests,

@@ -8,7 +8,7 @@ mod kind;
 use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONNECTION, HeaderName, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
-use causeway_node::{DiskReserveReached, Draining, NotReached, SubmitError};
+use causeway_node::{ContextNotReached, DiskReserveReached, Draining, SubmitError};
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::Unreadable;
 use causeway_protocol::types::key_name::counted_bytes;
@@ -242,8 +242,8 @@ impl From<DiskReserveReached> for Problem {
     }
 }
 
-impl From<NotReached> for Problem {
-    fn from(error: NotReached) -> Self {
+impl From<ContextNotReached> for Problem {
+    fn from(error: ContextNotReached) -> Self {
         let lost = error.lacking.iter().filter(|lacking| !lacking.obtainable).count();
         let detail = match lost {
             0 => "this node still lacks writes that the context includes; try again, or omit the context to get an answer at once"

@@ -257,7 +257,7 @@ pub(crate) struct CatchingUp(bool);
 impl CatchingUp {
     /// Must be called before the snapshot is taken. Later, the node may have caught up although the snapshot is behind.
     pub(crate) fn of(node: &NodeHandle) -> Self {
-        Self(node.expects_older_writes())
+        Self(node.health().expects_older_writes())
     }
 
     /// Adds the header `Causeway-Catching-Up`.

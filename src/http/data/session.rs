@@ -40,7 +40,7 @@ impl RequestSession {
     /// Waits until the node's state includes what the client has seen. Snapshots must be taken after this.
     pub(super) async fn reached(&self, node: &NodeHandle) -> Result<(), Problem> {
         match &self.context {
-            Some(context) => Ok(node.reached(&context.wait, self.left()).await?),
+            Some(context) => Ok(node.views().reached(&context.wait, self.left()).await?),
             None => Ok(()),
         }
     }

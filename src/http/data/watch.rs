@@ -131,10 +131,10 @@ fn gone() -> Problem {
 /// Returns the published view. A state transfer replaces the log before its view is published; this waits for it.
 async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
     let view = node.view();
-    match node.log_start() {
+    match node.disk().log_start() {
         start if view.position < start => {
             let stopping = || Problem::new(Kind::Stopping, "this node is stopping");
-            node.advanced(start - 1).await.ok_or_else(stopping)
+            node.views().advanced(start - 1).await.ok_or_else(stopping)
         }
         _ => Ok(view),
     }
@@ -142,7 +142,7 @@ async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
 
 /// Returns the cursor of a visible position.
 async fn cursor_at(state: &DataState, position: u64) -> Result<Cursor, Problem> {
-    let log = state.node.log_id();
+    let log = state.node.disk().log_id();
     Ok(match op_at(&state.node, position).await? {
         Some(dot) => Cursor::Behind { position, dot, log },
         None if position == 0 => Cursor::Start,
@@ -152,8 +152,8 @@ async fn cursor_at(state: &DataState, position: u64) -> Result<Cursor, Problem> 
 
 /// Returns the given cursor if the log continues after it without a gap, otherwise `None`.
 async fn resumed(state: &DataState, given: Cursor) -> Result<Option<Cursor>, Problem> {
-    let Some(has_start) = given.position().checked_sub(state.node.log_start()) else { return Ok(None) };
-    let log_id = state.node.log_id();
+    let Some(has_start) = given.position().checked_sub(state.node.disk().log_start()) else { return Ok(None) };
+    let log_id = state.node.disk().log_id();
     let is_good = match given {
         Cursor::Start => has_start == 0,
         Cursor::Behind { position, dot, log } => log == log_id && op_at(&state.node, position).await? == Some(dot),
@@ -168,7 +168,7 @@ async fn resumed(state: &DataState, given: Cursor) -> Result<Option<Cursor>, Pro
 async fn op_at(node: &NodeHandle, position: u64) -> Result<Option<Dot>, Problem> {
     let Some(before) = position.checked_sub(1) else { return Ok(None) };
     let (node, one) = (node.clone(), BatchLimit { ops: 1, bytes: 1 });
-    let found = blocking(move || Ok(node.ops_after(before, one)?.pop())).await?;
+    let found = blocking(move || Ok(node.disk().ops_after(before, one)?.pop())).await?;
     Ok(found.filter(|op| op.position == position).map(|op| op.dot))
 }
 
@@ -201,7 +201,7 @@ impl WatchStream {
         let (position, keys) = (self.cursor.position(), self.keys.clone());
         let view = tokio::select! {
             biased;
-            advanced = node.advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
+            advanced = node.views().advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
             () = sleep_until(silent_until) => return self.tell(self.cursor_event(), events).await,
         };
         if view.installations != self.installations {
@@ -250,7 +250,7 @@ impl WatchStream {
     /// Returns why the log no longer contains the next op.
     fn lost(&self) -> StreamEnd {
         // Only the installation of a state makes positions leap. Its view may not be published yet.
-        match self.state.node.log_start().saturating_sub(self.cursor.position()) {
+        match self.state.node.disk().log_start().saturating_sub(self.cursor.position()) {
             LEAP.. => StreamEnd::Reset,
             _ => StreamEnd::TooSlow,
         }

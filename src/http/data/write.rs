@@ -86,7 +86,7 @@ impl<'a> WriteRequest<'a> {
         let own = node.members().own;
         let mut durable_on = vec![own.0];
         if self.acks > 1 {
-            let mut holders = node.durable_on(dot, self.acks, self.session.left()).await;
+            let mut holders = node.views().durable_on(dot, self.acks, self.session.left()).await;
             holders.insert(own);
             durable_on = holders.into_iter().map(|node| node.0).collect();
         }

@@ -27,7 +27,7 @@ impl TrackedNode {
 
     fn state(&mut self) -> CatchUp {
         self.tracker.note_view(self.now, &self.view);
-        *self.tracker.subscribe().borrow()
+        self.tracker.subscribe().borrow().state
     }
 
     fn answer(&mut self, peer: u32, boot: u64, ops: u64) -> CatchUp {

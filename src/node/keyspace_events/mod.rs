@@ -10,22 +10,21 @@ mod schedule;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::replica::{Append, Checkpoint, MonoMs, View};
+use causeway_protocol::replica::{Append, Checkpoint, MonoMs};
 use causeway_protocol::types::key_name::{database_of, name_of};
 use causeway_protocol::types::{EventFlags, Key, KeyEvent, Message, Siblings, Unreadable};
 use causeway_storage::{CommitBatch, Snapshot, Storage, StorageError};
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use self::commit::CommitEvents;
 use self::schedule::{Deadline, ExpirySchedule, MAX_BYTES};
-use super::NodeHandle;
-use super::messages::SinkSlot;
+use super::messages::MessageOutlet;
+use super::views::Views;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that a task handles while it keeps commits waiting, and the most events in one delivery.
@@ -35,12 +34,11 @@ const BATCH_PAUSE: Duration = Duration::from_millis(1);
 /// If cluster time goes back by more, keys that were announced are shown again, and will be announced again.
 const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
 
-pub(super) struct KeyspaceEvents {
+pub struct KeyspaceEvents {
     flags: AtomicU16,
-    sink: SinkSlot,
-    view: watch::Receiver<Arc<View>>,
-    /// The zero of the replica's monotonic time.
-    epoch: Instant,
+    storage: Arc<dyn Storage>,
+    views: Arc<Views>,
+    outlet: Arc<MessageOutlet>,
     state: Mutex<EventState>,
 }
 
@@ -53,32 +51,52 @@ struct EventState {
 }
 
 impl KeyspaceEvents {
-    pub(super) fn new(sink: SinkSlot, view: watch::Receiver<Arc<View>>, epoch: Instant) -> Self {
-        let schedule = ExpirySchedule::new(view.borrow().time.at(MonoMs(0)), MAX_BYTES);
+    pub(super) fn new(storage: Arc<dyn Storage>, views: Arc<Views>, outlet: Arc<MessageOutlet>) -> Self {
+        let schedule = ExpirySchedule::new(views.latest().time.at(MonoMs(0)), MAX_BYTES);
         let state = EventState { schedule, before_commit: None, queue: VecDeque::new() };
-        Self { flags: AtomicU16::new(0), sink, view, epoch, state: state.into() }
+        Self { flags: AtomicU16::new(0), storage, views, outlet, state: state.into() }
     }
 
-    fn cluster_time(&self) -> WallMs {
-        self.view.borrow().time.at(MonoMs(self.epoch.elapsed().as_millis() as u64))
+    pub fn flags(&self) -> EventFlags {
+        EventFlags(self.flags.load(SeqCst))
+    }
+
+    /// Replaces the flags, if `may_replace` allows it for the present ones. Returns whether it did.
+    pub fn set_flags(&self, flags: EventFlags, may_replace: impl Fn(EventFlags) -> bool) -> bool {
+        let replace = |old| may_replace(EventFlags(old)).then_some(flags.0);
+        self.flags.fetch_update(SeqCst, SeqCst, replace).is_ok()
+    }
+
+    /// Sends the event `expired` whenever it is due. Never returns.
+    pub async fn keep_announcing_expired(self: Arc<Self>) {
+        let mut walk: Option<JoinHandle<()>> = None;
+        loop {
+            // A commit may hold the lock while it reads from the disk.
+            let (events, may_walk) = (self.clone(), walk.as_ref().is_none_or(JoinHandle::is_finished));
+            let step =
+                spawn_blocking(move || (events.announce_expired(), may_walk.then(|| events.begin_walk()).flatten()));
+            let Ok((is_busy, snapshot)) = step.await else { return };
+            if let Some(snapshot) = snapshot {
+                let events = self.clone();
+                walk = Some(spawn_blocking(move || events.walk(&*snapshot)));
+            }
+            sleep(if is_busy { BATCH_PAUSE } else { CHECK_INTERVAL }).await;
+        }
     }
 
     /// Returns the flags, or none if nobody listens.
     fn wanted(&self) -> EventFlags {
-        let has_subscribers = self.sink.get().is_some_and(|sink| sink.has_event_subscribers());
+        let has_subscribers = self.outlet.sink().is_some_and(|sink| sink.has_event_subscribers());
         EventFlags(if has_subscribers { self.flags.load(SeqCst) } else { 0 })
     }
 
     /// Commits a batch, and queues its events.
-    pub(super) fn commit(
-        &self,
-        storage: &dyn Storage,
-        batch: &CommitBatch,
-        checkpoint: &Checkpoint,
-    ) -> Result<(), StorageError> {
-        let (disk, before) = (storage.disk(), storage.disk().snapshot()?);
+    pub(super) fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+        debug_assert!(self.state.lock().queue.is_empty(), "the events of the last commit have left");
+        let disk = self.storage.disk();
+        let before = disk.snapshot()?;
         self.state.lock().before_commit = Some(before.clone());
-        let outcome = storage.commit(batch, checkpoint);
+        let outcome = self.storage.commit(batch, checkpoint);
         let mut state = self.state.lock();
         state.before_commit = None;
         outcome?;
@@ -89,11 +107,11 @@ impl KeyspaceEvents {
         }
         if flags.has_channels()
             && let Err(error) =
-                state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, self.cluster_time())
+                state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, self.views.cluster_time())
         {
             tracing::warn!(%error, "keyspace notifications are missing, so subscribers are disconnected");
             state.schedule.clear();
-            self.sink.get().into_iter().for_each(|sink| sink.lose());
+            self.outlet.sink().into_iter().for_each(|sink| sink.lose());
         }
         Ok(())
     }
@@ -112,7 +130,7 @@ impl KeyspaceEvents {
 
     fn send_ready(&self, state: &mut EventState, op: Option<Dot>) {
         let ready = state.queue.iter().take_while(|(awaited, ..)| awaited.is_none() || *awaited == op).count();
-        let Some(sink) = self.sink.get().filter(|_| ready > 0) else { return };
+        let Some(sink) = self.outlet.sink().filter(|_| ready > 0) else { return };
         let (flags, mut events) = (self.wanted(), state.queue.drain(..ready));
         while events.len() > 0 {
             let batch = events.by_ref().take(BATCH_KEYS);
@@ -122,7 +140,7 @@ impl KeyspaceEvents {
 
     /// Announces a batch of the keys that have expired. Returns whether more may be due.
     fn announce_expired(&self) -> bool {
-        let (mut state, now) = (self.state.lock(), self.cluster_time());
+        let (mut state, now) = (self.state.lock(), self.views.cluster_time());
         if !self.wanted().sends(KeyEvent::EXPIRED) || now.0 + MAX_CLOCK_STEP_BACK_MS < state.schedule.time().0 {
             state.schedule = ExpirySchedule::new(now, MAX_BYTES);
             return false;
@@ -135,10 +153,10 @@ impl KeyspaceEvents {
     }
 
     /// Returns the state to walk over, if the schedule needs a walk.
-    fn begin_walk(&self, storage: &dyn Storage) -> Option<Arc<dyn Snapshot>> {
+    fn begin_walk(&self) -> Option<Arc<dyn Snapshot>> {
         let mut state = self.wanted().sends(KeyEvent::EXPIRED).then(|| self.state.lock())?;
-        let snapshot = state.before_commit.clone().or_else(|| storage.disk().snapshot().ok())?;
-        state.schedule.begin_walk(self.cluster_time()).then_some(snapshot)
+        let snapshot = state.before_commit.clone().or_else(|| self.storage.disk().snapshot().ok())?;
+        state.schedule.begin_walk(self.views.cluster_time()).then_some(snapshot)
     }
 
     /// Fills the schedule. Commits go on meanwhile.
@@ -188,35 +206,4 @@ fn messages(key: &str, event: KeyEvent, flags: EventFlags) -> impl Iterator<Item
     };
     let of_key = flags.has(b'K').then(|| message("keyspace", &name, event));
     of_key.into_iter().chain(flags.has(b'E').then(|| message("keyevent", event, &name)))
-}
-
-impl NodeHandle {
-    pub fn event_flags(&self) -> EventFlags {
-        EventFlags(self.shared.events.flags.load(SeqCst))
-    }
-
-    /// Replaces the flags, if `may_replace` allows it for the present ones. Returns whether it did.
-    pub fn set_event_flags(&self, flags: EventFlags, may_replace: impl Fn(EventFlags) -> bool) -> bool {
-        let replace = |old| may_replace(EventFlags(old)).then_some(flags.0);
-        self.shared.events.flags.fetch_update(SeqCst, SeqCst, replace).is_ok()
-    }
-
-    /// Sends the event `expired` whenever it is due. Never returns.
-    pub async fn keep_announcing_expired(self) {
-        let mut walk: Option<JoinHandle<()>> = None;
-        loop {
-            // A commit may hold the lock while it reads from the disk.
-            let (node, may_walk) = (self.clone(), walk.as_ref().is_none_or(JoinHandle::is_finished));
-            let step = spawn_blocking(move || {
-                let (events, storage) = (&node.shared.events, &*node.shared.storage);
-                (events.announce_expired(), may_walk.then(|| events.begin_walk(storage)).flatten())
-            });
-            let Ok((is_busy, snapshot)) = step.await else { return };
-            if let Some(snapshot) = snapshot {
-                let events = self.shared.events.clone();
-                walk = Some(spawn_blocking(move || events.walk(&*snapshot)));
-            }
-            sleep(if is_busy { BATCH_PAUSE } else { CHECK_INTERVAL }).await;
-        }
-    }
 }

@@ -98,6 +98,7 @@ impl ExpirySchedule {
 
     /// Takes at most `limit` keys that have ended, the earliest first.
     pub(super) fn take_ended(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
+        debug_assert!(self.taken <= self.complete && self.complete <= self.known);
         let (bound, mut keys) = (bound_after(now).clamp(self.taken.clone(), self.complete.clone()), Vec::new());
         while let Some(first) = self.counts.first_entry().filter(|first| *first.key() < bound) {
             if keys.len() == limit {

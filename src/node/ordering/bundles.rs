@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::NodeHandle;
+use super::OrderedWrites;
 
 /// How long a node waits for the ops of a bundle's sender. Then it declines, and the sender tries again.
 const VECTOR_TIMEOUT: Duration = Duration::from_secs(1);
@@ -63,14 +63,14 @@ impl BundleItem {
     }
 }
 
-impl NodeHandle {
+impl OrderedWrites {
     /// Makes a bundle of the items that are still wanted, and passes on their outcomes. `call` sends it once, and returns
     /// `None` if the peer may have got it but has not answered.
     pub async fn send_bundle<F>(&self, items: Vec<BundleItem>, call: impl FnOnce(Bundle) -> F)
     where
         F: Future<Output = Option<BundleAnswer>>,
     {
-        let mut routing = self.shared.ordering.routing.subscribe();
+        let mut routing = self.roles.watch_routing();
         let present = routing.borrow().ticket;
         let (mut batches, mut replies, mut confirmations) = (Vec::new(), Vec::new(), Vec::new());
         for BundleItem { ticket, kind } in items {
@@ -88,9 +88,10 @@ impl NodeHandle {
             }
         }
         let Some(ticket) = present.filter(|_| !replies.is_empty() || !confirmations.is_empty()) else { return };
-        self.hurry();
+        self.views.hurry();
+        let vector = self.views.latest().vector.clone();
         let answer = tokio::select! {
-            answer = call(Bundle { tenure: ticket.tenure, vector: self.view().vector.clone(), batches }) => answer,
+            answer = call(Bundle { tenure: ticket.tenure, vector, batches }) => answer,
             _ = routing.wait_for(|routing| routing.ticket != present) => None,
         };
         match answer {
@@ -109,7 +110,7 @@ impl NodeHandle {
     }
 
     pub async fn answer_bundle(&self, Bundle { tenure, vector, batches }: Bundle) -> BundleAnswer {
-        let ticket = self.shared.ordering.routing.borrow().ticket;
+        let ticket = self.roles.watch_routing().borrow().ticket;
         let Some(ticket) = ticket.filter(|ticket| ticket.tenure == tenure) else { return BundleAnswer::Declined };
         if timeout(VECTOR_TIMEOUT, self.until_follower_has(ticket, &vector)).await != Ok(true) {
             return BundleAnswer::Declined;
@@ -120,8 +121,8 @@ impl NodeHandle {
         match self.try_open(None) {
             Ok(write) if write.ticket == ticket && !write.is_forwarded() => {
                 let outcomes = join_all(batches.into_iter().map(|batch| write.run_here(batch))).await;
-                self.hurry();
-                BundleAnswer::Accepted(self.view().vector.clone(), outcomes)
+                self.views.hurry();
+                BundleAnswer::Accepted(self.views.latest().vector.clone(), outcomes)
             }
             Err(Route::NoMajority) => {
                 BundleAnswer::Accepted(VersionVector::new(), vec![BatchOutcome::NoMajority; batches.len()])
@@ -132,14 +133,14 @@ impl NodeHandle {
 
     /// Waits until this node has some ops. Returns `false` if it leaves the ticket's tenure first, or can't store them.
     async fn until_follower_has(&self, ticket: WriteTicket, ops: &VersionVector) -> bool {
-        let mut views = self.shared.view.clone();
-        let mut routing = self.shared.ordering.routing.subscribe();
+        let mut views = self.views.subscribe();
+        let mut routing = self.roles.watch_routing();
         loop {
             // The view comes first, and the lock keeps a change of the tenure out. So the next tenure begins with these ops.
             let view = views.borrow_and_update().clone();
             let held = HeldOps { vector: &view.vector, ancestry: &view.ancestry };
-            let verdict = self.shared.roles.choice.lock().routing().at_follower(ticket, held, ops);
-            if verdict != ReplyVerdict::Wait || view.read_only || self.shared.disk_reserve.refuses_peers() {
+            let verdict = self.roles.lock().routing().at_follower(ticket, held, ops);
+            if verdict != ReplyVerdict::Wait || view.read_only || self.health.refuses_peers() {
                 return verdict == ReplyVerdict::Send;
             }
             tokio::select! {

@@ -1,6 +1,6 @@
 //! The writes of ordered databases. [`causeway_protocol::roles`] decides where they run and when they are answered; this module waits.
 //!
-//! The Redis port [opens](NodeHandle::open_ordered_write) a write and passes it a batch. At the primary, the [`BatchRunner`]
+//! The Redis port [opens](OrderedWrites::open) a write and passes it a batch. At the primary, the [`BatchRunner`]
 //! runs the batch. At another node, it becomes a [`BundleItem`]; `replication` takes items to the peer in [`bundles`].
 //!
 //! Promise: a batch runs at most once for each call. If the node can't tell whether it has, the outcome says so.
@@ -8,24 +8,23 @@
 mod bundles;
 
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 pub use bundles::BundleItem;
 use bundles::{BundleItemKind, QueuedBatch};
-use causeway_protocol::causality::VersionVector;
+use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::role::OrderedSettings;
-use causeway_protocol::replica::{LinkId, LinkView, View};
-use causeway_protocol::roles::{ReplyVerdict, Route, Routing, WriteTicket};
-use causeway_protocol::types::MinProtocol;
+use causeway_protocol::replica::{LinkId, View};
+use causeway_protocol::roles::{ReplyVerdict, Route, WriteTicket};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{RwLock, RwLockReadGuard, mpsc, oneshot, watch};
+use tokio::sync::{RwLock, RwLockReadGuard, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{NodeHandle, StalledJoin, SubmitError};
+use super::versions::peer_without_roles;
+use super::{NodeHealth, Roles, StalledJoin, SubmitError, Views};
 
 /// The pause before a node asks a peer again that has declined.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -56,60 +55,62 @@ pub enum OrderRefusal {
     NotJoined(#[from] StalledJoin),
 }
 
-#[derive(Default)]
-pub(super) struct OrderedWrites {
+pub struct OrderedWrites {
+    own: NodeId,
+    views: Arc<Views>,
+    health: Arc<NodeHealth>,
+    roles: Arc<Roles>,
     settings: OnceLock<OrderedSettings>,
-    pub(super) routing: watch::Sender<Routing>,
     runner: OnceLock<Weak<dyn BatchRunner>>,
     /// For each link.
     items: OnceLock<Vec<mpsc::Sender<BundleItem>>>,
-    pub(super) has_resigned: AtomicBool,
     /// Each write of this node's clients shares it. A node that stops takes it for good.
     gate: RwLock<()>,
 }
 
 /// A write that delays a change of the primary until it is dropped.
 pub struct OrderedWrite<'a> {
-    node: &'a NodeHandle,
+    writes: &'a OrderedWrites,
     ticket: WriteTicket,
     /// `None` if this node is the primary.
     primary: Option<LinkId>,
     _gate: Option<RwLockReadGuard<'a, ()>>,
 }
 
-impl NodeHandle {
+impl OrderedWrites {
+    pub(super) fn new(own: NodeId, views: Arc<Views>, health: Arc<NodeHealth>, roles: Arc<Roles>) -> Self {
+        let (settings, runner, items, gate) = Default::default();
+        Self { own, views, health, roles, settings, runner, items, gate }
+    }
+
     /// Turns ordered databases on. `boot` are random bits of this process.
-    pub fn order(&self, settings: OrderedSettings, boot: u64) {
-        self.shared.ordering.settings.get_or_init(|| settings);
-        self.choose_roles(|choice| choice.order(settings, boot));
+    pub fn enable(&self, settings: OrderedSettings, boot: u64) {
+        self.settings.get_or_init(|| settings);
+        self.roles.choose(|choice| choice.order(settings, boot));
     }
 
-    pub fn ordered_settings(&self) -> Option<OrderedSettings> {
-        self.shared.ordering.settings.get().copied()
+    pub fn settings(&self) -> Option<OrderedSettings> {
+        self.settings.get().copied()
     }
 
-    pub fn routing(&self) -> Routing {
-        self.shared.ordering.routing.borrow().clone()
-    }
-
-    pub fn set_batch_runner(&self, runner: Weak<dyn BatchRunner>) {
-        self.shared.ordering.runner.get_or_init(|| runner);
+    pub fn set_runner(&self, runner: Weak<dyn BatchRunner>) {
+        self.runner.get_or_init(|| runner);
     }
 
     /// Returns the items for each peer, in the configured order. Only the first caller gets any.
     pub fn bundle_items(&self) -> Vec<mpsc::Receiver<BundleItem>> {
-        let (senders, receivers) = (1..self.members().count).map(|_| mpsc::channel(MAX_QUEUED_ITEMS)).unzip();
-        self.shared.ordering.items.get_or_init(|| senders);
+        let (senders, receivers) = self.views.latest().links.iter().map(|_| mpsc::channel(MAX_QUEUED_ITEMS)).unzip();
+        self.items.get_or_init(|| senders);
         receivers
     }
 
     /// Waits until there is a primary for a client's write.
-    pub async fn open_ordered_write(&self) -> Result<OrderedWrite<'_>, OrderRefusal> {
+    pub async fn open(&self) -> Result<OrderedWrite<'_>, OrderRefusal> {
         /// Not each reason for a refusal changes the routing.
         const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-        let mut routing = self.shared.ordering.routing.subscribe();
+        let mut routing = self.roles.watch_routing();
         loop {
-            let gate = self.shared.ordering.gate.read().await;
+            let gate = self.gate.read().await;
             self.check_takes_part()?;
             match self.try_open(Some(gate)) {
                 Ok(write) if !write.primary.is_some_and(|link| self.is_far_behind(link)) => return Ok(write),
@@ -124,59 +125,53 @@ impl NodeHandle {
     /// Whether a reply would have to wait long for the primary's ops. Its client could time out meanwhile, and lose a job
     /// that the primary has taken for it.
     fn is_far_behind(&self, primary: LinkId) -> bool {
-        let view = self.shared.view.borrow();
+        let view = self.views.latest();
         let theirs = view.links[primary.0].vector.iter().flat_map(VersionVector::entries);
         let lacked =
             theirs.map(|last| last.counter.saturating_sub(view.ancestry.covered_up_to(&view.vector, last.origin)));
-        lacked.fold(0, u64::saturating_add) > if self.is_receiving_state() { 0 } else { MAX_LACKED_OPS }
+        lacked.fold(0, u64::saturating_add) > if self.health.is_receiving_state() { 0 } else { MAX_LACKED_OPS }
     }
 
     fn check_takes_part(&self) -> Result<(), OrderRefusal> {
-        self.check_writable()?;
-        self.check_join()?;
-        if self.shared.disk_reserve.refuses_peers() && self.routing().route != Route::Here {
+        self.health.check_writable()?;
+        self.health.check_join()?;
+        if self.health.refuses_peers() && self.roles.routing().route != Route::Here {
             // The write could not come back from the primary.
-            self.has_room().map_err(SubmitError::from)?;
+            self.health.has_room().map_err(SubmitError::from)?;
         }
-        // The first releases have no role reports.
-        let is_older = |link: &&LinkView| {
-            link.away_since.is_none() && link.protocol.is_some_and(|spoken| spoken.newest < MinProtocol::V5 as u32)
-        };
-        let older = self.shared.view.borrow().links.iter().filter(is_older).find_map(|link| link.node);
-        older.map_or(Ok(()), |node| Err(OrderRefusal::OlderPeer(node.0)))
+        peer_without_roles(&self.views.latest()).map_or(Ok(()), |node| Err(OrderRefusal::OlderPeer(node.0)))
     }
 
     fn try_open<'a>(&'a self, gate: Option<RwLockReadGuard<'a, ()>>) -> Result<OrderedWrite<'a>, Route> {
-        let mut choice = self.shared.roles.choice.lock();
-        if choice.is_stale(self.mono_time()) {
+        let mut choice = self.roles.lock();
+        if choice.is_stale(self.views.mono_time()) {
             return Err(Route::Wait);
         }
         let route = choice.routing().route;
         let primary = if let Route::Peer(link) = route { Some(link) } else { None };
-        Ok(OrderedWrite { node: self, ticket: choice.open_write().ok_or(route)?, primary, _gate: gate })
+        Ok(OrderedWrite { writes: self, ticket: choice.open_write().ok_or(route)?, primary, _gate: gate })
     }
 
     /// Prepares a stop that leaves no ordered write in doubt. Peers must still reach this node. Afterwards, its clients'
     /// ordered writes wait for ever.
     pub async fn resign(&self) {
-        if self.ordered_settings().is_none() || self.members().count == 1 {
+        if self.settings().is_none() || self.views.latest().links.is_empty() {
             return;
         }
-        self.shared.ordering.has_resigned.store(true, Ordering::Relaxed);
+        self.roles.resign();
         let deadline = Instant::now() + STOP_TIMEOUT;
         let _ = timeout(RESIGN_TIMEOUT, self.until_replaced()).await;
-        std::mem::forget(timeout_at(deadline, self.shared.ordering.gate.write()).await);
+        std::mem::forget(timeout_at(deadline, self.gate.write()).await);
     }
 
     /// Waits until no node follows this one, and the peers have its ops.
     async fn until_replaced(&self) {
-        self.choose_roles(|_| {});
-        while self.shared.roles.choice.lock().is_followed() {
+        while self.roles.lock().is_followed() {
             sleep(RETRY_PAUSE).await;
         }
-        let own: VersionVector = self.view().vector.entries_of(self.members().own).collect();
+        let own: VersionVector = self.views.latest().vector.entries_of(self.own).collect();
         let all_have = |view: &View| view.links.iter().all(|link| link.away_since.is_some() || view.has(link, &own));
-        self.until(RESIGN_TIMEOUT, all_have).await;
+        self.views.until(RESIGN_TIMEOUT, all_have).await;
     }
 }
 
@@ -217,7 +212,7 @@ impl OrderedWrite<'_> {
     }
 
     async fn run_here(&self, batch: ForwardedBatch) -> BatchOutcome {
-        match self.node.shared.ordering.runner.get().and_then(Weak::upgrade) {
+        match self.writes.runner.get().and_then(Weak::upgrade) {
             Some(runner) => runner.run(batch).await,
             None => BatchOutcome::Declined,
         }
@@ -225,14 +220,14 @@ impl OrderedWrite<'_> {
 
     /// If nobody takes items, this one is dropped, and so is its sender.
     async fn send(&self, link: LinkId, kind: BundleItemKind) {
-        if let Some(items) = self.node.shared.ordering.items.get() {
+        if let Some(items) = self.writes.items.get() {
             let _ = items[link.0].send(BundleItem { ticket: self.ticket, kind }).await;
         }
     }
 
     /// Returns whether the primary may reply.
     async fn until_witnessed(&self) -> bool {
-        let mut changes = self.node.shared.ordering.routing.subscribe();
+        let mut changes = self.writes.roles.watch_routing();
         loop {
             let routing = changes.borrow_and_update().clone();
             match routing.without_witness(self.ticket) {
@@ -264,6 +259,6 @@ impl OrderedWrite<'_> {
 
 impl Drop for OrderedWrite<'_> {
     fn drop(&mut self) {
-        self.node.shared.roles.choice.lock().close_write(self.ticket);
+        self.writes.roles.lock().close_write(self.ticket);
     }
 }

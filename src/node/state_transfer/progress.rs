@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
 
 /// The progress of one state transfer.
@@ -43,8 +44,8 @@ pub struct TransferTotals {
 }
 
 /// The state transfers to and from this node.
-#[derive(Debug)]
-pub(crate) struct Transfers {
+#[derive(Debug, Default)]
+pub struct Transfers {
     /// To each peer, in the configured order.
     sending: Mutex<Vec<Option<TransferProgress>>>,
     incoming: Mutex<Option<TransferProgress>>,
@@ -71,20 +72,12 @@ impl TransferCounter {
 
 impl Transfers {
     pub(crate) fn new(peers: usize) -> Self {
-        Self {
-            sending: Mutex::new(vec![None; peers]),
-            incoming: Mutex::default(),
-            is_receiving_state: AtomicBool::new(false),
-            unflushed_bytes: AtomicU64::new(0),
-            sent: TransferCounter::default(),
-            received: TransferCounter::default(),
-        }
+        Self { sending: Mutex::new(vec![None; peers]), ..Self::default() }
     }
 
-    pub(crate) fn set_sending(&self, place: usize, progress: Option<TransferProgress>) {
-        if let Some(slot) = self.sending.lock().get_mut(place) {
-            *slot = progress;
-        }
+    /// Sets the progress of this node's state transfer to a peer; `None` if there is none.
+    pub fn set_sending(&self, link: LinkId, progress: Option<TransferProgress>) {
+        self.sending.lock()[link.0] = progress;
     }
 
     pub(crate) fn set_incoming(&self, progress: Option<TransferProgress>) {
@@ -108,7 +101,8 @@ impl Transfers {
         self.is_receiving_state.load(Ordering::Acquire)
     }
 
-    pub(crate) fn note_sent(&self, keys: u64, bytes: u64) {
+    /// Counts a chunk of this node's state that a peer took.
+    pub fn note_sent(&self, keys: u64, bytes: u64) {
         self.sent.add(keys, bytes);
     }
 

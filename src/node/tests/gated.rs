@@ -13,7 +13,7 @@ use causeway_storage::{
 use tempfile::TempDir;
 
 /// A store whose commits wait while `gate` is locked, and fail on demand. It counts commits, trims and damage checks.
-pub(super) struct Gated {
+pub(super) struct GatedStorage {
     inner: DiskStorage,
     pub(super) gate: tokio::sync::Mutex<()>,
     pub(super) fail: AtomicBool,
@@ -33,7 +33,7 @@ fn open(directory: &TempDir) -> (DiskStorage, Recovered) {
     DiskStorage::open_with(directory.path(), &identity, options).unwrap()
 }
 
-impl Default for Gated {
+impl Default for GatedStorage {
     fn default() -> Self {
         let directory = TempDir::new().unwrap();
         Self {
@@ -50,7 +50,7 @@ impl Default for Gated {
     }
 }
 
-impl Gated {
+impl GatedStorage {
     fn fails_when_told(&self) -> Result<(), StorageError> {
         if self.fail.load(Ordering::SeqCst) {
             return Err(StorageError::Engine("no space left on device".to_owned()));
@@ -59,7 +59,7 @@ impl Gated {
     }
 }
 
-impl KeyStates for Gated {
+impl KeyStates for GatedStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         self.inner.siblings(key)
     }
@@ -73,7 +73,7 @@ impl KeyStates for Gated {
     }
 }
 
-impl Storage for Gated {
+impl Storage for GatedStorage {
     fn disk(&self) -> &DiskStorage {
         &self.inner
     }

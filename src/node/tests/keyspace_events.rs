@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::*;
 
 struct RecordingSink {
-    storage: Arc<Gated>,
+    storage: Arc<GatedStorage>,
     has_subscribers: AtomicBool,
     /// Each message, and whether the store had a record under its payload.
     heard: Mutex<Vec<(String, bool)>>,
@@ -44,12 +44,12 @@ impl RecordingSink {
 }
 
 fn start_with_sink(flags: &str) -> (RunningNode, Arc<RecordingSink>) {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), AdmissionLimit { bytes: 64 << 20, ..ROOMY });
     let sink = Arc::new(RecordingSink { storage, has_subscribers: true.into(), heard: Mutex::default() });
-    running.handle.set_message_sink(sink.clone());
-    running.handle.set_event_flags(EventFlags::parse(flags.as_bytes()).unwrap(), |_| true);
-    tokio::spawn(running.handle.clone().keep_announcing_expired());
+    running.handle.messages().set_sink(sink.clone());
+    running.handle.events().set_flags(EventFlags::parse(flags.as_bytes()).unwrap(), |_| true);
+    tokio::spawn(running.handle.events().clone().keep_announcing_expired());
     (running, sink)
 }
 
@@ -93,8 +93,8 @@ async fn removals_are_silent() {
     node.write(Write::new(vec![ending("old", WallMs(1_000))])).await.unwrap();
     assert_eq!(sink.take(), ["sadd s", "del s", "sadd s", "set old", "expire old", "expired old"]);
     assert!(node.shared.storage.disk().sweeps() > 0);
-    tokio::spawn(node.clone().keep_removing_expired());
-    tokio::spawn(node.clone().keep_sweeping());
+    tokio::spawn(keep_removing_expired(node.clone()));
+    tokio::spawn(keep_sweeping(node.clone()));
     wait_until(|| node.shared.storage.disk().sweeps() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
     node.write(write("last", "v")).await.unwrap();
     assert_eq!(sink.take(), ["set last"]);

@@ -7,7 +7,7 @@ use super::*;
 
 /// For each message, whether the key `k` was readable when it was delivered. `None` stands for a loss.
 struct Recording {
-    storage: Arc<Gated>,
+    storage: Arc<GatedStorage>,
     calls: Mutex<Vec<Option<bool>>>,
 }
 
@@ -32,10 +32,10 @@ fn with_message(write: Write) -> Write {
 
 #[tokio::test]
 async fn sink_gets_a_message_between_its_commit_and_its_answer() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let sink = Arc::new(Recording { storage: storage.clone(), calls: Mutex::default() });
-    running.handle.set_message_sink(sink.clone());
+    running.handle.messages().set_sink(sink.clone());
     running.handle.write(with_message(write("k", "v"))).await.unwrap();
     assert_eq!(*sink.calls.lock(), [Some(true)]);
 
@@ -47,7 +47,7 @@ async fn sink_gets_a_message_between_its_commit_and_its_answer() {
 
 #[tokio::test]
 async fn message_may_not_use_the_disk_reserve() {
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let options = NodeOptions { min_free_bytes: storage.disk_space().unwrap().free, ..options(ROOMY) };
     let running = start(options, storage, Recovered::default(), Arc::new(NoObserver)).unwrap();
     let delete = || Write::new(vec![("k".into(), None.into())]);

@@ -9,7 +9,7 @@ use super::*;
 /// A peer that sends its state.
 struct Peer {
     node: NodeId,
-    storage: Arc<Gated>,
+    storage: Arc<GatedStorage>,
     head: StateHead,
     transfer: u64,
     boot: u64,
@@ -18,7 +18,7 @@ struct Peer {
 impl Peer {
     /// A node that wrote these values.
     async fn of(id: u32, transfer: u64, written: &[(&str, &str)]) -> Self {
-        let storage = Arc::new(Gated::default());
+        let storage = Arc::new(GatedStorage::default());
         let mut options = options(ROOMY);
         options.replica.node = NodeId(id);
         options.seed = Seed { boot: u64::from(id), random: u64::from(id) };
@@ -154,7 +154,7 @@ async fn duplicate_sender_cannot_interrupt_a_transfer() {
 #[tokio::test]
 async fn write_during_installation_waits_and_survives() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let node = running.handle.clone();
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
@@ -175,12 +175,12 @@ async fn write_during_installation_waits_and_survives() {
     let other = Peer::of(2, 8, &[("c", "3")]).await;
     let after = writing("after");
     wait_until(|| node.inspector().status().waiting_requests == 2).await;
-    assert!(node.is_receiving_state(), "nothing of it shows yet");
+    assert!(node.health().is_receiving_state(), "nothing of it shows yet");
     drop(held);
     before.await.unwrap().unwrap();
     assert_eq!(installing.await.unwrap(), ChunkOutcome::All);
     after.await.unwrap().unwrap();
-    assert!(!node.is_receiving_state());
+    assert!(!node.health().is_receiving_state());
     // Another peer can begin a transfer again.
     assert_eq!(give(&node, other.chunk(None, 1)).await, ChunkOutcome::All);
     let siblings = node.snapshot().unwrap().siblings("a").unwrap();
@@ -196,11 +196,11 @@ async fn transfer_is_dropped_when_its_ops_arrive_first() {
     let running = start_on(Arc::default(), ROOMY);
     let node = running.handle.clone();
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
-    assert!(node.is_receiving_state());
+    assert!(node.health().is_receiving_state());
     let stored = peer.storage.disk().ops_after(0, BatchLimit { ops: 10, bytes: 1 << 20 }).unwrap();
     let ops = stored.iter().map(|op| Arc::new(causeway_protocol::format::op::decode(&op.bytes).unwrap())).collect();
     node.push(Push { ops, ..peer.chunk(None, 1).push }).await.unwrap();
-    wait_until(|| !node.is_receiving_state()).await;
+    wait_until(|| !node.health().is_receiving_state()).await;
     assert_eq!(give(&node, peer.chunk(Some("a"), 1)).await, ChunkOutcome::UpTo(None));
     assert_eq!(give(&node, peer.chunk(None, 1)).await, ChunkOutcome::All);
     assert_eq!(node.view().installations, 0);
@@ -210,14 +210,14 @@ async fn transfer_is_dropped_when_its_ops_arrive_first() {
 #[tokio::test]
 async fn failed_transfer_start_leaves_no_transfer() {
     let peer = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let node = running.handle.clone();
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     storage.fail.store(true, Ordering::SeqCst);
     let again = Peer { transfer: 9, ..peer };
     node.receive_chunk(again.chunk(None, 1), 100).await.unwrap_err();
-    assert!(!node.is_receiving_state());
+    assert!(!node.health().is_receiving_state());
     assert_eq!(node.inspector().status().moved.received_keys, 1, "only of chunks that were taken");
     storage.fail.store(false, Ordering::SeqCst);
     assert_eq!(give(&node, again.chunk(None, 2)).await, ChunkOutcome::All);
@@ -228,7 +228,7 @@ async fn failed_transfer_start_leaves_no_transfer() {
 async fn busy_answer_names_sender_during_a_chunk_write() {
     let one = Peer::of(1, 7, &[("a", "1"), ("b", "2")]).await;
     let other = Peer::of(2, 8, &[("c", "3"), ("d", "4")]).await;
-    let storage = Arc::new(Gated::default());
+    let storage = Arc::new(GatedStorage::default());
     let running = start_on(storage.clone(), ROOMY);
     let node = running.handle.clone();
     assert_eq!(give(&node, one.chunk(None, 1)).await, up_to("a"));

@@ -42,7 +42,7 @@ impl NodeCollector {
     }
 
     fn add_node(&self, view: &View, scrape: &mut Scrape) {
-        let members = self.inspector.members();
+        let members = self.node.members();
         let build = [
             ("version", env!("CARGO_PKG_VERSION")),
             ("revision", self.options.revision.unwrap_or("unknown")),
@@ -54,7 +54,7 @@ impl NodeCollector {
         for (of, ids) in [("self", own), ("others", view.duplicate_ids.len() - own)] {
             scrape.gauge("causeway_twins", "Duplicate node ids that this node knows of.", &[("of", of)], ids as f64);
         }
-        let present = self.node.service_state();
+        let present = self.node.health().state();
         for state in ServiceState::ALL {
             let (labels, value) = ([("state", state.name())], (state == present).into());
             scrape.gauge("causeway_service_state", "1 for the state that the node is in.", &labels, value);
@@ -66,7 +66,7 @@ impl NodeCollector {
         gauge("process_start_time_seconds", "Start of this process, as Unix time.", self.started.0 as f64 / 1e3);
         gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
         gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
-        gauge("causeway_primary", "1 while this node is the primary.", self.node.is_primary().into());
+        gauge("causeway_primary", "1 while this node is the primary.", self.node.roles().is_primary().into());
         let differing = self.inspector.differently_ordered_peers().len() as f64;
         gauge("causeway_ordered_differing_peers", "Peers with other settings for ordered databases.", differing);
         gauge("causeway_clock_ahead_seconds", "How far the newest op is ahead of this node's clock.", ahead);
@@ -83,11 +83,11 @@ impl NodeCollector {
         gauge("causeway_keys", "Keys that have a value.", view.totals.keys);
         gauge("causeway_siblings", "Values of all keys together.", view.totals.siblings);
         gauge("causeway_conflicts", "Keys that have more than one value.", view.totals.conflicts);
-        if let Ok(log) = self.inspector.log_size() {
+        if let Ok(log) = self.node.disk().log_size() {
             gauge("causeway_log_ops", "Ops in the op log.", log.ops);
             gauge("causeway_log_bytes", "Encoded size of the ops in the op log.", log.bytes);
         }
-        if let Ok(bytes) = self.inspector.disk_bytes() {
+        if let Ok(bytes) = self.node.disk().disk_bytes() {
             gauge("causeway_disk_bytes", "Size of the node's data on disk.", bytes);
         }
         if let Ok(space) = self.inspector.disk_space() {
@@ -134,7 +134,7 @@ impl NodeCollector {
         gauge("causeway_peer_away", "1 while the peer does not answer.", link.away_since.is_some().into());
         gauge("causeway_peer_since_heard_seconds", "Time since the peer's last message, or since the start.", silence);
         gauge("causeway_peer_to_ship_ops", "Ops in this node's log that the peer lacks.", ops as f64);
-        if let Ok(bytes) = self.inspector.op_bytes(&lacks) {
+        if let Ok(bytes) = self.node.disk().op_bytes(&lacks) {
             gauge("causeway_peer_to_ship_bytes", "Encoded size of the ops that the peer lacks.", bytes as f64);
         }
         let oldest = if lacks.is_empty() { Some(now) } else { self.inspector.oldest(&lacks).ok().flatten() };

@@ -53,7 +53,7 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
         if let Ok(Ok(space)) = spawn_blocking(move || handle.inspector().disk_space()).await {
             disk.check(space);
         }
-        reserve.check(node.has_room(), Instant::now());
+        reserve.check(node.health().has_room(), Instant::now());
     }
 }
 

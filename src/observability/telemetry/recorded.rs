@@ -98,7 +98,7 @@ impl RecordedOps {
     /// Reads the start of a range from the log. Ops that are missing or can't be read get no spans.
     fn read(&self, range: OpRange) -> (Vec<SampledOp>, u64) {
         let Some(handle) = self.handle.get() else { return (Vec::new(), range.last) };
-        match handle.ops(&[range], READ) {
+        match handle.disk().ops(&[range], READ) {
             Ok(stored) => {
                 let through = stored.last().map_or(range.last, |op| op.dot.counter);
                 let ops = stored.iter().filter_map(|op| format::op::decode(&op.bytes).ok());

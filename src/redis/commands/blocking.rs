@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway_node::{Awaited, Waiter};
+use causeway_node::{WaitTarget, Waiter};
 use causeway_protocol::types::{CollectionType, Key, KeyspaceError, StreamId};
 use causeway_util::budget::Lease;
 use tokio::time::Instant;
@@ -32,12 +32,12 @@ impl BlockedPop {
     pub(crate) fn new(
         server: &ServerState,
         keys: &[impl AsRef<str>],
-        awaited: Awaited,
+        awaited: WaitTarget,
         timeout: Duration,
     ) -> Result<Self> {
         let keys = || keys.iter().map(AsRef::as_ref);
         let lease = server.lease(keys().map(|key| WAITED_KEY_BYTES + key.len()).sum(), "to wait for so many keys")?;
-        let waiter = server.node.waiter(keys().map(Key::from).collect(), awaited);
+        let waiter = server.node.waiters().waiter(keys().map(Key::from).collect(), awaited);
         Ok(Self { waiter, deadline: Instant::now() + timeout, last_ids: Vec::new(), _lease: lease })
     }
 
@@ -48,7 +48,7 @@ impl BlockedPop {
         last_ids: Vec<StreamId>,
         timeout: Duration,
     ) -> Result<Arc<Self>> {
-        let blocked = Self { last_ids, ..Self::new(server, keys, Awaited::Entry, timeout)? };
+        let blocked = Self { last_ids, ..Self::new(server, keys, WaitTarget::Entry, timeout)? };
         blocked.waiter.enter();
         blocked.waiter.wake();
         Ok(blocked.into())
@@ -80,7 +80,7 @@ pub(super) fn wait(
     call: &mut Call,
     earlier: Option<Arc<BlockedPop>>,
     keys: &[Cow<'_, str>],
-    awaited: Awaited,
+    awaited: WaitTarget,
     timeout: Duration,
 ) -> Result<()> {
     let blocked = earlier.map_or_else(|| BlockedPop::new(call.server, keys, awaited, timeout).map(Arc::new), Ok)?;
@@ -102,7 +102,7 @@ pub(super) fn take_first(
 ) -> Result<Option<Reply>> {
     let timeout = timeout.filter(|_| call.transaction.is_none());
     let blocked = call.session.take_blocked();
-    let awaited = Awaited::Element(kind);
+    let awaited = WaitTarget::Element(kind);
     let waiter = blocked.as_ref().map(|pop| &pop.waiter);
     let queues = timeout.is_some() && call.turn.queues_waiters;
     for key in keys {
@@ -111,7 +111,7 @@ pub(super) fn take_first(
             Err(KeyspaceError::WrongType) if waiter.is_some() => false,
             found => found?.is_some(),
         };
-        if has_elements && (!queues || call.server.node.has_turn(key, &awaited, waiter)) {
+        if has_elements && (!queues || call.server.node.waiters().has_turn(key, &awaited, waiter)) {
             // The next waiter need not wait for the disk.
             waiter.into_iter().for_each(Waiter::leave);
             return take(call, key).map(Some);

@@ -40,7 +40,7 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
 fn settings(call: &Call) -> impl Iterator<Item = (&'static str, String)> {
     let others = [
         ("maxclients", call.server.max_connections.to_string()),
-        (EVENTS, call.server.node.event_flags().to_string()),
+        (EVENTS, call.server.node.events().flags().to_string()),
         (SLOW_THRESHOLD, call.server.slow_log.threshold_micros.load(Relaxed).to_string()),
         ("slowlog-max-len", slow_log::MAX_ENTRIES.to_string()),
     ];
@@ -105,7 +105,7 @@ fn set_events(call: &Call, flags: EventFlags) -> Result<()> {
     if !is_admin {
         call.require(Scope::Read)?;
     }
-    if !call.server.node.set_event_flags(flags, |old| is_admin || flags.includes(old)) {
+    if !call.server.node.events().set_flags(flags, |old| is_admin || flags.includes(old)) {
         call.require(Scope::Admin)?;
     }
     Ok(())

@@ -111,9 +111,9 @@ fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
 /// Adds the fields by which `causeway copy` recognizes two nodes of one cluster, and a node that may lack writes.
 fn membership(node: &NodeHandle, text: &mut InfoText) {
     let links = &node.view().links;
-    let peers = links.iter().zip(node.peer_boots());
+    let peers = links.iter().zip(node.contacts().peer_boots());
     let peers: Vec<_> = peers.map(|(link, boot)| format!("{}={}", or_unknown(link.node), or_unknown(boot))).collect();
-    let sync = if node.expects_older_writes() {
+    let sync = if node.health().expects_older_writes() {
         "behind"
     } else if !links.is_empty() && links.iter().all(|link| link.away_since.is_some()) {
         "cut-off"
@@ -121,7 +121,7 @@ fn membership(node: &NodeHandle, text: &mut InfoText) {
         "ok"
     };
     text.field("causeway_cluster", &node.members().cluster);
-    text.field("causeway_boot", node.boot());
+    text.field("causeway_boot", node.contacts().own_boot());
     text.field("causeway_peers", peers.join(","));
     text.field("causeway_sync", sync);
 }
@@ -207,7 +207,7 @@ fn errors(Call { server, .. }: &Call, text: &mut InfoText) {
 /// Without the scope `status`, a client sees the databases in which it may call `DBSIZE`.
 fn keyspace(call: &Call, text: &mut InfoText) {
     let may_count = |database: usize| call.has(Scope::Read) && call.covers(DATABASES[database]);
-    for (database, count) in call.server.node.key_counts().into_iter().flatten().enumerate() {
+    for (database, count) in call.server.node.key_counter().recent().into_iter().flatten().enumerate() {
         let KeyCount { keys, expiring, mean_ttl_ms } = count;
         if keys > 0 && (text.shows_status || may_count(database)) {
             text.field(

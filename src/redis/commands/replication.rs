@@ -26,7 +26,7 @@ fn is_master(node: &NodeHandle, state: ServiceState) -> bool {
     if state != ServiceState::ReadOnly {
         return state == ServiceState::Serving;
     }
-    let directory = node.directory(SentinelDemand::None);
+    let directory = node.roles().directory(SentinelDemand::None);
     directory.is_available && directory.demand > SentinelDemand::None
 }
 
@@ -36,7 +36,7 @@ pub(super) fn role(call: &mut Call) -> Result<Reply> {
         return Ok(Reply::Array(vec!["sentinel".into(), Reply::array(names)]));
     }
     let node = &call.server.node;
-    let (state, offset) = (node.service_state(), Reply::from(offset(node)));
+    let (state, offset) = (node.health().state(), Reply::from(offset(node)));
     if is_master(node, state) {
         return Ok(Reply::Array(vec!["master".into(), offset, Reply::Array(Vec::new())]));
     }
@@ -45,15 +45,15 @@ pub(super) fn role(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn role_in_hello(node: &NodeHandle) -> &'static str {
-    if is_master(node, node.service_state()) { "master" } else { "replica" }
+    if is_master(node, node.health().state()) { "master" } else { "replica" }
 }
 
 /// Returns the fields of Redis 7.0, and the node's own name for its state.
 pub(super) fn info_fields(node: &NodeHandle) -> Vec<(&'static str, String)> {
-    let (state, offset) = (node.service_state(), offset(node).to_string());
+    let (state, offset) = (node.health().state(), offset(node).to_string());
     let (is_master, is_catching_up) = (is_master(node, state), state == ServiceState::CatchingUp);
     let flag = |is_set| if is_set { "1" } else { "0" };
-    let (port, id, no_id) = (NO_PORT.to_string(), format!("{:040x}", node.log_id().0), "0".repeat(40));
+    let (port, id, no_id) = (NO_PORT.to_string(), format!("{:040x}", node.disk().log_id().0), "0".repeat(40));
     let mut fields = vec![("role", if is_master { "master" } else { "slave" })];
     if !is_master {
         fields.extend([

@@ -179,7 +179,8 @@ pub(super) fn keys(call: &mut Call) -> Result<Reply> {
 pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
     let (database, now) = (call.session.database, call.keys.now());
     call.check_covered(DATABASES[database], "all keys with the prefix")?;
-    let counted = call.reader.counted.clone().map_or_else(|| call.server.node.count_keys(now).map(Arc::new), Ok)?;
+    let counted =
+        call.reader.counted.clone().map_or_else(|| call.server.node.disk().count_keys(now).map(Arc::new), Ok)?;
     // In a transaction, the counted state may already have some of the staged writes.
     let before = Keyspace::new(counted.snapshot.records(), call.keys.limits(), now);
     let mut count = counted.databases[database].keys.cast_signed();

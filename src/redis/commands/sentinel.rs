@@ -27,7 +27,7 @@ pub(crate) async fn wait_for_primary(server: &ServerState, mut command: Words<'_
     const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
     let name = command.nth(2).and_then(|name| server.options.master_names.find(name));
     if name.is_some_and(|name| name.kind == MasterKind::Primary) {
-        let mut changes = server.node.watch_directory();
+        let mut changes = server.node.roles().watch_directory();
         let is_settled = |directory: &Directory| directory.own.is_none() || directory.primary.is_some();
         // After the time limit, the command says that there is none.
         let _ = timeout(PRIMARY_TIMEOUT, changes.wait_for(is_settled)).await;
@@ -57,7 +57,7 @@ pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
         // A program that read at another node could miss its own writes. Libraries read at the master instead.
         (b"replicas" | b"slaves", 1) => name().map(|_| Reply::Array(Vec::new())),
         (b"sentinels", 1) => name().map(|_| {
-            let directory = call.server.node.directory(SentinelDemand::None);
+            let directory = call.server.node.roles().directory(SentinelDemand::None);
             Reply::Array(other_sentinels(call, &directory))
         }),
         _ => Err(subcommand_error(call, subcommand)),
@@ -77,7 +77,7 @@ fn other_sentinels(call: &Call, directory: &Directory) -> Vec<Reply> {
 /// A node that knows no available node for a name answers as Redis Sentinel does: with the last one, which is down.
 fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
     let node = &call.server.node;
-    let mut directory = node.directory(kind.demand());
+    let mut directory = node.roles().directory(kind.demand());
     if directory.own.is_none() {
         let client = call.server.clients.find(call.session.id).filter(|_| kind == MasterKind::Nearest);
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
@@ -93,7 +93,7 @@ fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
 
 /// Returns the section `Sentinel` of `INFO`. A monitor that reads it is no demand for the names.
 pub(super) fn info_fields(call: &Call) -> Vec<(String, String)> {
-    let directory = call.server.node.directory(SentinelDemand::None);
+    let directory = call.server.node.roles().directory(SentinelDemand::None);
     let sentinels = other_sentinels(call, &directory).len() + 1;
     let mut fields = Vec::new();
     for name in call.server.options.master_names.all() {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway_node::NodeHandle;
+use causeway_node::{NodeHandle, Views};
 
 use super::blocking::timeout_in_millis;
 use crate::call::{Call, ClientSession};
@@ -51,7 +51,7 @@ pub(super) fn unwatch(call: &mut Call) -> Result<Reply> {
 /// Answers `WAIT`. Outside a transaction, [`wait_for_peers`] comes first.
 pub(super) fn wait(call: &mut Call) -> Result<Reply> {
     wait_arguments(&mut call.args)?;
-    let peers = NodeHandle::peers_with(&call.server.node.view(), call.session.last_write);
+    let peers = Views::peers_with(&call.server.node.view(), call.session.last_write);
     Ok(if call.keys.is_unchanged() { peers } else { 0 }.into())
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn wait_for_peers(node: &NodeHandle, session: &ClientSession, w
     if session.is_authenticated
         && let Ok((wanted, timeout)) = wait_arguments(words.skip(1))
     {
-        node.until_peers_have(session.last_write, usize::try_from(wanted).unwrap_or(0), timeout).await;
+        node.views().until_peers_have(session.last_write, usize::try_from(wanted).unwrap_or(0), timeout).await;
     }
 }
 

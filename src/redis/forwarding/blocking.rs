@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway_node::Awaited;
+use causeway_node::WaitTarget;
 use causeway_protocol::format::forwarding::AwaitedKeys;
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::{CollectionType, GroupName, Keyspace, KeyspaceError};
@@ -18,9 +18,9 @@ use crate::error::{CommandError, Result};
 
 pub(super) fn awaited_keys(pop: &BlockedPop) -> AwaitedKeys {
     let (kind, group) = match pop.waiter.awaited() {
-        Awaited::Element(kind) => (*kind, None),
-        Awaited::Delivery(group) => (CollectionType::Stream, Some(group.to_vec().into())),
-        Awaited::Entry => (CollectionType::Stream, None),
+        WaitTarget::Element(kind) => (*kind, None),
+        WaitTarget::Delivery(group) => (CollectionType::Stream, Some(group.to_vec().into())),
+        WaitTarget::Entry => (CollectionType::Stream, None),
     };
     AwaitedKeys {
         keys: pop.waiter.keys().iter().map(ToString::to_string).collect(),
@@ -59,19 +59,19 @@ fn has_element(keys: &Keyspace, pop: &BlockedPop) -> Result<bool> {
     Ok(false)
 }
 
-fn has_more_than(keys: &Keyspace, key: &str, awaited: &Awaited, count: usize) -> Result<bool, KeyspaceError> {
+fn has_more_than(keys: &Keyspace, key: &str, awaited: &WaitTarget, count: usize) -> Result<bool, KeyspaceError> {
     match awaited {
-        Awaited::Element(kind) => match keys.is_at_most(key, *kind, count) {
+        WaitTarget::Element(kind) => match keys.is_at_most(key, *kind, count) {
             Err(KeyspaceError::WrongType) => Ok(false),
             is_short => Ok(!is_short?),
         },
-        Awaited::Delivery(name) => {
+        WaitTarget::Delivery(name) => {
             let at = GroupName { key, name };
             // Without its group, the client fetches an error.
             let Some(group) = keys.group(at)? else { return Ok(true) };
             Ok(keys.most_undelivered(at, &group)? > count as u64)
         }
-        Awaited::Entry => Ok(true),
+        WaitTarget::Entry => Ok(true),
     }
 }
 
@@ -97,6 +97,6 @@ pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awai
 
 fn block(server: &ServerState, AwaitedKeys { keys, kind, timeout_ms, group }: AwaitedKeys) -> Result<Arc<BlockedPop>> {
     let kind = CollectionType::of_number(kind).ok_or_else(bug)?;
-    let awaited = group.map_or(Awaited::Element(kind), |group| Awaited::Delivery(group[..].into()));
+    let awaited = group.map_or(WaitTarget::Element(kind), |group| WaitTarget::Delivery(group[..].into()));
     BlockedPop::new(server, &keys, awaited, Duration::from_millis(timeout_ms)).map(Arc::new)
 }

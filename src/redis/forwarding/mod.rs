@@ -60,7 +60,7 @@ pub(super) struct Forwarding {
 
 impl Forwarding {
     pub(super) fn new(node: &NodeHandle, batches: &IntCounterVec) -> Self {
-        let settings = node.ordered_settings().filter(|_| node.members().count > 1).unwrap_or_default();
+        let settings = node.ordering().settings().filter(|_| node.members().count > 1).unwrap_or_default();
         let [ran_here, forwarded, in_doubt, refused] =
             ["primary", "forwarded", "in-doubt", "refused"].map(|outcome| batches.with_label_values(&[outcome]));
         Self { settings, advances: Semaphore::new(ADVANCES), ran_here, forwarded, in_doubt, refused }
@@ -190,7 +190,7 @@ async fn open<'a>(
     socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
     closing: Pin<&mut impl Future<Output = ()>>,
 ) -> io::Result<Result<OrderedWrite<'a>, Outcome>> {
-    let mut opening = pin!(server.node.open_ordered_write());
+    let mut opening = pin!(server.node.ordering().open());
     // A task that has used up its turn must not take that for the lack of a primary.
     let at_once = if was_declined { None } else { unconstrained(&mut opening).now_or_never() };
     let opened = match at_once {

@@ -83,7 +83,7 @@ impl Traced {
 fn stored(node: &Node, dot: &str) -> Option<causeway_protocol::replica::TraceContext> {
     let dot: causeway_protocol::causality::Dot = dot.parse().unwrap();
     let range = OpRange { origin: dot.origin, first: dot.counter, last: dot.counter };
-    let ops = node.handle.ops(&[range], BatchLimit { ops: 1, bytes: 1 << 20 }).unwrap();
+    let ops = node.handle.disk().ops(&[range], BatchLimit { ops: 1, bytes: 1 << 20 }).unwrap();
     format::op::decode(&ops[0].bytes).unwrap().trace
 }
 

@@ -62,7 +62,7 @@ async fn keeping_alive(keep_alive: Duration) -> Node {
 
 /// Returns the cursor behind this op, at this position of the node's log.
 fn cursor(node: &Node, position: u64, dot: &str) -> String {
-    format!("{position}-{dot}-{}", node.handle.log_id())
+    format!("{position}-{dot}-{}", node.handle.disk().log_id())
 }
 
 async fn dot(node: &Node, values: Value) -> String {
@@ -276,7 +276,7 @@ async fn foreign_cursor_is_gone_despite_a_matching_op() {
     for to in [0, 1] {
         let node = &cluster.nodes[to];
         cluster.link(2, to, true);
-        node.handle.reached(&context.wait, DEADLINE).await.unwrap();
+        node.handle.views().reached(&context.wait, DEADLINE).await.unwrap();
         cluster.link(2, to, false);
         let mut watch = Watch::open(node, "?after=0&prefix=k").await;
         watch.next("start").await;

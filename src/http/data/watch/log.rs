@@ -85,8 +85,8 @@ impl WatchedLog {
         }
         let node = node.clone();
         let read = blocking(move || {
-            let log = node.log_id();
-            node.ops_after(position, limit)?.iter().map(|op| decode(log, op)).collect()
+            let log = node.disk().log_id();
+            node.disk().ops_after(position, limit)?.iter().map(|op| decode(log, op)).collect()
         })
         .await;
         let changes: Vec<Arc<LoggedChange>> = read?;
@@ -132,12 +132,12 @@ async fn read_alone(
     prefix: Arc<str>,
 ) -> Result<Option<ChangeBatch>, Problem> {
     blocking(move || {
-        let ops = node.ops_after(position, limit)?;
+        let ops = node.disk().ops_after(position, limit)?;
         let (Some(first), Some(last)) = (ops.first(), ops.last()) else { return Ok(None) };
         if !goes_on(position, first.position) {
             return Ok(None);
         }
-        let log = node.log_id();
+        let log = node.disk().log_id();
         let end = Cursor::Behind { position: last.position, dot: last.dot, log };
         // An op's bytes contain its keys unchanged.
         let prefix = memmem::Finder::new(prefix.as_bytes());

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway_node::Awaited;
+use causeway_node::WaitTarget;
 use causeway_protocol::types::CollectionType::Stream;
 use causeway_protocol::types::key_name::name_of;
 use causeway_protocol::types::{ConsumerGroup, DataType, DeliveryLimits, End, GroupName, PendingEntry, StreamId};
@@ -143,7 +143,7 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
     let name = read.group.ok_or(error("Missing GROUP option for XREADGROUP"))?;
     let starts =
         read.keys.iter().map(|key| read.take_start(call, GroupName { key, name })).collect::<Result<Vec<_>>>()?;
-    let awaited = Awaited::Delivery(name.into());
+    let awaited = WaitTarget::Delivery(name.into());
     let waiter = read.blocked.as_ref().map(|blocked| &blocked.waiter);
     let queues = read.timeout.is_some() && call.turn.queues_waiters;
     let mut found = FoundEntries::default();
@@ -153,7 +153,7 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
         let mut entries = ElementList::new(Columns::NamesAndValues);
         if let Some(start) = start {
             read.deliver_again(call, at, start, &mut entries)?;
-        } else if !queues || call.server.node.has_turn(key, &awaited, waiter) {
+        } else if !queues || call.server.node.waiters().has_turn(key, &awaited, waiter) {
             may_have_more |= read.deliver(call, at, &mut entries)?;
         }
         if start.is_some() || entries.len() > 0 {

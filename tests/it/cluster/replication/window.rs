@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
-use causeway_node::NodeHandle;
+use causeway_node::Views;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::message;
 use causeway_replication::CALL;
@@ -94,7 +94,7 @@ impl DistantPair {
 
     async fn assert_acknowledged(&self) {
         let [near, far] = &self.nodes;
-        assert_eq!(near.handle.durable_on(last_op(near), 2, HANG_TIMEOUT).await.len(), 2);
+        assert_eq!(near.handle.views().durable_on(last_op(near), 2, HANG_TIMEOUT).await.len(), 2);
         assert_eq!(far.handle.view().received_ops, 3);
     }
 }
@@ -132,6 +132,6 @@ async fn wait_for_an_op_of_another_node_asks_the_third() {
     nodes[0].api.set("key", "value").await;
     until_equal(&nodes, 2).await;
     let dot = Some(last_op(&nodes[0]));
-    nodes[1].handle.until_peers_have(dot, 2, HANG_TIMEOUT).await;
-    assert_eq!(NodeHandle::peers_with(&nodes[1].handle.view(), dot), 2);
+    nodes[1].handle.views().until_peers_have(dot, 2, HANG_TIMEOUT).await;
+    assert_eq!(Views::peers_with(&nodes[1].handle.view(), dot), 2);
 }

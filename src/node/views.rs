@@ -1,16 +1,17 @@
-//! Lets a request wait for the node's view: for a causal context, for acknowledgements, or for the next op.
+//! The views that the owner publishes. Requests read the latest, or wait for a causal context, for acknowledgements, or
+//! for the next op.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use causeway_protocol::causality::{Dot, NodeId, VersionVector};
-use causeway_protocol::replica::{BEAT_MS, Input, LinkId, LinkView, View};
-use tokio::sync::watch::error::RecvError;
+use causeway_protocol::causality::{Dot, NodeId, VersionVector, WallMs};
+use causeway_protocol::replica::{BEAT_MS, Input, LinkId, LinkView, MonoMs, View};
+use tokio::sync::watch::{self, error::RecvError};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::handle::NodeHandle;
+use super::inbox::Inbox;
 
 /// A task that waits for a condition on the view checks it at each of the first commits, then at most once in
 /// [`CHECK_INTERVAL`]. Thousands of tasks whose condition never comes true must not slow down every commit.
@@ -20,10 +21,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The pauses after each time that a request asks peers whether they have an op. Then it relies on the regular digests.
 const ASK_PAUSES_MS: [u64; 8] = [2, 4, 8, 16, 32, 64, 128, 256];
 
+/// How long after the start requests wait for the peers.
+const START_WAIT: Duration = Duration::from_secs(2);
+
 /// This node did not reach a causal context in time.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("this node lacks ops that the context includes")]
-pub struct NotReached {
+pub struct ContextNotReached {
     /// What the node lacks, in one entry per origin.
     pub lacking: Vec<OriginGap>,
 }
@@ -40,34 +44,71 @@ pub struct OriginGap {
     pub obtainable: bool,
 }
 
-impl NodeHandle {
-    /// Whether the node has ended: nothing changes any more.
-    pub fn has_ended(&self) -> bool {
-        self.shared.view.has_changed().is_err()
+pub struct Views {
+    own: NodeId,
+    published: watch::Receiver<Arc<View>>,
+    inbox: Arc<Inbox>,
+    /// The zero of the replica's monotonic time.
+    epoch: std::time::Instant,
+    /// The number of the beat in which the replica last got [`Input::Hurry`].
+    hurried_beat: AtomicU64,
+}
+
+impl Views {
+    pub(super) fn new(
+        own: NodeId,
+        published: watch::Receiver<Arc<View>>,
+        inbox: Arc<Inbox>,
+        epoch: std::time::Instant,
+    ) -> Self {
+        Self { own, published, inbox, epoch, hurried_beat: u64::MAX.into() }
     }
 
-    /// Waits until the node takes no more commands.
-    pub async fn ended(&self) {
-        self.shared.commands.closed().await;
+    /// The owner can't publish while the result exists.
+    pub(super) fn latest(&self) -> watch::Ref<'_, Arc<View>> {
+        self.published.borrow()
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<View>> {
+        self.published.clone()
+    }
+
+    /// Returns the replica's monotonic time.
+    pub(super) fn mono_time(&self) -> MonoMs {
+        MonoMs(self.epoch.elapsed().as_millis() as u64)
+    }
+
+    pub(super) fn cluster_time(&self) -> WallMs {
+        self.latest().time.at(self.mono_time())
+    }
+
+    /// Returns how much longer requests may wait for the peers.
+    pub(super) fn start_wait_left(&self) -> Option<Duration> {
+        START_WAIT.checked_sub(self.epoch.elapsed())
+    }
+
+    /// Whether the node has ended: nothing changes any more.
+    pub fn has_ended(&self) -> bool {
+        self.published.has_changed().is_err()
     }
 
     /// Waits until an op after this position of the log is visible; `None` if the node has ended.
     pub async fn advanced(&self, position: u64) -> Option<Arc<View>> {
-        let mut view = self.shared.view.clone();
+        let mut view = self.subscribe();
         let advanced = view.wait_for(|view| view.position > position).await;
         advanced.ok().map(|view| view.clone())
     }
 
     /// Waits until this node includes all of `vector`.
-    pub async fn reached(&self, vector: &VersionVector, wait: Duration) -> Result<(), NotReached> {
+    pub async fn reached(&self, vector: &VersionVector, wait: Duration) -> Result<(), ContextNotReached> {
         let includes = |view: &View| view.ancestry.includes(&view.vector, vector);
-        let asked = self.view();
+        let asked = self.latest().clone();
         if self.until(wait, includes).await {
             return Ok(());
         }
-        let view = self.view();
+        let view = self.latest().clone();
         let lacking = vector.entries().filter(|wanted| !view.ancestry.covers(&view.vector, *wanted));
-        Err(NotReached {
+        Err(ContextNotReached {
             lacking: lacking
                 .map(|wanted| OriginGap {
                     wanted,
@@ -81,17 +122,16 @@ impl NodeHandle {
     /// Lets busy links push at once, because a client waits until a peer has the ops that are visible here.
     pub(super) fn hurry(&self) {
         let beat = self.mono_time().0 / BEAT_MS;
-        if self.shared.hurried_beat.swap(beat, Ordering::Relaxed) != beat {
-            self.feed(Input::Hurry);
+        if self.hurried_beat.swap(beat, Ordering::Relaxed) != beat {
+            self.inbox.feed(Input::Hurry);
         }
     }
 
     /// Waits until `count` nodes have the op on disk. Returns all nodes that have it when the wait ends.
     pub async fn durable_on(&self, dot: Dot, count: usize, wait: Duration) -> BTreeSet<NodeId> {
-        let own = self.shared.members.own;
         self.hurry();
-        self.until(wait, |view| holders(view, own, dot).len() >= count).await;
-        holders(&self.shared.view.borrow(), own, dot)
+        self.until(wait, |view| holders(view, self.own, dot).len() >= count).await;
+        holders(&self.latest(), self.own, dot)
     }
 
     /// Returns how many other nodes have the op on disk; without an op, how many answer.
@@ -110,9 +150,9 @@ impl NodeHandle {
         let is_reached = |view: &View| Self::peers_with(view, dot) >= count;
         self.hurry();
         // Peers acknowledge an op only to the node that pushes it, so any other node must ask them.
-        if let Some(dot) = dot.filter(|dot| dot.origin.node != self.shared.members.own) {
+        if let Some(dot) = dot.filter(|dot| dot.origin.node != self.own) {
             for pause in ASK_PAUSES_MS.map(Duration::from_millis) {
-                if is_reached(&self.view()) || left().is_zero() {
+                if is_reached(&self.latest()) || left().is_zero() {
                     return;
                 }
                 self.ask_peers_without(dot);
@@ -123,10 +163,10 @@ impl NodeHandle {
     }
 
     fn ask_peers_without(&self, dot: Dot) {
-        let view = self.view();
+        let view = self.latest().clone();
         for (index, link) in view.links.iter().enumerate() {
             if link.vector.as_ref().is_some_and(|vector| !view.ancestry.covers(vector, dot)) {
-                self.feed(Input::Ask { link: LinkId(index) });
+                self.inbox.feed(Input::Ask { link: LinkId(index) });
             }
         }
     }
@@ -134,7 +174,7 @@ impl NodeHandle {
     /// Waits for a condition on the view. Returns whether it came true in time.
     pub async fn until(&self, wait: Duration, condition: impl Fn(&View) -> bool) -> bool {
         let deadline = Instant::now() + wait;
-        let mut view = self.shared.view.clone();
+        let mut view = self.subscribe();
         let reached = async {
             let mut checks = 0;
             while !condition(&view.borrow_and_update()) {

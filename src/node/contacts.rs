@@ -1,0 +1,61 @@
+//! The last contact with each peer: which process answered, and why an attempt failed.
+//!
+//! A *boot* is a random number that a process chooses at its start. Unlike names, node ids and origins, no other cluster has it,
+//! not even one restored from a backup.
+
+use std::fmt;
+
+use causeway_protocol::replica::LinkId;
+use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
+
+/// A boot. It is displayed as a hash, because the number also seeds hash tables that clients fill. `causeway copy` compares
+/// the hashes of different nodes, so all releases must compute the same.
+#[derive(Clone, Copy)]
+pub struct BootId(u64);
+
+impl fmt::Display for BootId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hash = digest(&SHA256, &self.0.to_be_bytes());
+        hash.as_ref()[..8].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+pub struct Contacts {
+    own_boot: BootId,
+    peers: Vec<Mutex<LastContact>>,
+}
+
+#[derive(Default)]
+struct LastContact {
+    boot: Option<BootId>,
+    failure: Option<String>,
+}
+
+impl Contacts {
+    pub(super) fn new(own_boot: u64, peers: usize) -> Self {
+        Self { own_boot: BootId(own_boot), peers: (0..peers).map(|_| Mutex::default()).collect() }
+    }
+
+    pub(super) fn note_answer(&self, link: LinkId, boot: u64) {
+        self.peers[link.0].lock().boot = Some(BootId(boot));
+    }
+
+    /// Records why the last attempt to reach a peer failed, in a sentence; `None` if it succeeded.
+    pub fn tried(&self, link: LinkId, failure: Option<String>) {
+        self.peers[link.0].lock().failure = failure;
+    }
+
+    pub(super) fn failure(&self, link: LinkId) -> Option<String> {
+        self.peers[link.0].lock().failure.clone()
+    }
+
+    pub fn own_boot(&self) -> BootId {
+        self.own_boot
+    }
+
+    /// Returns the boot of each peer in the configured order, if the peer has answered since this node's start.
+    pub fn peer_boots(&self) -> Vec<Option<BootId>> {
+        self.peers.iter().map(|peer| peer.lock().boot).collect()
+    }
+}

@@ -1,0 +1,138 @@
+//! What this node can do for clients at the moment: for writes, health checks, and the choice of the primary.
+
+use std::sync::Arc;
+
+use causeway_protocol::replica::WriteError;
+use causeway_protocol::roles::Fitness;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::catch_up::{CatchUp, CatchUpStatus, StalledJoin};
+use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
+use super::draining::{Draining, WriteGate};
+use super::handle::SubmitError;
+use super::state_transfer::Transfers;
+use super::views::Views;
+
+/// If several states apply, a node is in the last of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceState {
+    /// The node accepts writes, and has caught up or can't.
+    Serving,
+    /// The node accepts writes, but may lack writes from before its start.
+    CatchingUp,
+    Draining,
+    /// A commit failed, the node's id has no incarnation left, or the disk reserve is reached.
+    ReadOnly,
+}
+
+impl ServiceState {
+    pub const ALL: [Self; 4] = [Self::Serving, Self::CatchingUp, Self::Draining, Self::ReadOnly];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::CatchingUp => "catching-up",
+            Self::Draining => "draining",
+            Self::ReadOnly => "read-only",
+        }
+    }
+}
+
+pub struct NodeHealth {
+    views: Arc<Views>,
+    gate: Arc<WriteGate>,
+    disk_reserve: Arc<DiskReserve>,
+    catch_up: watch::Receiver<CatchUpStatus>,
+    transfers: Arc<Transfers>,
+}
+
+impl NodeHealth {
+    pub(super) fn new(
+        views: Arc<Views>,
+        gate: Arc<WriteGate>,
+        disk_reserve: Arc<DiskReserve>,
+        catch_up: watch::Receiver<CatchUpStatus>,
+        transfers: Arc<Transfers>,
+    ) -> Self {
+        Self { views, gate, disk_reserve, catch_up, transfers }
+    }
+
+    pub fn state(&self) -> ServiceState {
+        let view = self.views.latest().clone();
+        let CatchUpStatus { state, is_new } = *self.catch_up.borrow();
+        if view.read_only || view.out_of_incarnations || self.has_room().is_err() {
+            ServiceState::ReadOnly
+        } else if self.is_draining() {
+            ServiceState::Draining
+        } else if state == CatchUp::UnderWay || (is_new && state.is_behind()) {
+            ServiceState::CatchingUp
+        } else {
+            ServiceState::Serving
+        }
+    }
+
+    pub(super) fn fitness(&self) -> Fitness {
+        match self.state() {
+            ServiceState::Serving => Fitness::Serving,
+            ServiceState::ReadOnly if !self.is_draining() => Fitness::ReadOnly,
+            ServiceState::CatchingUp if self.catch_up.borrow().is_new => Fitness::Joining,
+            ServiceState::CatchingUp => Fitness::CatchingUp,
+            ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
+        }
+    }
+
+    /// Returns the reason why the node takes no write at all, if there is one.
+    pub fn check_writable(&self) -> Result<(), SubmitError> {
+        if self.is_draining() {
+            return Err(Draining.into());
+        }
+        if self.views.latest().read_only {
+            return Err(WriteError::ReadOnly.into());
+        }
+        Ok(self.disk_reserve.take(0, Spender::Delete)?)
+    }
+
+    /// Checks whether the disk has space for writes.
+    pub fn has_room(&self) -> Result<(), DiskReserveReached> {
+        self.disk_reserve.take(0, Spender::ClientWrite)
+    }
+
+    /// Whether the last ops of a peer had no room.
+    pub(super) fn refuses_peers(&self) -> bool {
+        self.disk_reserve.refuses_peers()
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.gate.is_closed()
+    }
+
+    /// Whether a state transfer to this node is under way. Costs nothing.
+    pub fn is_receiving_state(&self) -> bool {
+        self.transfers.is_receiving_state()
+    }
+
+    pub fn catch_up(&self) -> CatchUp {
+        self.catch_up.borrow().state
+    }
+
+    pub fn check_join(&self) -> Result<(), StalledJoin> {
+        match *self.catch_up.borrow() {
+            CatchUpStatus { state: CatchUp::Stalled(peer), is_new: true } => Err(StalledJoin { peer }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether reads may lack older writes of a peer: after the start, or during any state transfer to this node.
+    pub fn expects_older_writes(&self) -> bool {
+        self.catch_up().is_behind() || self.is_receiving_state()
+    }
+
+    /// Waits while the node is catching up, but only during the first 2 s after its start.
+    pub async fn wait_for_catch_up(&self) {
+        let Some(left) = self.views.start_wait_left() else { return };
+        let mut status = self.catch_up.clone();
+        // After the time limit, and on a node that has ended, the request goes on with what the node has.
+        let _ = timeout(left, status.wait_for(|status| status.state != CatchUp::UnderWay)).await;
+    }
+}
