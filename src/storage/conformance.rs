@@ -33,7 +33,7 @@ impl OnDisk {
         Self::with(DiskOptions::default())
     }
 
-    fn with(options: DiskOptions) -> Self {
+    pub(super) fn with(options: DiskOptions) -> Self {
         Self(tempfile::tempdir().unwrap(), options)
     }
 

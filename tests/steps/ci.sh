@@ -13,7 +13,7 @@ declare -A tests_of=(
 )
 own_steps=$(IFS='|' && echo "${tests_of[*]}")
 pasted_readme='test(/^deploy::compose::readme::pasted_readme/)'
-long_tests='test(/(^|::)long_/) | package(causeway-checker)'
+long_tests='test(/(^|::)long_/) | (package(causeway-checker) & test(/^speed::/))'
 
 run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that match; it fails if none does
   need_nextest

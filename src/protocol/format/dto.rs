@@ -259,3 +259,18 @@ pub(super) fn read_vector(what: &'static str, entries: Vec<Dot>) -> Result<Versi
         Err(FormatError::malformed(what, "its version vector is not in order"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::is_written_as;
+
+    #[test]
+    fn canonical_check_requires_exact_bytes() {
+        let is_written_as = |payload: &[u8]| is_written_as(&[200u8], payload);
+        assert!(is_written_as(&[0x81, 24, 200]));
+        assert!(!is_written_as(&[0x81, 24, 201]), "something else");
+        assert!(!is_written_as(&[0x81, 24, 200, 0]), "more");
+        assert!(!is_written_as(&[0x81, 24]), "less");
+        assert!(!is_written_as(&[]), "nothing");
+    }
+}

@@ -26,8 +26,6 @@ pub mod report;
 pub mod role;
 pub mod siblings;
 pub mod state_transfer;
-#[cfg(test)]
-mod tests;
 mod value;
 
 pub use error::{FormatError, MAX_COUNTER};

@@ -30,7 +30,7 @@ const SHORT_TEXT: u8 = 0x60;
 const LONG_TEXT: u8 = 0x78;
 
 /// The problem of an op that is valid, but not written in its one encoding.
-pub(super) const NOT_EXACT: &str = "its encoding is not canonical";
+pub const NOT_EXACT: &str = "its encoding is not canonical";
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
@@ -296,9 +296,8 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
     tail.contains(&IDEMPOTENCY_KEY) && (0..tail.len()).any(begins)
 }
 
-/// Decodes an op in any encoding, and without checks of its content.
-#[cfg(test)]
-pub(super) fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
+/// Decodes an op in any encoding, and without checks of its content. Tests hold [`decode`] against it.
+pub fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
     let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
 }

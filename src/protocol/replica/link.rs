@@ -243,13 +243,6 @@ impl Link {
     }
 }
 
-#[cfg(test)]
-impl Replica {
-    pub(super) fn is_under_way(&self, id: LinkId) -> bool {
-        !self.links[id.0].window.is_empty()
-    }
-}
-
 impl Replica {
     /// Notes that ops of these origins are visible now and may have to be sent.
     pub(super) fn make_links_due(&mut self, applied: &BTreeSet<Origin>) {

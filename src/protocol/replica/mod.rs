@@ -105,8 +105,6 @@ mod removal;
 mod removal_scan;
 mod staging;
 mod state_transfer;
-#[cfg(test)]
-mod tests;
 mod two_primaries;
 mod window;
 mod write;
@@ -489,5 +487,18 @@ impl SplitMix64 {
 
     fn incarnation(&mut self) -> Incarnation {
         Incarnation(self.next())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SplitMix64;
+
+    /// The published test vector of the generator, for the seed 1234567.
+    #[test]
+    fn random_generator_matches_splitmix_vector() {
+        let mut random = SplitMix64(1_234_567);
+        let expected = [6_457_827_717_110_365_317, 3_203_168_211_198_807_973, 9_817_491_932_198_370_423];
+        assert_eq!([(); 3].map(|()| random.next()), expected);
     }
 }

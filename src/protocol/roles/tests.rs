@@ -159,20 +159,34 @@ fn assert_rest(network: &mut Network) {
     }
 }
 
-#[test]
-fn role_rests_under_one_way_cuts() {
-    for (size, step) in [(3, 1), (4, 7)] {
-        for pattern in (0..1 << pairs(size).count()).step_by(step) {
-            let mut network = Network::new(size, pattern);
-            network.cuts = pairs(size).enumerate().filter(|(bit, _)| pattern >> bit & 1 == 1).map(|it| it.1).collect();
-            assert_rest(&mut network);
-        }
+/// Tries every so many of the ways to cut the links of a network.
+fn check_one_way_cuts(size: usize, step: usize) {
+    for pattern in (0..1 << pairs(size).count()).step_by(step) {
+        let mut network = Network::new(size, pattern);
+        network.cuts = pairs(size).enumerate().filter(|(bit, _)| pattern >> bit & 1 == 1).map(|it| it.1).collect();
+        assert_rest(&mut network);
     }
 }
 
 #[test]
+fn role_rests_under_one_way_cuts() {
+    check_one_way_cuts(3, 1);
+}
+
+#[test]
 fn any_network_settles_and_a_whole_one_agrees() {
-    for seed in 0..5 * SEEDS {
+    check_random_faults(18);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn role_rests_in_more_networks() {
+    check_one_way_cuts(4, 7);
+    check_random_faults(5 * SEEDS);
+}
+
+fn check_random_faults(seeds: u64) {
+    for seed in 0..seeds {
         let size = 2 + seed as usize % 6;
         let mut network = Network::new(size, seed);
         network.max_delay_ms = network.random.u64(..900);

@@ -97,7 +97,18 @@ impl IndexModel {
 }
 
 pub(super) fn conflicts_and_removals_are_listed(options: DiskOptions) {
-    let mut runner = TestRunner::new(ProptestConfig::with_cases(30));
+    check_listings(options, 4);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn conflicts_and_removals_are_listed_in_more_cases() {
+    check_listings(DiskOptions::default(), 30);
+    check_listings(super::file_per_commit(), 30);
+}
+
+fn check_listings(options: DiskOptions, cases: u32) {
+    let mut runner = TestRunner::new(ProptestConfig::with_cases(cases));
     let result = runner.run(&steps(), |steps| {
         let subject = OnDisk::with(options);
         let (mut store, _) = subject.open();

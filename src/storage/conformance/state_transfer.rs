@@ -118,7 +118,18 @@ fn commit(store: &DiskStorage, appends: &[Append], node: &Node) {
 }
 
 pub(super) fn installing_a_state_equals_delivering_its_ops(options: DiskOptions) {
-    let mut runner = TestRunner::new(ProptestConfig::with_cases(25));
+    check_installations(options, 4);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn installing_a_state_equals_delivering_its_ops_in_more_cases() {
+    check_installations(DiskOptions::default(), 25);
+    check_installations(super::file_per_commit(), 25);
+}
+
+fn check_installations(options: DiskOptions, cases: u32) {
+    let mut runner = TestRunner::new(ProptestConfig::with_cases(cases));
     let result = runner.run(&proptest::collection::vec(script(), 1..3), |scripts| {
         let mut world = World::new(options);
         for script in &scripts {

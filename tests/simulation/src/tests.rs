@@ -9,32 +9,53 @@ use crate::schedule::{generate, generate_extended};
 use crate::shrink::shrink;
 use crate::{Suite, data_types, world};
 
-#[test]
-fn trace_is_deterministic_per_seed() {
-    for seed in 0..20 {
+fn check_traces(seeds: u64) {
+    for seed in 0..seeds {
         let (first, second) = (world::play(&generate(seed), true), world::play(&generate(seed), true));
         assert_eq!(first.trace, second.trace, "seed {seed}");
         assert_eq!(first.history, second.history, "seed {seed}");
         assert!(first.trace.lines().count() > 200, "{}", first.trace);
+        assert!(generate(seed).settings.nodes >= 3 && first.requests >= 200 && first.faults >= 5, "seed {seed}");
     }
 }
 
-#[test]
-fn journal_is_deterministic_per_seed() {
-    for seed in 0..20 {
+fn check_journals(seeds: u64) {
+    for seed in 0..seeds {
         let [first, second] = [true, false].map(|traced| world::play(&generate_extended(seed), traced).journal);
         assert_eq!(first, second, "seed {seed}");
         assert!(first.len() > 100, "seed {seed}");
     }
 }
 
-#[test]
-fn schedules_have_enough_nodes_requests_and_faults() {
-    for seed in 0..20 {
-        let record = world::play(&generate(seed), false);
-        let nodes = generate(seed).settings.nodes;
-        assert!(nodes >= 3 && record.requests >= 200 && record.faults >= 5, "seed {seed}");
+fn check_messages(seeds: u64) {
+    for seed in 0..seeds {
+        let report = Suite::Messages.play(seed, None, false).1;
+        assert_eq!(report.violations, [], "seed {seed}");
+        assert!(report.checked["messages-once"] > 10, "seed {seed}");
     }
+}
+
+#[test]
+fn trace_is_deterministic_and_has_enough_nodes_requests_and_faults() {
+    check_traces(4);
+}
+
+#[test]
+fn journal_is_deterministic_per_seed() {
+    check_journals(3);
+}
+
+#[test]
+fn schedules_with_messages_pass() {
+    check_messages(3);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn more_seeds_are_deterministic_and_pass() {
+    check_traces(20);
+    check_journals(20);
+    check_messages(10);
 }
 
 /// Seeds that once failed, and why:
@@ -47,15 +68,6 @@ fn schedules_have_enough_nodes_requests_and_faults() {
 fn seeds_that_failed_once_pass() {
     for seed in [2, 144, 195, 684, 913, 927, 34_696] {
         assert_eq!(Suite::Plain.play(seed, None, false).1.violations, [], "seed {seed}");
-    }
-}
-
-#[test]
-fn schedules_with_messages_pass() {
-    for seed in 0..10 {
-        let report = Suite::Messages.play(seed, None, false).1;
-        assert_eq!(report.violations, [], "seed {seed}");
-        assert!(report.checked["messages-once"] > 10, "seed {seed}");
     }
 }
 
@@ -110,6 +122,7 @@ fn seeds_with_clearings_that_failed_once_pass() {
 
 /// Deleted increments and fields return, concurrent increments and ends are lost, and time brings older values back.
 #[test]
+#[ignore = "takes long"]
 fn oracle_finds_the_faults_of_the_old_forms() {
     let violations = |seed| {
         data_types::play(&generate_with(seed, Forms::OldInSecret(Release::V0_2), Types::Unranked), false).1.violations

@@ -146,7 +146,7 @@ impl Entry {
     }
 
     /// Returns at least the length of the entry's encoding.
-    pub(crate) fn max_encoded_bytes(&self) -> usize {
+    pub fn max_encoded_bytes(&self) -> usize {
         let mut dots = self.replaces.len() + self.touches.len();
         let mut bytes = ENTRY_BYTES + self.key.len() + sibling_bytes(self.value.as_ref(), self.meta.as_deref());
         for removal in &self.removals {

@@ -36,7 +36,7 @@ pub enum KeyCause {
 }
 
 impl KeyCause {
-    pub(crate) fn of_number(number: u8) -> Option<Self> {
+    pub fn of_number(number: u8) -> Option<Self> {
         use KeyCause::*;
         #[rustfmt::skip]
         let all = [

@@ -36,7 +36,7 @@ impl Siblings {
     }
 
     /// Returns the sum that HTTP shows, if the key has a counter.
-    pub(crate) fn sum(&self, now: WallMs) -> Option<Number> {
+    pub fn sum(&self, now: WallMs) -> Option<Number> {
         self.parts().next()?;
         values::on_http(self, now).find(KeyValue::is_counter)?.number(Precision::Decimal)
     }

@@ -2,92 +2,63 @@
 
 use std::ops::Range;
 
-use causeway_protocol::causality::{Ancestry, CausalContext, WallMs};
+use causeway_protocol::causality::{Ancestry, CausalContext};
 use causeway_protocol::replica::{
-    Effect, Input, MonoMs, Now, Op, Protocol, Push, Replaces, Replica, ReplicaOptions, RequestId, Seed, Statement,
-    Write, WriteError,
+    Effect, Input, Op, Replaces, ReplicaOptions, RequestId, Statement, Write, WriteError,
 };
 use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet, Stream};
-use causeway_protocol::types::{Change, End, Keyspace, KeyspaceLimits, NewId, Score, Sibling, score_index_changes};
+use causeway_protocol::types::{Change, End, Keyspace, NewId, Score, Sibling, score_index_changes};
 
+use super::node::{LIMITS, StoredNode, options};
 use super::*;
 use crate::disk::record::RecordRange;
 
-const NOW: Now = Now { mono: MonoMs(0), wall: WallMs(1_700_000_000_000) };
-const LIMITS: KeyspaceLimits =
-    KeyspaceLimits { key_bytes: 1 << 10, value_bytes: 1 << 20, op_keys: 10, op_bytes: 8 << 20 };
-
-/// A node whose clients use one key.
-struct StoredNode {
-    store: DiskStorage,
-    replica: Replica,
-    options: ReplicaOptions,
+/// A node whose clients use one key, and a model of that key's elements.
+struct ModelledNode {
+    node: StoredNode,
     key: String,
-    /// Its own ops that the other node lacks.
-    unsent: Vec<Arc<Op>>,
     /// The records that follow from its ops, if each removal is carried out at once.
     model: BTreeMap<Name, Siblings>,
     /// Whether it does all deferred work after each input.
     resumes: bool,
-    directory: OnDisk,
 }
 
-fn pair(key: &str, change: impl Fn(&mut ReplicaOptions)) -> [StoredNode; 2] {
+fn pair(key: &str, change: impl Fn(&mut ReplicaOptions)) -> [ModelledNode; 2] {
     [0, 1].map(|id| {
-        let mut options = ReplicaOptions::new("causeway", NodeId(id), vec![Some(NodeId(1 - id))]);
+        let mut options = options(id);
         options.removal_budgets.small.elements = 4;
         options.max_trimmed_elements = 4;
         options.scan_slice_records = 50;
         change(&mut options);
-        let directory = OnDisk::new();
-        let (store, replica) = start(&directory, &options, id.into());
-        StoredNode {
-            store,
-            replica,
-            options,
-            key: key.into(),
-            unsent: Vec::new(),
-            model: BTreeMap::new(),
-            resumes: true,
-            directory,
-        }
+        let directory = OnDisk::with(DiskOptions { write_buffer_bytes: 128 << 10, ..DiskOptions::default() });
+        let node = StoredNode::open(directory, options, id.into());
+        ModelledNode { node, key: key.into(), model: BTreeMap::new(), resumes: true }
     })
 }
 
-fn start(directory: &OnDisk, options: &ReplicaOptions, boot: u64) -> (DiskStorage, Replica) {
-    let disk = DiskOptions { write_buffer_bytes: 128 << 10, ..DiskOptions::default() };
-    let (store, recovered) = DiskStorage::open_with(&path(directory), &identity(), disk).unwrap();
-    (store, Replica::new(options.clone(), Seed { boot, random: boot }, recovered))
-}
-
-impl StoredNode {
+impl ModelledNode {
     fn restarted(self, boot: u64) -> Self {
-        drop(self.store);
-        let (store, replica) = start(&self.directory, &self.options, boot);
-        Self { store, replica, ..self }
+        Self { node: self.node.restarted(boot), ..self }
+    }
+
+    fn store(&self) -> &DiskStorage {
+        &self.node.store
     }
 
     /// Handles an input, with all commits and deferred work that follow. Returns the other effects.
     fn feed(&mut self, input: Input) -> Vec<Effect> {
-        let (mut appends, mut others) = (Vec::new(), Vec::new());
-        for effect in self.replica.handle(NOW, input, &self.store) {
-            match effect {
-                Effect::Append(append) => appends.push(append),
-                other => others.push(other),
+        let mut effects = self.node.feed(input);
+        while !self.node.staged.is_empty() {
+            let ancestry = self.node.replica.view().ancestry;
+            for (op, position) in Vec::from_iter(self.node.staged.iter().map(|it| (it.op.clone(), it.position))) {
+                self.apply_to_model(&op, position, &ancestry);
             }
+            effects.extend(self.node.persist());
         }
-        let ancestry = self.replica.view().ancestry;
-        for append in &appends {
-            self.apply_to_model(&append.op, append.position, &ancestry);
-            self.unsent.extend(Some(append.op.clone()).filter(|op| op.dot.origin.node == self.options.node));
+        if self.resumes && self.node.replica.has_deferred_work() {
+            effects.extend(self.feed(Input::Resume));
         }
-        if let Some(through) = appends.last().map(|append| append.position) {
-            self.store.commit(&appends.into(), &self.replica.checkpoint()).unwrap();
-            others.extend(self.feed(Input::Persisted { through }));
-        } else if self.resumes && self.replica.has_deferred_work() {
-            others.extend(self.feed(Input::Resume));
-        }
-        others
+        effects
     }
 
     fn apply_to_model(&mut self, op: &Op, position: u64, ancestry: &Ancestry) {
@@ -110,9 +81,7 @@ impl StoredNode {
     }
 
     fn transact(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) -> Vec<Effect> {
-        let mut keys = Keyspace::new(&self.store, LIMITS, NOW.wall).for_op(self.replica.staged_state(NOW).op());
-        commands(&mut keys);
-        let write = Write::new(keys.into_changes().unwrap());
+        let (write, _) = self.node.run(commands);
         self.feed(Input::Write { request: RequestId(1), write })
     }
 
@@ -150,36 +119,23 @@ impl StoredNode {
     }
 
     fn context(&self) -> CausalContext {
-        CausalContext::of_state(self.replica.view().vector)
+        CausalContext::of_state(self.node.replica.view().vector)
     }
 
     /// Returns the peer's statement in its answer.
     fn push_to(&mut self, peer: &mut Self) -> Statement {
-        let (node, vector) = (self.options.node, self.replica.view().vector);
-        let sender = Statement {
-            node,
-            boot: 0,
-            number: 1,
-            vector,
-            protocol: Protocol::OWN,
-            wants_state: false,
-            is_full: false,
-            clock: None,
-        };
-        let push =
-            Push { cluster: "causeway".into(), to: None, sender, ops: std::mem::take(&mut self.unsent), echo: None };
         let answer = |effect| if let Effect::Pushed { outcome, .. } = effect { outcome.ok() } else { None };
-        peer.feed(Input::Push { request: RequestId(2), push }).into_iter().find_map(answer).unwrap().receiver
+        peer.feed(self.node.push()).into_iter().find_map(answer).unwrap().receiver
     }
 
     fn shown(&self, kind: CollectionType) -> Vec<Vec<u8>> {
-        let keys = Keyspace::new(&self.store, LIMITS, NOW.wall);
+        let keys = Keyspace::new(self.store(), LIMITS, self.node.now.wall);
         keys.elements_to_write(&self.key, kind).unwrap().iter().map(|element| element.value.to_vec()).collect()
     }
 
     /// Compares every way to read with the model. Returns how many records the engine needs for that in format 9.
     fn check(&self, kind: CollectionType) -> usize {
-        let snapshot = self.store.snapshot().unwrap();
+        let snapshot = self.store().snapshot().unwrap();
         let read =
             |range: NameRange| Vec::from_iter(snapshot.records().elements(&self.key, &range).map(Result::unwrap));
         let all = Vec::from_iter(self.model.clone());
@@ -189,13 +145,13 @@ impl StoredNode {
         let scores = all.iter().flat_map(|(name, record)| score_index_changes(name, &Siblings::default(), record));
         let scores = Vec::from_iter(BTreeMap::from_iter(scores));
         assert_eq!(read(NameRange::in_order(SortedSet)), scores);
-        assert_eq!(self.store.siblings(&self.key).unwrap().tally.records(), all.len() as u64);
+        assert_eq!(self.store().siblings(&self.key).unwrap().tally.records(), all.len() as u64);
         for (name, record) in all.iter().step_by(7) {
             assert_eq!(snapshot.records().element(&self.key, name).as_ref(), Ok(record));
         }
         let own = all.iter().find_map(|(_, record)| Some(record.parts().next()?.dot.origin));
         for need in [ResetNeed::Carried, ResetNeed::New { own }] {
-            let listed = BTreeMap::from_iter(self.store.elements_with(need, &self.key, kind).map(Result::unwrap));
+            let listed = BTreeMap::from_iter(self.store().elements_with(need, &self.key, kind).map(Result::unwrap));
             assert!(all.iter().all(|(name, record)| !need.applies_to(record) || listed[name] == *record));
         }
         let listings = all.iter().map(|(_, it)| it.parts().count() + usize::from(ResetNeed::Carried.applies_to(it)));
@@ -203,12 +159,10 @@ impl StoredNode {
     }
 
     fn check_after_all_sweeps(&self, kind: CollectionType) {
-        self.store.migrate_elements().unwrap();
-        while self.store.sweeps() > 0 {
-            self.store.sweep().unwrap();
-        }
+        self.store().migrate_elements().unwrap();
+        self.node.sweep_all();
         let RecordRange { first, end } = RecordRange::elements();
-        let keys = keys(&self.store);
+        let keys = keys(self.store());
         assert_eq!(keys.engine().range(&keys.engine().now(), &*first..&*end).count(), self.check(kind));
     }
 }
@@ -221,14 +175,25 @@ fn refusal(effects: Vec<Effect>) -> Option<WriteError> {
 
 #[test]
 fn store_shows_removals_as_done_through_sweeps_and_restarts() {
-    for (seed, kind) in (0..10).zip(CollectionType::ALL.into_iter().cycle()) {
+    check_histories(5, 70, 60);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn store_shows_removals_as_done_in_more_histories() {
+    check_histories(10, 120, 300);
+}
+
+/// A write has either three names or `many`.
+fn check_histories(seeds: u64, steps: u64, many: u16) {
+    for (seed, kind) in (0..seeds).zip(CollectionType::ALL.into_iter().cycle()) {
         let mut random = fastrand::Rng::with_seed(seed);
         let key = "k".repeat(if seed < 4 { 1 } else { 300 });
         let [mut node, mut other] = pair(&key, |_| {});
         let mut context = node.context();
-        for step in 2..120 {
-            let first = random.u16(..300);
-            let names = first..first + if random.u8(..4) == 0 { 300 } else { 3 };
+        for step in 2..steps {
+            let first = random.u16(..many);
+            let names = first..first + if random.u8(..4) == 0 { many } else { 3 };
             match random.u8(..16) {
                 0..3 if kind.has_increments() => node.increment(kind, names),
                 0..6 => drop(node.put(kind, names, b"1")),
@@ -246,7 +211,7 @@ fn store_shows_removals_as_done_through_sweeps_and_restarts() {
                 7 if step > 30 => drop(node.delete(Replaces::Held)),
                 8 if step > 30 => drop(node.delete(Replaces::Seen(std::mem::replace(&mut context, other.context())))),
                 9 => node = node.restarted(step),
-                10 => drop(node.store.sweep().unwrap()),
+                10 => drop(node.store().sweep().unwrap()),
                 11 | 12 => drop(other.push_to(&mut node)),
                 _ => std::mem::swap(&mut node, &mut other),
             }
@@ -265,7 +230,7 @@ fn sweep_keeps_what_is_written_during_its_step() {
     let [mut node, _] = pair("k", |_| {});
     node.increment(Hash, 0..10);
     node.delete(Replaces::Held);
-    let keys = keys(&node.store);
+    let keys = keys(node.store());
     for name in 0..10 {
         let Some(mut step) = crate::disk::elements::gc::SweepStep::begin(keys.engine()) else { break };
         step.search(keys.engine()).unwrap();
@@ -349,7 +314,7 @@ fn scan_ends_although_a_trim_follows_each_slice() {
     worker.resumes = false;
     deleter.push_to(&mut worker);
     let mut slices = 0;
-    while worker.replica.has_deferred_work() {
+    while worker.node.replica.has_deferred_work() {
         worker.transact(|keys| assert!(keys.trim_in_bulk("k", List, 5..keys.len("k", List).unwrap()).unwrap()));
         worker.feed(Input::Resume);
         slices += 1;

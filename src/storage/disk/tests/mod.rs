@@ -11,6 +11,7 @@ mod format_3;
 mod format_4;
 mod full_compaction;
 mod hot_keys;
+mod node;
 mod out_of_line;
 mod ranks;
 mod repair;
@@ -69,6 +70,19 @@ fn fixture(format: &str, name: &str) -> OnDisk {
 
 fn stored_format(directory: &OnDisk) -> u32 {
     identity::decode(&fs::read(path(directory).join("identity")).unwrap()).unwrap().format
+}
+
+fn identity_of_format(format: u32) -> StoredIdentity {
+    StoredIdentity {
+        format,
+        cluster: "causeway".to_owned(),
+        node: NodeId(0),
+        log: 7,
+        began_empty: false,
+        peer_versions: Default::default(),
+        is_plain: false,
+        is_new: false,
+    }
 }
 
 /// A closed store with one key.
@@ -164,16 +178,7 @@ fn the_directory_of_another_node_or_cluster_is_refused() {
 #[test]
 fn a_newer_format_is_refused() {
     let directory = written();
-    let newer = StoredIdentity {
-        format: directory::NEWEST_FORMAT + 1,
-        cluster: "causeway".to_owned(),
-        node: NodeId(0),
-        log: 7,
-        began_empty: false,
-        peer_versions: Default::default(),
-        is_plain: false,
-        is_new: false,
-    };
+    let newer = identity_of_format(directory::NEWEST_FORMAT + 1);
     for bytes in [identity::encode(&newer), frame::seal(directory::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
@@ -186,16 +191,7 @@ fn a_newer_format_is_refused() {
 fn an_old_format_is_refused() {
     let directory = written();
     for format in 1..directory::OLDEST_FORMAT {
-        let old = StoredIdentity {
-            format,
-            cluster: "causeway".to_owned(),
-            node: NodeId(0),
-            log: 7,
-            began_empty: false,
-            peer_versions: Default::default(),
-            is_plain: false,
-            is_new: false,
-        };
+        let old = identity_of_format(format);
         fs::write(path(&directory).join("identity"), identity::encode(&old)).unwrap();
         let refusal = refusal(&path(&directory));
         assert!(matches!(refusal, OpenError::OldFormat { found, oldest: 3, .. } if found == format), "{refusal}");
@@ -231,16 +227,7 @@ fn file_at_the_directory_path_is_an_error() {
 /// Tries all that an interrupted first start may leave.
 #[test]
 fn interrupted_first_start_is_repeated() {
-    let whole_identity = identity::encode(&StoredIdentity {
-        format: directory::NEWEST_FORMAT,
-        cluster: "causeway".to_owned(),
-        node: NodeId(0),
-        log: 7,
-        began_empty: false,
-        peer_versions: Default::default(),
-        is_plain: false,
-        is_new: false,
-    });
+    let whole_identity = identity::encode(&identity_of_format(directory::NEWEST_FORMAT));
     let begun: [(&str, &[u8]); 6] = [
         ("lock", b""),
         ("identity.new", &whole_identity[..4]),
@@ -286,19 +273,9 @@ fn reads_do_not_wait_for_commits() {
 /// The store needs several flushes and compactions.
 #[test]
 fn store_holds_more_data_than_memory() {
-    let directory = OnDisk::new();
-    let small = DiskOptions {
-        cache_bytes: 1 << 20,
-        page_bytes: 1 << 20,
-        hot_bytes: 1 << 20,
-        collection_bytes: 1 << 20,
-        block_elements: 4,
-        write_buffer_bytes: 1 << 20,
-        tail_bytes: 1 << 20,
-        segment_bytes: 8 << 20,
-    };
-    let open = || DiskStorage::open_with(&path(&directory), &identity(), small).unwrap();
-    let (store, _) = open();
+    let small = DiskOptions { write_buffer_bytes: 1 << 20, tail_bytes: 1 << 20, segment_bytes: 8 << 20, ..IN_CHUNKS };
+    let directory = OnDisk::with(small);
+    let (store, _) = directory.open();
     let (mut log, own) = (Log::default(), origin(0, 7));
     let value = "0123456789abcdef".repeat(1 << 12);
     for counter in 1..=600 {
@@ -323,7 +300,7 @@ fn store_holds_more_data_than_memory() {
     };
     check(&store);
     drop(store);
-    let (store, recovered) = open();
+    let (store, recovered) = directory.open();
     assert_eq!(recovered.checkpoint, log.checkpoint);
     check(&store);
 }

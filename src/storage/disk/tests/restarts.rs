@@ -26,17 +26,27 @@ fn restarted(store: &DiskStorage, log: &mut Log, lives: u64) {
 /// A start reads the ancestry or replays it from the log, and checks the ends of the log against it.
 #[test]
 fn store_reopens_unchanged_after_many_restarts() {
+    check_reopening(1_000);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn store_reopens_unchanged_after_ten_thousand_restarts() {
+    check_reopening(10_000);
+}
+
+fn check_reopening(lives: u64) {
     let directory = OnDisk::new();
     let mut log = Log::default();
     let (store, _) = directory.open();
-    restarted(&store, &mut log, 10_000);
+    restarted(&store, &mut log, lives);
     drop(store);
     for _ in 0..2 {
         let (store, recovered) = directory.open();
         assert_eq!(recovered.checkpoint, log.checkpoint);
         assert_eq!(recovered.ancestry, log.ancestry);
         assert_eq!(recovered.checkpoint.vector.len(), 3, "{}", recovered.checkpoint.vector);
-        assert_eq!(recovered.ancestry.incarnations(&recovered.checkpoint.vector, NodeId(2)), 10_000);
+        assert_eq!(recovered.ancestry.incarnations(&recovered.checkpoint.vector, NodeId(2)), lives as usize);
         drop(store);
     }
 }

@@ -6,7 +6,8 @@ use causeway_checker::data_types::{RankedCommand, Release, Scalar, Side};
 
 use super::play;
 use super::scenario::Move::DeliverEverywhere;
-use super::scenario::{Forms, KeyCall, KeyCommand, Layout, Move, TypesScenario, generate};
+use super::scenario::{Forms, KeyCall, KeyCommand, Layout, Move, TypesScenario};
+use crate::Suite;
 
 const A: usize = 0;
 const B: usize = 1;
@@ -44,20 +45,25 @@ fn assert_only_clearings_break(property: &str, moves: &[Move]) {
     assert_eq!(broken(Forms::New), None, "new forms");
 }
 
-/// Mutation testing relies on this batch.
-#[test]
-fn generated_scenarios_pass() {
-    let count = std::env::var("CAUSEWAY_TEST_SCHEDULES").map_or(300, |count| count.parse().expect("a number"));
-    for seed in 0..count {
-        assert_eq!(play(&generate(seed), false).1.violations, [], "seed {seed}");
+fn assert_schedules_pass(suite: Suite, seeds: u64) {
+    for seed in 0..seeds {
+        assert_eq!(suite.play(seed, None, false).1.violations, [], "seed {seed} of {suite:?}");
     }
 }
 
 #[test]
-fn generated_scenarios_for_hyperloglogs_pass() {
-    for seed in 0..100 {
-        assert_eq!(crate::Suite::HyperLogLogs.play(seed, None, false).1.violations, [], "seed {seed}");
-    }
+fn generated_scenarios_pass() {
+    assert_schedules_pass(Suite::Types, 60);
+    assert_schedules_pass(Suite::HyperLogLogs, 20);
+}
+
+/// Mutation testing relies on this batch.
+#[test]
+#[ignore = "takes long"]
+fn more_generated_scenarios_pass() {
+    let count = std::env::var("CAUSEWAY_TEST_SCHEDULES").map_or(300, |count| count.parse().expect("a number"));
+    assert_schedules_pass(Suite::Types, count);
+    assert_schedules_pass(Suite::HyperLogLogs, 100);
 }
 
 #[test]

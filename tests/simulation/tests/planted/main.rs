@@ -32,6 +32,17 @@ use streams::STREAM_BUGS;
 const SCHEDULES: u64 = 10_000;
 const SEEDS: &str = "tests/simulation/tests/planted/seeds.txt";
 
+/// The bugs, and the options of the simulator that find them.
+const SUITES: [(&[Bug], &[&str]); 7] = [
+    (BUGS, &[]),
+    (EXTENDED_BUGS, &["--extended"]),
+    (TYPES_BUGS, &["--types"]),
+    (MESSAGE_BUGS, &["--messages"]),
+    (ORDERED_BUGS, &["--ordered"]),
+    (HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
+    (STREAM_BUGS, &["--streams"]),
+];
+
 fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
@@ -41,13 +52,7 @@ fn read(file: &str) -> String {
 }
 
 fn all_bugs() -> impl Iterator<Item = &'static Bug> {
-    BUGS.iter()
-        .chain(EXTENDED_BUGS)
-        .chain(TYPES_BUGS)
-        .chain(MESSAGE_BUGS)
-        .chain(ORDERED_BUGS)
-        .chain(HYPERLOGLOG_BUGS)
-        .chain(STREAM_BUGS)
+    SUITES.into_iter().flat_map(|(bugs, _)| bugs)
 }
 
 #[test]
@@ -71,16 +76,7 @@ fn every_bug_is_found() {
         .map(|(bug, seed)| (bug, seed.parse().unwrap()))
         .collect();
     let (mut current, mut missed) = (String::new(), Vec::new());
-    let suites = [
-        (BUGS, &[][..]),
-        (EXTENDED_BUGS, &["--extended"]),
-        (TYPES_BUGS, &["--types"]),
-        (MESSAGE_BUGS, &["--messages"]),
-        (ORDERED_BUGS, &["--ordered"]),
-        (HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
-        (STREAM_BUGS, &["--streams"]),
-    ];
-    for (bugs, flags) in suites {
+    for (bugs, flags) in SUITES {
         let play = |bug, seed| failing_seed(&quick, flags, bug, seed, 1);
         let search = |bug| failing_seed(&optimized, flags, bug, 0, SCHEDULES);
         for Bug { name, .. } in bugs {
@@ -119,7 +115,9 @@ fn copy_with_bugs() -> PathBuf {
     for part in ["src", "tests/simulation"] {
         copy_all(&root().join(part), &copy.join(part));
     }
-    for part in ["Cargo.toml", "Cargo.lock", "benches", "clients", "tests/checker", "tests/it", "tests/kit"] {
+    for part in
+        ["Cargo.toml", "Cargo.lock", "benches", "clients", "tests/checker", "tests/it", "tests/kit", "tests/protocol"]
+    {
         std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();
     }
     for (file, text) in planted(all_bugs(), read) {

@@ -139,3 +139,11 @@ fn all_maps_of_a_key_are_one_value() {
     assert_eq!((siblings.value_count(), siblings.summary().values), (3, 3));
     assert_eq!(shown(&siblings, WallMs(2)), [&b"text"[..], b"7", b"\x82\xa1a\xa11\xa1b\xa12"]);
 }
+
+#[test]
+fn old_map_that_is_the_only_head_goes_after_its_elements() {
+    let key = Siblings::from(map_sibling(0, &[("x", Some("v"), 1)], Ttl::Unlimited));
+    for has_elements in [true, false] {
+        assert_eq!(super::forms::is_garbage(&key, key.latest().unwrap(), WallMs::NEVER, has_elements), !has_elements);
+    }
+}

@@ -16,8 +16,8 @@ fn add(keys: &mut Keyspace<'_>, kind: CollectionType, numbers: Range<u16>) {
     }
 }
 
-fn filled(id: u32, kind: CollectionType) -> RankingNode {
-    let mut node = RankingNode::new(id);
+fn filled(id: u32, kind: CollectionType) -> StoredNode {
+    let mut node = ranking_node(id);
     for first in (0..ELEMENTS).step_by(500) {
         node.stage(|keys| add(keys, kind, first..first + 500));
         node.settle();
@@ -29,7 +29,7 @@ fn at(keys: &Keyspace<'_>, kind: CollectionType, rank: u64) -> Element {
     keys.ranked(KEY, kind, rank..rank + 1).unwrap().1.next().unwrap().unwrap()
 }
 
-pub(super) fn has_cheap_ranks(node: &mut RankingNode, kind: CollectionType) -> bool {
+pub(super) fn has_cheap_ranks(node: &mut StoredNode, kind: CollectionType) -> bool {
     let read = node.stage(|keys| {
         let middle = keys.len(KEY, kind).unwrap() / 2;
         assert_eq!(keys.rank(KEY, kind, &at(keys, kind, middle).name), Ok(Some(middle)));
@@ -37,7 +37,7 @@ pub(super) fn has_cheap_ranks(node: &mut RankingNode, kind: CollectionType) -> b
     read < 150
 }
 
-pub(super) fn flush(node: &RankingNode) {
+pub(super) fn flush(node: &StoredNode) {
     let keys = keys(&node.store);
     keys.engine().seal(&node.replica.checkpoint());
     keys.engine().compactor.wait_for_flush().unwrap();
@@ -52,15 +52,15 @@ fn ranks_are_cheap_after_a_restart_a_transfer_and_a_restore() {
         assert!(has_cheap_ranks(&mut node, kind), "staged");
         node = node.restarted(2);
         assert!(has_cheap_ranks(&mut node, kind), "restarted");
-        let mut peer = RankingNode::new(1);
+        let mut peer = ranking_node(1);
         node.transfer_to(&mut peer);
         assert!(has_cheap_ranks(&mut peer, kind), "transferred");
-        let directory = OnDisk::new();
+        let directory = tiny_blocks();
         let (state, records) = node.state();
         let mut builder = DirectoryBuilder::begin(&path(&directory), &identity(), state).unwrap();
         builder.put(records).unwrap();
         builder.finish().unwrap();
-        let restored = RankingNode::open(directory, 1, 3);
+        let restored = ranking_node_on(directory, 1, 3);
         let counts = restored.store.block_counts(KEY, kind).unwrap().unwrap();
         assert!(counts.blocks().all(|block| counts.count(block).unwrap() < 2 * BlockCounts::DEFAULT_CAPACITY));
     }
@@ -68,15 +68,23 @@ fn ranks_are_cheap_after_a_restart_a_transfer_and_a_restore() {
 
 #[test]
 fn ranks_are_cheap_in_a_collection_that_two_nodes_began_and_one_deleted() {
-    for kind in [List, SortedSet] {
-        let [mut node, mut other] = [0, 1].map(|id| filled(id, kind));
-        for _ in 0..2 {
-            other.push_to(&mut node);
-            node.settle();
-            node.sweep_all();
-            assert!(has_cheap_ranks(&mut node, kind));
-            other.stage(|keys| _ = keys.delete(KEY).unwrap());
-        }
+    check_ranks_after_a_delete(List);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn ranks_are_cheap_in_a_sorted_set_that_two_nodes_began_and_one_deleted() {
+    check_ranks_after_a_delete(SortedSet);
+}
+
+fn check_ranks_after_a_delete(kind: CollectionType) {
+    let [mut node, mut other] = [0, 1].map(|id| filled(id, kind));
+    for _ in 0..2 {
+        other.push_to(&mut node);
+        node.settle();
+        node.sweep_all();
+        assert!(has_cheap_ranks(&mut node, kind));
+        other.stage(|keys| _ = keys.delete(KEY).unwrap());
     }
 }
 
@@ -104,7 +112,7 @@ fn counts_that_an_older_release_left_stale_or_never_made_are_built() {
 
 #[test]
 fn only_large_collections_have_counts_and_a_queue_leaves_no_fences() {
-    let mut node = RankingNode::new(0);
+    let mut node = ranking_node(0);
     let mut blocks_after = |pushes, pops| {
         node.stage(|keys| {
             add(keys, List, 0..pushes);
@@ -120,7 +128,7 @@ fn only_large_collections_have_counts_and_a_queue_leaves_no_fences() {
 
 #[test]
 fn counts_and_offsets_by_score_and_by_name_are_cheap() {
-    let mut node = RankingNode::new(0);
+    let mut node = ranking_node(0);
     node.stage(|keys| (0..ELEMENTS).for_each(|it| _ = keys.put_score(KEY, &it.to_be_bytes(), score(1)).unwrap()));
     node.settle();
     let by_name = Span::of_names(Included(&1_000_u16.to_be_bytes()), Unbounded);
@@ -149,15 +157,23 @@ fn searches_of_a_transaction_read_the_list_once() {
 
 #[test]
 fn walks_of_a_transaction_do_not_pass_its_removals_again() {
-    for kind in [List, SortedSet] {
-        for rank in [0, 1, 1_000] {
-            let read = filled(0, kind).stage(|keys| {
-                for _ in 0..1_000 {
-                    assert!(keys.remove_element(KEY, kind, &at(keys, kind, rank).name).unwrap());
-                }
-            });
-            assert!(read < 30 * 1_000, "{read} records for rank {rank} of {kind:?}");
-        }
+    check_walks_after_removals(List);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn walks_of_a_transaction_do_not_pass_its_removed_members_again() {
+    check_walks_after_removals(SortedSet);
+}
+
+fn check_walks_after_removals(kind: CollectionType) {
+    for rank in [0, 1, 1_000] {
+        let read = filled(0, kind).stage(|keys| {
+            for _ in 0..1_000 {
+                assert!(keys.remove_element(KEY, kind, &at(keys, kind, rank).name).unwrap());
+            }
+        });
+        assert!(read < 30 * 1_000, "{read} records for rank {rank} of {kind:?}");
     }
 }
 

@@ -30,8 +30,8 @@ fn add(keys: &mut Keyspace<'_>, kind: CollectionType, numbers: impl Iterator<Ite
 }
 
 /// Returns the node whose elements have expired, and the node that has begun the key anew without them.
-fn after_partition(expired: impl FnOnce(&mut Keyspace<'_>), anew: impl FnOnce(&mut Keyspace<'_>)) -> [RankingNode; 2] {
-    let [mut cut_off, mut other] = [0, 1].map(RankingNode::new);
+fn after_partition(expired: impl FnOnce(&mut Keyspace<'_>), anew: impl FnOnce(&mut Keyspace<'_>)) -> [StoredNode; 2] {
+    let [mut cut_off, mut other] = [0, 1].map(ranking_node);
     cut_off.stage(expired);
     cut_off.stage(|keys| keys.renew(KEY, TTL).unwrap());
     other.now = Now { mono: MonoMs(1_000), wall: other.now.wall.plus(1_000) };
@@ -40,7 +40,7 @@ fn after_partition(expired: impl FnOnce(&mut Keyspace<'_>), anew: impl FnOnce(&m
     [cut_off, other]
 }
 
-fn healed(kind: CollectionType, hidden: Range<u16>, shown: impl Iterator<Item = u16>) -> [RankingNode; 2] {
+fn healed(kind: CollectionType, hidden: Range<u16>, shown: impl Iterator<Item = u16>) -> [StoredNode; 2] {
     let [mut cut_off, mut other] = after_partition(|keys| add(keys, kind, hidden), |keys| add(keys, kind, shown));
     other.push_to(&mut cut_off);
     cut_off.settle();
@@ -53,7 +53,7 @@ fn walk(keys: &Keyspace<'_>, kind: CollectionType, from: End) -> usize {
 }
 
 /// Gives the node the renewal that its peer made in time, which shows the hidden elements again.
-fn renew_late(cut_off: &mut RankingNode, other: &mut RankingNode) {
+fn renew_late(cut_off: &mut StoredNode, other: &mut StoredNode) {
     cut_off.stage(|keys| keys.renew(KEY, Ttl::Unlimited).unwrap());
     cut_off.push_to(other);
     other.settle();
@@ -128,35 +128,53 @@ fn hidden_scores_of_shown_members_are_skipped() {
 
 #[test]
 fn ranks_are_cheap_once_the_store_has_counted_the_life() {
-    for kind in [List, SortedSet, Stream] {
-        for mut node in healed(kind, 0..HIDDEN, HIDDEN - 500..2 * HIDDEN) {
-            for boot in [2, 3] {
-                node.sweep_all();
-                assert!(!has_cheap_ranks(&mut node, kind), "{kind:?}");
-                node.sweep_all();
-                assert!(has_cheap_ranks(&mut node, kind), "{kind:?}");
-                flush(&node);
-                node = node.restarted(boot);
-            }
+    check_ranks_after_counting(List);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn ranks_of_other_types_are_cheap_once_the_store_has_counted_the_life() {
+    check_ranks_after_counting(SortedSet);
+    check_ranks_after_counting(Stream);
+}
+
+fn check_ranks_after_counting(kind: CollectionType) {
+    for mut node in healed(kind, 0..HIDDEN, HIDDEN - 500..2 * HIDDEN) {
+        for boot in [2, 3] {
+            node.sweep_all();
+            assert!(!has_cheap_ranks(&mut node, kind), "{kind:?}");
+            node.sweep_all();
+            assert!(has_cheap_ranks(&mut node, kind), "{kind:?}");
+            flush(&node);
+            node = node.restarted(boot);
         }
     }
 }
 
 #[test]
 fn late_renewal_shows_and_counts_what_was_skipped() {
-    for kind in [List, SortedSet, Stream] {
-        let [mut cut_off, mut node] =
-            after_partition(|keys| add(keys, kind, 0..HIDDEN), |keys| add(keys, kind, HIDDEN..2 * HIDDEN));
-        for shown in [HIDDEN, 2 * HIDDEN] {
-            node.settle();
-            for _ in 0..2 {
-                node.stage(|keys| assert_eq!(walk(keys, kind, End::First), usize::from(shown)));
-                has_cheap_ranks(&mut node, kind);
-                node.sweep_all();
-            }
-            assert!(has_cheap_ranks(&mut node, kind), "{kind:?}");
-            renew_late(&mut cut_off, &mut node);
+    check_late_renewal(List);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn late_renewal_of_other_types_shows_and_counts_what_was_skipped() {
+    check_late_renewal(SortedSet);
+    check_late_renewal(Stream);
+}
+
+fn check_late_renewal(kind: CollectionType) {
+    let [mut cut_off, mut node] =
+        after_partition(|keys| add(keys, kind, 0..HIDDEN), |keys| add(keys, kind, HIDDEN..2 * HIDDEN));
+    for shown in [HIDDEN, 2 * HIDDEN] {
+        node.settle();
+        for _ in 0..2 {
+            node.stage(|keys| assert_eq!(walk(keys, kind, End::First), usize::from(shown)));
+            has_cheap_ranks(&mut node, kind);
+            node.sweep_all();
         }
+        assert!(has_cheap_ranks(&mut node, kind), "{kind:?}");
+        renew_late(&mut cut_off, &mut node);
     }
 }
 

@@ -90,7 +90,7 @@ impl Workload {
 
     fn run(self, seed: u64, steps: u64) {
         let random = &mut Rng::with_seed(seed);
-        let [mut node, mut other] = [0, 1].map(RankingNode::new);
+        let [mut node, mut other] = [0, 1].map(ranking_node);
         for step in 2..steps {
             for now in [&mut node.now, &mut other.now] {
                 *now = Now { mono: MonoMs(now.mono.0 + 10), wall: now.wall.plus(10) };
@@ -123,23 +123,29 @@ impl Workload {
     }
 }
 
-fn run_seeds(seeds: std::ops::Range<u64>) {
+fn run_seeds(seeds: std::ops::Range<u64>, steps: u64) {
     let workloads =
         [(List, 0, 0), (SortedSet, 500, 0), (SortedSet, 1, 60), (List, 0, 0), (SortedSet, 3, 60), (SortedSet, 1, 500)];
     for seed in seeds {
         println!("seed {seed}");
         let (kind, scores, long_names) = workloads[seed as usize % workloads.len()];
-        Workload { kind, scores, long_names }.run(seed, 80);
+        Workload { kind, scores, long_names }.run(seed, steps);
     }
 }
 
 #[test]
 fn ranks_agree_with_a_walk() {
-    run_seeds(0..6);
+    run_seeds(0..3, 30);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn ranks_agree_with_a_walk_in_more_histories() {
+    run_seeds(0..6, 80);
 }
 
 #[test]
 #[ignore = "takes a minute"]
 fn long_ranks_agree_with_a_walk() {
-    run_seeds(6..120);
+    run_seeds(6..120, 80);
 }

@@ -1,0 +1,149 @@
+//! A real replica on a real store. Nothing is committed or sent unless the test asks for it.
+
+use std::cell::Cell;
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::{
+    Append, Effect, Input, MonoMs, Now, Op, Protocol, Push, Replica, ReplicaOptions, RequestId, Seed, Statement, Write,
+};
+use causeway_protocol::types::{ElementRecords, Keyspace, KeyspaceLimits, Unreadable};
+
+use super::*;
+
+pub(super) const LIMITS: KeyspaceLimits =
+    KeyspaceLimits { key_bytes: 1 << 10, value_bytes: 1 << 20, op_keys: 10, op_bytes: 32 << 20 };
+
+pub(super) struct StoredNode {
+    pub(super) store: DiskStorage,
+    pub(super) replica: Replica,
+    pub(super) now: Now,
+    pub(super) staged: Vec<Append>,
+    /// Its own ops that the other node lacks.
+    pub(super) unsent: Vec<Arc<Op>>,
+    options: ReplicaOptions,
+    pub(super) directory: OnDisk,
+}
+
+/// Returns the options of one of two nodes.
+pub(super) fn options(id: u32) -> ReplicaOptions {
+    ReplicaOptions::new("causeway", NodeId(id), vec![Some(NodeId(1 - id))])
+}
+
+impl StoredNode {
+    pub(super) fn open(directory: OnDisk, options: ReplicaOptions, boot: u64) -> Self {
+        let (store, recovered) = directory.open();
+        let replica = Replica::new(options.clone(), Seed { boot, random: boot }, recovered);
+        let now = Now { mono: MonoMs(0), wall: WallMs(1_700_000_000_000) };
+        Self { store, replica, now, staged: Vec::new(), unsent: Vec::new(), options, directory }
+    }
+
+    pub(super) fn restarted(mut self, boot: u64) -> Self {
+        self.settle();
+        drop(self.store);
+        Self { unsent: self.unsent, now: self.now, ..Self::open(self.directory, self.options, boot) }
+    }
+
+    /// Gives the replica an input, and stages its appends. Returns the other effects.
+    pub(super) fn feed(&mut self, input: Input) -> Vec<Effect> {
+        let mut others = Vec::new();
+        for effect in self.replica.handle(self.now, input, &self.store) {
+            match effect {
+                Effect::Append(append) => {
+                    self.unsent.extend(Some(append.op.clone()).filter(|op| op.dot.origin.node == self.options.node));
+                    self.staged.push(append);
+                }
+                other => others.push(other),
+            }
+        }
+        others
+    }
+
+    /// Returns the write that the commands make, and how many stored records they have read in ranges.
+    pub(super) fn run(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) -> (Write, usize) {
+        let stored = CountingStore(&self.store, Cell::new(0));
+        let state = self.replica.staged_state(self.now);
+        let records = state.over(&stored);
+        let mut keys = Keyspace::new(&records, LIMITS, state.cluster_time).for_op(state.op());
+        commands(&mut keys);
+        (Write::new(keys.into_changes().unwrap()), stored.1.get())
+    }
+
+    /// Stages the write of the commands. Returns how many stored records they have read in ranges.
+    pub(super) fn stage(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) -> usize {
+        let (write, read) = self.run(commands);
+        if !write.is_empty() {
+            self.feed(Input::Write { request: RequestId(1), write });
+        }
+        read
+    }
+
+    pub(super) fn transact(&mut self, commands: impl FnOnce(&mut Keyspace<'_>)) {
+        self.stage(commands);
+        self.settle();
+    }
+
+    /// The overlay keeps the ops, as it does until the replica hears of a commit.
+    pub(super) fn commit(&mut self) {
+        if !self.staged.is_empty() {
+            self.store.commit(&self.staged.drain(..).into(), &self.replica.checkpoint()).unwrap();
+        }
+    }
+
+    /// Commits, and tells the replica.
+    pub(super) fn persist(&mut self) -> Vec<Effect> {
+        self.commit();
+        self.feed(Input::Persisted { through: self.replica.checkpoint().position })
+    }
+
+    /// Does all commits and all deferred work.
+    pub(super) fn settle(&mut self) {
+        self.persist();
+        while !self.staged.is_empty() || self.replica.has_deferred_work() {
+            self.feed(Input::Resume);
+            self.persist();
+        }
+    }
+
+    pub(super) fn sweep_all(&self) {
+        while self.store.sweeps() > 0 {
+            self.store.sweep().unwrap();
+        }
+    }
+
+    /// Returns the input that gives the other node the unsent ops.
+    pub(super) fn push(&mut self) -> Input {
+        let sender = Statement {
+            node: self.options.node,
+            boot: 0,
+            number: 1,
+            vector: self.replica.view().vector,
+            protocol: Protocol::OWN,
+            wants_state: false,
+            is_full: false,
+            clock: None,
+        };
+        let (cluster, ops) = (self.options.cluster.clone(), std::mem::take(&mut self.unsent));
+        Input::Push { request: RequestId(2), push: Push { cluster, to: None, sender, ops, echo: None } }
+    }
+}
+
+/// Counts the records that are read in ranges.
+struct CountingStore<'a>(&'a DiskStorage, Cell<usize>);
+
+impl KeyStates for CountingStore<'_> {
+    fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
+        self.0.siblings(key)
+    }
+
+    fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
+        self.0.block_counts(key, kind)
+    }
+
+    fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.0.element(key, name)
+    }
+
+    fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
+        Box::new(self.0.elements(key, range).inspect(|_| self.1.update(|count| count + 1)))
+    }
+}

@@ -1,0 +1,227 @@
+//! Golden bytes. `fixtures/v1` has each format as version 1 writes it (messages: version 1 of the protocol),
+//! `fixtures/protocol2` the messages that version 2 extends, `fixtures/directory5` the records that are new in
+//! directory format 5, `fixtures/protocol3` to `protocol5` what these versions add. Released fixtures never change. A new version gets its
+//! own directory, and the old ones must still be readable.
+
+use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::format::siblings::KeyRecord;
+use causeway_protocol::format::{
+    FormatError, ancestry, base, checkpoint, context, file_usage, forwarding, identity, message, op, report, role,
+    siblings, state_transfer,
+};
+use causeway_protocol::replica::{Protocol, Push, PushAnswer, Statement};
+use causeway_protocol::types::{Siblings, Value};
+
+use super::backup::{parts as write_backup, read as read_backup};
+use super::examples;
+use super::examples_of_bundles as bundles;
+use super::examples_of_floats as floats;
+use super::examples_of_protocol_4 as new;
+use super::examples_of_protocol_5 as fifth;
+use super::examples_of_removals as removals;
+use super::state_transfer::write_chunk;
+
+macro_rules! fixture {
+    ($($part:expr),+) => {
+        include_str!(concat!("../../../../src/protocol/format/fixtures/", $($part),+))
+    };
+}
+
+macro_rules! golden {
+    ($name:ident, $value:expr, $encode:expr, $decode:expr) => {
+        golden!($name, "v1", $value, $encode, $decode);
+    };
+    ($name:ident, $version:literal, $value:expr, $encode:expr, $decode:expr) => {
+        #[test]
+        fn $name() {
+            let stored = fixture!($version, "/", stringify!($name), ".hex").trim();
+            let value = $value;
+            assert_eq!(hex(&$encode(&value)), stored, "the bytes written have changed");
+            assert_eq!($decode(&unhex(stored)).unwrap(), value, "the bytes written before read differently");
+        }
+    };
+}
+
+fn stored_siblings_of(bytes: &[u8]) -> Result<Siblings, FormatError> {
+    KeyRecord::decode(bytes).map(|record| record.siblings)
+}
+
+golden!(op, examples::op(), op::encode, op::decode);
+golden!(plain_op, examples::plain_op(), op::encode, op::decode);
+golden!(siblings, examples::siblings(), siblings::encode, siblings::decode);
+golden!(stored_siblings, "directory5", examples::stored_siblings(), siblings::encode, stored_siblings_of);
+golden!(key_record, "directory7", examples::key_record(), KeyRecord::encode, KeyRecord::decode);
+golden!(key_record_with_digest, "directory7", examples::key_record_with_digest(), KeyRecord::encode, KeyRecord::decode);
+golden!(file_usage, "directory7", [(1, 70_000), (4_097, 16_384)].into(), file_usage::encode, file_usage::decode);
+golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decode);
+golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, stored_siblings_of);
+golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
+golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
+golden!(
+    new_identity,
+    identity::StoredIdentity { is_new: true, ..examples::identity() },
+    identity::encode,
+    identity::decode
+);
+golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
+golden!(bundle, "protocol5", bundles::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
+golden!(bundle_answer, "protocol5", bundles::answer(), forwarding::encode_answer, forwarding::decode_answer);
+golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
+golden!(
+    report_with_two_primaries,
+    "protocol5",
+    examples::report_with_two_primaries(),
+    report::encode_report,
+    report::decode_report
+);
+golden!(op_with_float_part, "protocol5", floats::op_with_float_part(), op::encode, op::decode);
+golden!(
+    tombstone_with_decimal_reset,
+    "protocol5",
+    floats::tombstone_with_decimal_reset(),
+    siblings::encode,
+    siblings::decode
+);
+golden!(op_with_bulk_removals, "protocol5", removals::op_with_bulk_removals(), op::encode, op::decode);
+golden!(field_with_ordinal, "protocol5", fifth::field_with_ordinal(), siblings::encode, siblings::decode);
+golden!(renewed_hyperloglog, "protocol5", fifth::renewed_hyperloglog(), siblings::encode, siblings::decode);
+golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
+golden!(sweep, "protocol5", removals::sweep(), Sweep::encode, Sweep::decode);
+golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
+golden!(role_report_with_order, "protocol5", fifth::role_report_with_order(), role::encode, role::decode);
+golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
+golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
+golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
+golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);
+golden!(head_with_tally, "protocol4", new::head_with_tally(), siblings::encode, siblings::decode);
+golden!(chunk_with_elements, "protocol4", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);
+golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
+golden!(base, examples::base(), base::encode, base::decode);
+golden!(identity, examples::identity(), identity::encode, identity::decode);
+golden!(report_request, examples::report_request(), report::encode_request, report::decode_request);
+golden!(node_report, examples::node_report(), report::encode_report, report::decode_report);
+golden!(
+    report_with_transfers,
+    "protocol2",
+    examples::report_with_transfers(),
+    report::encode_report,
+    report::decode_report
+);
+golden!(state_chunk, "protocol2", examples::chunk(), write_chunk, state_transfer::decode_chunk);
+golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
+    read_backup(bytes, 64)
+});
+golden!(
+    report_request_with_sender,
+    "protocol2",
+    examples::report_request_with_sender(),
+    report::encode_request,
+    report::decode_request
+);
+golden!(
+    report_with_members,
+    "protocol2",
+    examples::report_with_members(),
+    report::encode_report,
+    report::decode_report
+);
+golden!(
+    report_with_duplicate_ids,
+    "protocol2",
+    examples::report_with_duplicate_ids(),
+    report::encode_report,
+    report::decode_report
+);
+golden!(report_with_damage, "protocol2", examples::report_with_damage(), report::encode_report, report::decode_report);
+golden!(
+    answer_with_duplicate_id,
+    "protocol2",
+    examples::answer_with_duplicate_id(),
+    message::encode_answer,
+    message::decode_answer
+);
+golden!(
+    push_with_echo,
+    "protocol2",
+    examples::push_with_echo(),
+    |push: &_| message::encode_push(push, &[] as &[&[u8]]),
+    message::decode_push
+);
+golden!(answer, "protocol2", examples::answer(), message::encode_answer, message::decode_answer);
+golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
+    examples::op().dot.origin,
+    bytes
+));
+golden!(
+    push,
+    "protocol2",
+    examples::push_with_ops(),
+    |_: &_| message::encode_push(&examples::push(), &[op::encode(&examples::op()), op::encode(&examples::plain_op())]),
+    message::decode_push
+);
+
+/// A statement of protocol version 1, which does not name its versions.
+fn of_version_1(statement: Statement) -> Statement {
+    Statement { protocol: Protocol::UNVERSIONED, ..statement }
+}
+
+#[test]
+fn messages_of_version_1_are_read() {
+    let answer = message::decode_answer(&unhex(fixture!("v1/answer.hex").trim())).unwrap();
+    let expected = examples::answer();
+    assert_eq!(answer, PushAnswer { receiver: of_version_1(expected.receiver.clone()), ..expected });
+    let push = message::decode_push(&unhex(fixture!("v1/push.hex").trim())).unwrap();
+    let expected = examples::push_with_ops();
+    assert_eq!(push, Push { sender: of_version_1(expected.sender.clone()), ..expected });
+}
+
+#[test]
+fn duplicate_or_unordered_map_fields_are_refused() {
+    for name in ["4162", "4163"] {
+        let bytes = unhex(&fixture!("protocol3/map.hex").trim().replace("4161", name));
+        assert!(minicbor::decode::<Value>(&bytes).unwrap_err().to_string().contains("not in order"));
+    }
+}
+
+#[test]
+fn state_answers_match_golden_bytes() {
+    let stored: Vec<&str> = fixture!("protocol2/state_answers.hex").lines().collect();
+    let answers = examples::state_answers();
+    let written = answers.each_ref().map(|answer| hex(&state_transfer::encode_answer(answer)));
+    assert_eq!(written.as_slice(), stored, "the bytes written have changed");
+    for (line, answer) in stored.into_iter().zip(answers) {
+        assert_eq!(state_transfer::decode_answer(&unhex(line)), Ok(answer));
+    }
+}
+
+#[test]
+fn rejections_match_golden_bytes() {
+    let stored: Vec<&str> = fixture!("v1/rejections.hex").lines().collect();
+    let rejections = examples::rejections();
+    let written = rejections.each_ref().map(|rejection| hex(&message::encode_rejection(rejection)));
+    assert_eq!(written.as_slice(), stored, "the bytes written have changed");
+    for (line, rejection) in stored.into_iter().zip(rejections) {
+        assert_eq!(message::decode_rejection(&unhex(line)), Ok(rejection));
+    }
+}
+
+#[test]
+fn contexts_match_golden_text() {
+    let stored: Vec<&str> = fixture!("v1/contexts.txt").lines().collect();
+    let contexts =
+        [CausalContext::default(), CausalContext::of_state(examples::vector()), examples::context_with_dots()];
+    let written = contexts.each_ref().map(context::encode);
+    assert_eq!(written.as_slice(), stored, "the contexts written have changed");
+    for (line, context) in stored.into_iter().zip(contexts) {
+        assert_eq!(context::decode(line), Ok(context));
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn unhex(text: &str) -> Vec<u8> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
+}

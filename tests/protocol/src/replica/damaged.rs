@@ -1,0 +1,65 @@
+//! A node whose stored keys are damaged gets the state of a healthy node.
+
+use causeway_protocol::replica::{Input, RequestId, Statement, TICK_MS, Write};
+
+use super::single::{LINK, PEER, sent};
+use crate::builders::{answer, statement};
+use crate::node::TestNode;
+
+fn wants(number: u64) -> Statement {
+    Statement { wants_state: true, ..statement(PEER, 7, number, &[]) }
+}
+
+#[test]
+fn peer_gets_state_while_requesting_it() {
+    let mut single = TestNode::with_peer(Some(PEER));
+    let effects = single.answered(wants(1));
+    assert!(sent(&effects).is_some_and(|send| send.state && !send.probe), "{effects:?}");
+    let answered = |number, accepted, wants_state| {
+        let answer = answer(Statement { wants_state, ..wants(number) });
+        Input::ChunkAnswered { link: LINK, answer, accepted }
+    };
+    let effects = single.feed(answered(2, true, true));
+    assert!(sent(&effects).is_some_and(|send| send.state), "the next chunk: {effects:?}");
+    // The peer is busy with another node's state. It still gets ops, and is offered a chunk again later.
+    assert!(sent(&single.feed(answered(3, false, true))).is_none());
+    let write = Write::new(vec![("k".into(), None.into())]);
+    single.feed(Input::Write { request: RequestId(0), write });
+    let effects = single.persist();
+    let send = sent(&effects).expect("there is an op to send");
+    assert!(!send.state && send.ops.len() == 1, "{send:?}");
+    let had = send.ops[0].origin.dot(1);
+    let has = |number| Statement { wants_state: true, ..statement(PEER, 7, number, &[had]) };
+    assert!(sent(&single.answered_with(&[had], answer(has(4)))).is_none(), "it is left in peace");
+    let effects = single.after(1_000 + TICK_MS).feed(Input::Tick);
+    assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
+    let effects = single.feed(answered(6, true, false));
+    assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
+}
+
+#[test]
+fn damaged_node_requests_state_and_sends_none() {
+    let mut single = TestNode::with_peer(Some(PEER));
+    single.feed(Input::WantsState(true));
+    let effects = single.answered(wants(1));
+    assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
+    let effects = single.after(600).feed(Input::Tick);
+    assert!(sent(&effects).is_some_and(|send| send.push.sender.wants_state && !send.state), "{effects:?}");
+    single.feed(Input::WantsState(false));
+    let effects = single.answered(wants(2));
+    assert!(sent(&effects).is_some_and(|send| send.state && !send.push.sender.wants_state), "{effects:?}");
+}
+
+/// The peer answers digests, so it is not away. Without a pause, it would get chunks as fast as it refuses them.
+#[test]
+fn failed_state_transfer_is_retried_after_a_pause() {
+    let mut single = TestNode::with_peer(Some(PEER));
+    let effects = single.answered(wants(1));
+    assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
+    let effects = single.feed(Input::SendFailed { link: LINK, rejection: None });
+    assert!(sent(&effects).is_some_and(|send| send.probe), "{effects:?}");
+    let effects = single.answered(wants(2));
+    assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
+    let effects = single.after(1_000 + TICK_MS).feed(Input::Tick);
+    assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
+}

@@ -1,0 +1,27 @@
+//! Tests of the replica as a whole: scripts that show every message and effect, and random schedules.
+
+mod crowd;
+mod damaged;
+mod duplicate_ids;
+mod faults;
+mod full_disks;
+mod members;
+mod mesh;
+mod messages;
+mod random;
+mod restarts;
+mod script;
+mod single;
+mod steps;
+mod two_primaries;
+mod window;
+mod world;
+
+#[test]
+#[ignore = "takes long"]
+fn properties_hold_in_more_cases() {
+    crate::cases::run_again("replica::duplicate_ids::", 2_000);
+    crate::cases::run_again("replica::mesh::", 200);
+    crate::cases::run_again("replica::random::", 400);
+    crate::cases::run_again("replica::two_primaries::", 256);
+}

@@ -1,0 +1,125 @@
+//! What the removal of expired values must leave.
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::{Input, Replaces, RequestId, Write};
+use causeway_protocol::types::CollectionType::{Hash, Set, SortedSet, Stream};
+use causeway_protocol::types::{
+    Change, Entry, ExpiryChange, Horizon, Keyspace, MinProtocol, Name, NewId, Score, StreamId, Ttl,
+};
+
+use super::node::{KEY, TestNode, exchange, pair};
+use crate::builders::{at, options};
+
+const SHORT: Ttl = Ttl::Millis(10);
+/// The grace period of `SHORT` has ended, and resets are still kept.
+const LATER: WallMs = WallMs(3_600_000);
+
+/// Returns the entry that removes the node's garbage, if it has any.
+fn removal(node: &TestNode) -> Option<Entry> {
+    removal_among(node, node.records.elements.keys().cloned().collect())
+}
+
+/// A node without peers, on a copy of the disk, has its own time as its horizon.
+fn removal_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
+    let mut copy = TestNode { now: at(LATER.0), ..TestNode::on(node.image(), options(2, 0), 0) };
+    copy.feed(Input::Tick);
+    assert_eq!(copy.replica.view().horizon, Some(Horizon { majority: LATER, all: LATER }));
+    let write = Write::new(vec![(KEY.into(), Change::RemoveExpired(found))]);
+    copy.feed(Input::Write { request: RequestId(0), write });
+    Some(copy.staged.first()?.op.entries[0].clone())
+}
+
+#[test]
+fn removal_of_a_collection_leaves_a_concurrent_string() {
+    let [a, b] = &mut pair();
+    let head = a.run(|keys| keys.put_element(KEY, Set, b"m", b"").and(keys.renew(KEY, SHORT))).dot;
+    b.run(|keys| keys.set(KEY, b"v", ExpiryChange::UNLIMITED));
+    exchange(a, b);
+    assert_eq!(removal(a).unwrap().replaces, [head]);
+}
+
+#[test]
+fn expired_value_stays_while_it_hides_an_older_one() {
+    let [a, b] = &mut pair();
+    a.run(|keys| keys.put_element(KEY, Set, b"m", b""));
+    b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
+    exchange(a, b);
+    assert_eq!(removal(a), None);
+}
+
+#[test]
+fn expired_string_stays_beneath_a_renewed_set_that_a_clearing_emptied() {
+    let [a, b] = &mut pair();
+    a.replica.set_writable(MinProtocol::V4);
+    for member in [b"x", b"y", b"z"] {
+        a.run(|keys| keys.put_element(KEY, Set, member, b""));
+    }
+    b.receive(a);
+    a.run(|keys| keys.set(KEY, b"older", ExpiryChange::UNLIMITED));
+    let newer = Change::Set("newer".into(), ExpiryChange::Set(SHORT));
+    let replaces = Replaces::Seen(Default::default());
+    let newer = a.write(Write { replaces, ..Write::new(vec![(KEY.into(), newer)]) }).dot;
+    b.run(|keys| keys.renew(KEY, SHORT));
+    exchange(a, b);
+    assert!(!removal(a).unwrap().replaces.contains(&newer));
+}
+
+#[test]
+fn expired_string_goes_only_if_it_is_older_than_the_one_that_stays() {
+    for (older, newer, goes) in [(SHORT, Ttl::Unlimited, true), (Ttl::Unlimited, SHORT, false)] {
+        let [a, b] = &mut pair();
+        a.run(|keys| keys.set(KEY, b"older", ExpiryChange::Set(older)));
+        b.run(|keys| keys.set(KEY, b"newer", ExpiryChange::Set(newer)));
+        exchange(a, b);
+        assert_eq!(removal(a).is_some(), goes);
+    }
+}
+
+#[test]
+fn removal_of_a_string_carries_its_recent_reset_on() {
+    let [a, b] = &mut pair();
+    let part = a.run(|keys| keys.add(KEY, None, 1)).dot;
+    b.receive(a);
+    b.run(|keys| keys.set(KEY, b"v", ExpiryChange::Set(SHORT)));
+    let tombstone = removal(b).unwrap().meta.unwrap();
+    assert_eq!(Vec::from_iter(tombstone.resets.iter().map(|reset| reset.part)), [part]);
+    assert_eq!(tombstone.written, LATER);
+}
+
+#[test]
+fn removal_of_a_hash_leaves_the_recent_tombstones_of_its_fields() {
+    let [a, b] = &mut pair();
+    a.run(|keys| keys.add_to_field(KEY, b"removed", 1).and(keys.add_to_field(KEY, b"expired", 1)));
+    b.receive(a);
+    b.run(|keys| keys.remove_element(KEY, Hash, b"removed").and(keys.renew(KEY, SHORT)));
+    let names = removal(b).unwrap().elements.into_iter().map(|element| element.name);
+    assert_eq!(Vec::from_iter(names), [Name::new(Hash, b"expired")]);
+}
+
+#[test]
+fn head_of_an_earlier_life_stays_while_the_search_finds_its_scores() {
+    let [a, b] = &mut pair();
+    let add =
+        |keys: &mut Keyspace<'_>| keys.put_score(KEY, b"x", Score::ZERO).and(keys.put_score(KEY, b"y", Score::ZERO));
+    let head = a.run(|keys| add(keys).and(keys.renew(KEY, SHORT))).dot;
+    b.after(1_000);
+    b.run(add);
+    exchange(a, b);
+    let first = removal_among(a, vec![Name::new(SortedSet, b"x")]).unwrap();
+    assert!(first.elements.len() == 1 && first.replaces.is_empty());
+    assert_eq!(removal_among(a, Vec::new()).unwrap().replaces, [head]);
+}
+
+#[test]
+fn notes_of_a_stream_stay_for_an_entry_that_the_search_missed() {
+    let [a, _] = &mut pair();
+    let add = |keys: &mut Keyspace<'_>, ms| {
+        keys.add_entry(KEY, NewId::Exact(StreamId { ms, sequence: 0 }), [&b"f"[..], b"v"].into_iter())
+    };
+    let takes_note = |entry: Option<Entry>| entry.unwrap().elements.iter().any(|element| element.name.is_note());
+    a.run(|keys| add(keys, 1).and(add(keys, 2)).and(keys.renew(KEY, SHORT)));
+    let found = Vec::from_iter(a.records.elements.keys().cloned());
+    a.run(|keys| add(keys, 3).and(keys.remove_element(KEY, Stream, found[0].short().unwrap())));
+    assert!(!takes_note(removal_among(a, found)));
+    assert!(takes_note(removal(a)));
+}
