@@ -17,10 +17,10 @@ use reqwest::{Body, ClientBuilder, Method, Response};
 use tokio::time::{timeout, timeout_at};
 
 use crate::error::Error;
-use crate::logic::steps::{Answer, Failure, MAX_ANSWER_BYTES, Outcome, Request};
+use crate::logic::io::{Answer, Failure, Io, MAX_ANSWER_BYTES, Outcome, Request};
 
 /// How long an idle connection is kept. This is less than the default of any release of the node.
-const KEPT: Duration = Duration::from_secs(20);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The trusted certificates: by default those that the system trusts.
 #[derive(Clone, Debug, Default)]
@@ -80,31 +80,14 @@ impl Wire {
             .redirect(if follows_redirects { Policy::default() } else { Policy::none() })
             .retry(reqwest::retry::never())
             .connect_timeout(connect_timeout)
-            .pool_idle_timeout(KEPT);
+            .pool_idle_timeout(IDLE_TIMEOUT);
         tls.apply(builder, is_tls_spoken)?
             .build()
             .map(|http| Self { http, follows_redirects })
             .map_err(|error| Error::Unusable(format!("no HTTP client: {}", cause(&error))))
     }
 
-    /// Sends a request and reads the whole answer.
-    pub(crate) async fn send(&self, request: Request) -> Outcome {
-        let deadline = request.deadline;
-        let response = self.open(request).await?;
-        whole(response, deadline).await
-    }
-
-    /// Sends a request and reads the head of a good answer, or the whole of any other.
-    pub(crate) async fn open_good(&self, request: Request) -> Result<(Answer, Option<Response>), Failure> {
-        let deadline = request.deadline;
-        let response = self.open(request).await?;
-        match response.status().is_success() {
-            true => Ok((head(&response), Some(response))),
-            false => Ok((whole(response, deadline).await?, None)),
-        }
-    }
-
-    async fn open(&self, request: Request) -> Result<Response, Failure> {
+    async fn start(&self, request: Request) -> Result<Response, Failure> {
         let method = Method::from_bytes(request.method.as_bytes());
         let method =
             method.map_err(|error| Failure { sent: false, silent: false, reason: error.to_string(), cause: None })?;
@@ -126,6 +109,37 @@ impl Wire {
                 Err(Failure { sent, silent: true, reason: format!("no {lacking} in time"), cause: None })
             }
         }
+    }
+}
+
+impl Io for Wire {
+    type Body = Response;
+
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    async fn sleep(&self, pause: Duration) {
+        tokio::time::sleep(pause).await;
+    }
+
+    async fn send(&self, request: Request) -> Outcome {
+        let deadline = request.deadline;
+        let response = self.start(request).await?;
+        whole(response, deadline).await
+    }
+
+    async fn open(&self, request: Request) -> Result<(Answer, Option<Response>), Failure> {
+        let deadline = request.deadline;
+        let response = self.start(request).await?;
+        match response.status().is_success() {
+            true => Ok((head(&response), Some(response))),
+            false => Ok((whole(response, deadline).await?, None)),
+        }
+    }
+
+    async fn receive(&self, body: &mut Response, within: Duration) -> Option<Bytes> {
+        timeout(within, body.chunk()).await.ok()?.ok()?
     }
 }
 

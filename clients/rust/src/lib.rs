@@ -17,8 +17,7 @@
 //! # }
 //! ```
 //!
-//! The crate needs a tokio runtime with time and I/O. The module `logic` decides everything (requests, retries, waits)
-//! without I/O; the other modules perform its steps.
+//! The crate needs a tokio runtime with time and I/O.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -40,7 +39,7 @@ pub use client::{Client, ClientBuilder};
 pub use element::Element;
 pub use error::{Error, Lack, OutcomeUnknown, Problem, ProblemKind};
 pub use logic::events::RawEvent;
-pub use logic::steps::Failure;
+pub use logic::io::Failure;
 pub use raw::{RawRequest, RawResponse};
 pub use session::{Listing, Session};
 pub use values::{Acks, Change, Deleted, Entry, Event, Replaces, Sibling, Siblings, Values, WriteOptions, Written};

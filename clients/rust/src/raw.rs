@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::logic::calls::{Call, problem_of};
 use crate::logic::events::{EventParser, RawEvent};
-use crate::logic::steps::{Answer, Failure};
+use crate::logic::io::{Answer, Failure, Io};
 use crate::{Client, Problem, http};
 
 /// A stream that is silent for this long counts as lost. Nodes send something every 15 seconds.
@@ -85,7 +85,7 @@ impl Client {
         let timeout = raw.timeout.unwrap_or(self.settings.timeout).min(Duration::from_secs(u32::MAX.into()));
         let request = raw.call.request_to(&self.settings, with_query, timeout, Instant::now() + timeout);
         let outcome = match raw.is_stream {
-            true => self.wire.open_good(request).await,
+            true => self.wire.open(request).await,
             false => self.wire.send(request).await.map(|answer| (answer, None)),
         };
         let (answer, stream) = outcome.map_err(|failure| match failure {

@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_core::Stream;
 use futures_util::stream;
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;
-use crate::logic::errands::{Errand, Fetch, Key, Merged, NOT_ENOUGH, Read, Run, Set, Step, Update, with_query};
-use crate::logic::seen::Seen;
+use crate::http::Wire;
+use crate::logic::calls::with_query;
+use crate::logic::context::SessionState;
+use crate::logic::operations::{Key, Operation};
 use crate::{BinarySiblings, Client, Deleted, Element, Item, Siblings, Values, WriteOptions, Written};
 
 /// A stream over a list that the session reads page by page.
@@ -27,14 +29,14 @@ pub type Listing<'a, T> = Pin<Box<dyn Stream<Item = Result<T, Error>> + Send + '
 #[derive(Clone, Debug)]
 pub struct Session {
     client: Client,
-    seen: Seen,
+    state: SessionState,
     timeout: Option<Duration>,
 }
 
 impl Session {
     pub(crate) fn new(client: Client, context: Option<String>) -> Self {
         let context = context.filter(|context| !context.is_empty());
-        Self { client, seen: Seen { context, home: None }, timeout: None }
+        Self { client, state: SessionState { context, home: None }, timeout: None }
     }
 
     /// Sets the [overall timeout](crate::ClientBuilder::timeout) of this session's calls.
@@ -46,7 +48,7 @@ impl Session {
 
     /// Returns the causal context, a text that is safe in URLs and cookies; `None` if the session has seen nothing.
     pub fn context(&self) -> Option<&str> {
-        self.seen.context.as_deref()
+        self.state.context.as_deref()
     }
 
     /// Lets the session continue with the state that nodes have, after
@@ -55,20 +57,19 @@ impl Session {
     /// The session keeps the deferred context. [`context`](Session::context) still includes it, in a form that only
     /// sessions accept, not the HTTP API. It applies again as soon as a node that the session reads from has it.
     pub fn defer_context(&mut self) {
-        self.seen.defer();
+        self.state.defer();
     }
 
     /// Reads all siblings of a key that are text. [`Siblings::left_out`] counts the others.
     pub async fn read(&mut self, key: impl Into<String>) -> Result<Siblings, Error> {
         let key = key.into();
-        let mut found = self.run(Read::new([key.clone()])).await?;
+        let mut found = self.operation()?.read(vec![key.clone()]).await?;
         found.remove(&key).ok_or_else(key_is_missing)
     }
 
     /// Reads all siblings of a key, text or not.
     pub async fn read_bytes(&mut self, key: impl Into<String>) -> Result<BinarySiblings, Error> {
-        let (_, mut found) = self.run(Fetch::bytes(key.into())).await?;
-        found.keys.pop().ok_or_else(key_is_missing)
+        self.operation()?.read_bytes(key.into()).await?.ok_or_else(key_is_missing)
     }
 
     /// Reads all siblings of several keys, as of one instant unless they exceed 8 MiB.
@@ -76,7 +77,8 @@ impl Session {
         &mut self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<BTreeMap<String, Siblings>, Error> {
-        self.run(Read::new(keys.into_iter().map(Into::into))).await
+        let keys = keys.into_iter().map(Into::into).collect();
+        self.operation()?.read(keys).await
     }
 
     /// Writes one key. The value replaces the siblings that the session has seen, or without a context all that the
@@ -130,19 +132,13 @@ impl Session {
         }
         let prefix = prefix.into();
         let mut deleted = Deleted { keys: 0, enough: true };
-        loop {
-            let (status, batch) = self.run(Fetch::delete_prefix(&prefix, &options)).await?;
-            deleted.keys += batch.deleted;
-            deleted.enough &= status != NOT_ENOUGH;
-            if !batch.more {
-                return Ok(deleted);
-            }
-        }
+        while self.operation()?.delete_batch(&prefix, &options, &mut deleted).await? {}
+        Ok(deleted)
     }
 
     /// Changes several keys: all or none.
     pub async fn write(&mut self, values: Values, options: WriteOptions) -> Result<Written, Error> {
-        self.run(Set::new(values, options)).await
+        self.operation()?.write(values, &options).await
     }
 
     /// Replaces the siblings of a key with the result of `merge`; `None` deletes the key.
@@ -185,11 +181,7 @@ impl Session {
         options: WriteOptions,
         mut merge: impl FnMut(&Siblings) -> Result<R, E>,
     ) -> Result<Written, E> {
-        let merge = |siblings: &Siblings| merge(siblings).map(Into::into);
-        match self.run(Update::new(key.into(), merge, options)).await? {
-            Merged::Written(written) => Ok(written),
-            Merged::Left(_) => Err(Error::BadAnswer("nothing was written".to_owned()).into()),
-        }
+        self.operation()?.update(&key.into(), &options, |siblings| merge(siblings).map(Into::into)).await
     }
 
     /// Merges the siblings of a key if there are several, and returns the value that the key then has. A merged value
@@ -208,11 +200,7 @@ impl Session {
         key: impl Into<String>,
         mut merge: impl FnMut(&Siblings) -> Result<R, E>,
     ) -> Result<Option<String>, E> {
-        let merge = |siblings: &Siblings| merge(siblings).map(Into::into);
-        match self.run(Update::new(key.into(), merge, WriteOptions::new()).only_conflicts()).await? {
-            Merged::Written(written) => Ok(written.value().map(str::to_owned)),
-            Merged::Left(value) => Ok(value),
-        }
+        self.operation()?.resolve(&key.into(), |siblings| merge(siblings).map(Into::into)).await
     }
 
     /// Lists the keys that begin with `prefix`, in byte order. The timeout applies to each page of 1000 keys.
@@ -250,7 +238,7 @@ impl Session {
                 while page.is_empty()
                     && let Some(from) = after
                 {
-                    let (_, found) = session.run(Fetch::page(&path, limit, &prefix, from.as_deref())).await?;
+                    let found = session.operation()?.page(&path, limit, &prefix, from).await?;
                     page = found.keys.into();
                     after = found.next.map(Some);
                 }
@@ -259,18 +247,8 @@ impl Session {
         })
     }
 
-    async fn run<E: Errand>(&mut self, errand: E) -> Result<E::Output, E::Error> {
-        let settings = &self.client.settings;
-        let deadline = settings.deadline(Instant::now(), self.timeout)?;
-        let mut run = Run::begin(settings.clone(), &mut self.seen, errand, deadline);
-        let mut outcome = None;
-        loop {
-            match run.step(Instant::now(), outcome.take())? {
-                Step::Send(request) => outcome = Some(self.client.wire.send(request).await),
-                Step::Pause(pause) => tokio::time::sleep(pause).await,
-                Step::Done(output) => return Ok(output),
-            }
-        }
+    fn operation(&mut self) -> Result<Operation<'_, Wire>, Error> {
+        Operation::begin(&self.client.settings, &self.client.wire, &mut self.state, self.timeout)
     }
 }
 

@@ -3,16 +3,17 @@
 //! A read is tried at any node until one answers. A write has an idempotency key. It goes to another node only if no
 //! earlier node can have made it. Otherwise it goes to the same node again, which recognizes the key.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use reqwest::Url;
 use serde_json::{Map, Value};
 
-use super::nodes::{Choice, Node, Nodes, Tries, Why};
-use super::steps::{Answer, Failure, Outcome, Request};
+use super::io::{Answer, Io, Request};
+use super::nodes::{AttemptError, Choice, Node, Nodes, Tries};
 use crate::Values;
 use crate::error::{Error, OutcomeUnknown, Problem, ProblemKind};
 
+pub(crate) const CONTEXT: &str = "causal-context";
 /// Nodes forget idempotency keys after ten minutes: a later retry would be a second write.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time reserved for the answer's way back when a node may wait.
@@ -31,12 +32,6 @@ pub(crate) struct Settings {
     pub(crate) jitter: fn() -> f64,
 }
 
-impl Settings {
-    pub(crate) fn deadline(&self, now: Instant, timeout: Option<Duration>) -> Result<Instant, Error> {
-        Ok(now + checked_timeout(timeout.unwrap_or(self.timeout))?)
-    }
-}
-
 pub(crate) fn checked_timeout(timeout: Duration) -> Result<Duration, Error> {
     if timeout.is_zero() || timeout > LONGEST_TIMEOUT {
         let longest = LONGEST_TIMEOUT.as_secs();
@@ -49,6 +44,17 @@ pub(crate) fn checked_header(name: &str, text: &str) -> Result<(), Error> {
     match text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         true => Ok(()),
         false => Err(Error::Unusable(format!("the {name} has characters that it can't have"))),
+    }
+}
+
+/// Appends parameters to a path, which may already have some.
+pub(crate) fn with_query(path: &str, pairs: impl IntoIterator<Item = (&'static str, String)>) -> String {
+    let mut url = Url::parse("http://node").expect("a constant URL is one");
+    url.query_pairs_mut().extend_pairs(pairs);
+    let separator = if path.contains('?') { '&' } else { '?' };
+    match url.query() {
+        Some(query) if !query.is_empty() => format!("{path}{separator}{query}"),
+        _ => path.to_owned(),
     }
 }
 
@@ -73,6 +79,83 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn get(path: String) -> Self {
         Self { method: "GET", path, headers: Vec::new(), body: Vec::new(), wait: None, write: None }
+    }
+
+    /// Sets the causal context, and how long the node may wait for it.
+    pub(crate) fn set_context(&mut self, context: &str, wait: Duration) {
+        self.headers.retain(|(name, _)| *name != CONTEXT);
+        self.headers.push((CONTEXT, context.to_owned()));
+        self.wait = Some(wait);
+    }
+
+    /// Asks nodes, `home` first, until one gives a good answer. Returns this node and its answer.
+    pub(crate) async fn perform(
+        &self,
+        settings: &Settings,
+        io: &impl Io,
+        home: Option<Node>,
+        deadline: Instant,
+    ) -> Result<(Node, Answer), Error> {
+        for (name, text) in &self.headers {
+            checked_header(name, text)?;
+        }
+        let nodes = &settings.nodes;
+        let write = self.write.is_some();
+        let mut tries = Tries::new(home, deadline, write);
+        while let Some(choice) = tries.next(nodes, io.now()) {
+            let node = match choice {
+                Choice::Ask(node) => node,
+                Choice::Pause(pause) => {
+                    io.sleep(pause).await;
+                    continue;
+                }
+            };
+            let outcome = io.send(self.request(settings, node, io.now(), deadline)).await;
+            let now = io.now();
+            let answer = match outcome {
+                Ok(answer) => answer,
+                Err(failure) => {
+                    if write && failure.sent {
+                        tries.pinned = Some(node);
+                    }
+                    nodes.failed(node, now, Duration::ZERO, false);
+                    tries.failed(node, AttemptError::Failure(failure), now, Duration::ZERO, (settings.jitter)());
+                    continue;
+                }
+            };
+            let problem = problem_of(nodes.url(node), &answer);
+            match judge(&answer, &problem, write) {
+                Verdict::Done => {
+                    nodes.works(node, write);
+                    return Ok((node, answer));
+                }
+                // If an earlier attempt had been made, the node would have recognized its key instead. After other
+                // refusals, this stays unknown.
+                Verdict::Refused if problem.kind() == ProblemKind::TooManySiblings => return Err(problem.into()),
+                Verdict::Refused => return Err(self.unknown(nodes, &tries, Some(&problem)).unwrap_or(problem.into())),
+                Verdict::Unknown => tries.pinned = Some(node),
+                Verdict::TryAgain => {}
+            }
+            let later = retry_after(&answer);
+            // A node that lacks this session's context is not unhealthy.
+            if problem.kind() != ProblemKind::ContextNotReached {
+                nodes.failed(node, now, later, takes_no_writes(&problem));
+            }
+            tries.failed(node, AttemptError::Problem(problem), now, later, (settings.jitter)());
+        }
+        Err(self.unknown(nodes, &tries, None).unwrap_or_else(|| tries.error(nodes)))
+    }
+
+    /// Returns `OutcomeUnknown` if this is a write that a node may have made.
+    fn unknown(&self, nodes: &Nodes, tries: &Tries, refusal: Option<&Problem>) -> Option<Error> {
+        let (node, write) = (tries.pinned?, self.write.as_ref()?);
+        Some(Error::OutcomeUnknown(Box::new(OutcomeUnknown {
+            node: nodes.url(node).to_owned(),
+            idempotency_key: write.idempotency_key.clone(),
+            values: write.values.clone(),
+            reason: refusal.map_or_else(|| tries.reason(node), Problem::to_string),
+            refusal: refusal.cloned().map(Box::new),
+        })))
     }
 
     pub(crate) fn request(&self, settings: &Settings, node: Node, now: Instant, deadline: Instant) -> Request {
@@ -156,99 +239,4 @@ fn takes_no_writes(problem: &Problem) -> bool {
         problem.problem_type.as_str(),
         "/problems/draining" | "/problems/read-only" | "/problems/too-many-incarnations"
     )
-}
-
-pub(crate) enum Next {
-    Send(Request),
-    Pause(Duration),
-}
-
-#[derive(Debug)]
-pub(crate) struct Calling {
-    settings: Arc<Settings>,
-    pub(crate) call: Call,
-    tries: Tries,
-    asked: Node,
-}
-
-impl Calling {
-    pub(crate) fn begin(
-        settings: Arc<Settings>,
-        call: Call,
-        home: Option<Node>,
-        deadline: Instant,
-    ) -> Result<Self, Error> {
-        for (name, text) in &call.headers {
-            checked_header(name, text)?;
-        }
-        let tries = Tries::new(home, deadline, call.write.is_some());
-        Ok(Self { settings, call, tries, asked: 0 })
-    }
-
-    /// Returns the next request or pause, or an error if no attempt is left.
-    pub(crate) fn next(&mut self, now: Instant) -> Result<Next, Error> {
-        match self.tries.next(&self.settings.nodes, now) {
-            Choice::Ask(node) => {
-                self.asked = node;
-                Ok(Next::Send(self.call.request(&self.settings, node, now, self.tries.deadline)))
-            }
-            Choice::Pause(pause) => Ok(Next::Pause(pause)),
-            Choice::Nobody => Err(self.unknown(None).unwrap_or_else(|| self.tries.error(&self.settings.nodes))),
-        }
-    }
-
-    /// Takes the outcome of the last request. Returns a good answer and its node, `None` to try again, or a final
-    /// error.
-    pub(crate) fn take(&mut self, now: Instant, outcome: Outcome) -> Result<Option<(Node, Answer)>, Error> {
-        let (node, write) = (self.asked, self.call.write.is_some());
-        let answer = match outcome {
-            Ok(answer) => answer,
-            Err(failure) => {
-                self.lost(node, now, failure);
-                return Ok(None);
-            }
-        };
-        let problem = problem_of(self.settings.nodes.url(node), &answer);
-        let verdict = judge(&answer, &problem, write);
-        match verdict {
-            Verdict::Done => {
-                self.settings.nodes.works(node, write);
-                return Ok(Some((node, answer)));
-            }
-            // If an earlier attempt had been made, the node would have recognized its key instead. After other
-            // refusals, this stays unknown.
-            Verdict::Refused if problem.kind() == ProblemKind::TooManySiblings => return Err(problem.into()),
-            Verdict::Refused => return Err(self.unknown(Some(&problem)).unwrap_or_else(|| problem.into())),
-            Verdict::TryAgain | Verdict::Unknown => {}
-        }
-        let later = retry_after(&answer);
-        // A node that lacks this session's context is not unhealthy.
-        if problem.kind() != ProblemKind::ContextNotReached {
-            self.settings.nodes.failed(node, now, later, takes_no_writes(&problem));
-        }
-        self.tries.failed(node, Why::Problem(problem), now, later, (self.settings.jitter)());
-        if verdict == Verdict::Unknown {
-            self.tries.pinned = Some(node);
-        }
-        Ok(None)
-    }
-
-    fn lost(&mut self, node: Node, now: Instant, failure: Failure) {
-        self.settings.nodes.failed(node, now, Duration::ZERO, false);
-        if self.call.write.is_some() && failure.sent {
-            self.tries.pinned = Some(node);
-        }
-        self.tries.failed(node, Why::Failure(failure), now, Duration::ZERO, (self.settings.jitter)());
-    }
-
-    fn unknown(&self, refusal: Option<&Problem>) -> Option<Error> {
-        let (node, write) = (self.tries.pinned?, self.call.write.as_ref()?);
-        Some(Error::OutcomeUnknown(Box::new(OutcomeUnknown {
-            node: self.settings.nodes.url(node).to_owned(),
-            idempotency_key: write.idempotency_key.clone(),
-            values: write.values.clone(),
-            reason: refusal.map_or_else(|| self.tries.reason(node), Problem::to_string),
-            refusal: refusal.cloned().map(Box::new),
-        })))
-    }
 }

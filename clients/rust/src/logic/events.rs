@@ -1,6 +1,6 @@
 //! A parser of server-sent events that arrive in chunks.
 
-use super::steps::MAX_ANSWER_BYTES;
+use super::io::MAX_ANSWER_BYTES;
 use crate::error::Error;
 
 /// A server-sent event whose data is not parsed yet.

@@ -1,14 +1,13 @@
-//! All decisions of the client, without I/O and clocks: requests, the meaning of answers, retries and waits.
+//! All decisions of the client: requests, the meaning of answers, retries and waits.
 //!
-//! Each part returns one *step* after the other, and receives its outcome and the time. `session.rs` and `watch.rs`
-//! perform the steps.
+//! These modules reach the network and the clock only through [`io::Io`], so their tests need no nodes and no time.
 
 pub(crate) mod calls;
-pub(crate) mod errands;
+pub(crate) mod context;
 pub(crate) mod events;
+pub(crate) mod io;
 pub(crate) mod nodes;
-pub(crate) mod seen;
-pub(crate) mod steps;
+pub(crate) mod operations;
 #[cfg(test)]
 mod tests;
 pub(crate) mod watching;

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use reqwest::Url;
 
-use super::steps::Failure;
+use super::io::Failure;
 use crate::error::{Error, Problem, ProblemKind};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-const FIRST_AWAY: Duration = Duration::from_secs(1);
-const LONGEST_AWAY: Duration = Duration::from_secs(30);
+const FIRST_OUTAGE: Duration = Duration::from_secs(1);
+const LONGEST_OUTAGE: Duration = Duration::from_secs(30);
 /// The upper limit for a node's `Retry-After`.
 const LONGEST_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -27,11 +27,11 @@ pub(crate) type Node = usize;
 #[derive(Debug)]
 pub(crate) struct Nodes {
     urls: Vec<String>,
-    away: Mutex<BTreeMap<(Node, bool), Away>>,
+    away: Mutex<BTreeMap<(Node, bool), Outage>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Away {
+struct Outage {
     until: Instant,
     times: u32,
 }
@@ -77,8 +77,8 @@ impl Nodes {
     pub(crate) fn failed(&self, node: Node, now: Instant, at_least: Duration, writes_only: bool) {
         let mut away = self.away();
         let times = away.get(&(node, writes_only)).map_or(0, |away| away.times);
-        let pause = doubled(FIRST_AWAY, times, LONGEST_AWAY).max(at_least.min(LONGEST_WAIT));
-        away.insert((node, writes_only), Away { until: now + pause, times: times.saturating_add(1) });
+        let pause = doubled(FIRST_OUTAGE, times, LONGEST_OUTAGE).max(at_least.min(LONGEST_WAIT));
+        away.insert((node, writes_only), Outage { until: now + pause, times: times.saturating_add(1) });
     }
 
     pub(crate) fn works(&self, node: Node, write: bool) {
@@ -89,7 +89,7 @@ impl Nodes {
         }
     }
 
-    fn away(&self) -> MutexGuard<'_, BTreeMap<(Node, bool), Away>> {
+    fn away(&self) -> MutexGuard<'_, BTreeMap<(Node, bool), Outage>> {
         // The map is usable after a panic: it only holds guesses about health.
         self.away.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -116,8 +116,6 @@ fn doubled(first: Duration, times: u32, longest: Duration) -> Duration {
 pub(crate) enum Choice {
     Ask(Node),
     Pause(Duration),
-    /// No node is left, or time is up.
-    Nobody,
 }
 
 /// The attempts of one call: chooses the next node, the pause before it, and the final error.
@@ -128,37 +126,37 @@ pub(crate) struct Tries {
     write: bool,
     /// The only node that may be asked: it may have made the write, or it gave the cursor of the watch.
     pub(crate) pinned: Option<Node>,
-    failed: BTreeMap<Node, Failed>,
+    failed: BTreeMap<Node, FailedAttempts>,
     refused: Option<Problem>,
 }
 
 #[derive(Debug)]
-struct Failed {
+struct FailedAttempts {
     times: u32,
     not_before: Instant,
-    why: Why,
+    error: AttemptError,
 }
 
-impl Failed {
+impl FailedAttempts {
     fn lacks_context(&self) -> Option<&Problem> {
-        match &self.why {
-            Why::Problem(problem) if problem.kind() == ProblemKind::ContextNotReached => Some(problem),
+        match &self.error {
+            AttemptError::Problem(problem) if problem.kind() == ProblemKind::ContextNotReached => Some(problem),
             _ => None,
         }
     }
 
     fn is_away(&self) -> bool {
-        matches!(&self.why, Why::Failure(failure) if failure.silent || !failure.sent)
+        matches!(&self.error, AttemptError::Failure(failure) if failure.silent || !failure.sent)
     }
 }
 
 #[derive(Debug)]
-pub(crate) enum Why {
+pub(crate) enum AttemptError {
     Failure(Failure),
     Problem(Problem),
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for AttemptError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failure(failure) => f.write_str(&failure.reason),
@@ -172,21 +170,22 @@ impl Tries {
         Self { home, deadline, write, pinned: None, failed: BTreeMap::new(), refused: None }
     }
 
-    pub(crate) fn next(&self, nodes: &Nodes, now: Instant) -> Choice {
+    /// Returns `None` if no node is left, or time is up.
+    pub(crate) fn next(&self, nodes: &Nodes, now: Instant) -> Option<Choice> {
         let order = match self.pinned {
             Some(node) => vec![node],
             None => self.left(nodes, now),
         };
         if order.is_empty() {
-            return Choice::Nobody;
+            return None;
         }
         let wait = |node: &Node| self.failed.get(node).map_or(Duration::ZERO, |failed| failed.not_before - now);
         let ready = order.iter().find(|node| wait(node).is_zero());
         let pause = ready.map_or_else(|| order.iter().map(wait).min().unwrap_or_default(), |_| Duration::ZERO);
         match ready {
-            _ if !self.failed.is_empty() && now + pause >= self.deadline => Choice::Nobody,
-            Some(node) => Choice::Ask(*node),
-            None => Choice::Pause(pause),
+            _ if !self.failed.is_empty() && now + pause >= self.deadline => None,
+            Some(node) => Some(Choice::Ask(*node)),
+            None => Some(Choice::Pause(pause)),
         }
     }
 
@@ -195,11 +194,11 @@ impl Tries {
     fn left(&self, nodes: &Nodes, now: Instant) -> Vec<Node> {
         let failed = |node: &Node| self.failed.get(node);
         let mut left = nodes.order(self.home, now, self.write);
-        left.retain(|node| failed(node).and_then(Failed::lacks_context).is_none());
+        left.retain(|node| failed(node).and_then(FailedAttempts::lacks_context).is_none());
         if left.len() == nodes.urls().len() {
             return left;
         }
-        if left.iter().all(|node| failed(node).is_some_and(Failed::is_away)) {
+        if left.iter().all(|node| failed(node).is_some_and(FailedAttempts::is_away)) {
             return Vec::new();
         }
         left.sort_by_key(|node| failed(node).is_some());
@@ -207,26 +206,26 @@ impl Tries {
     }
 
     /// Records a failed attempt. The pause before the next one at this node grows each time; it is at least `at_least`.
-    pub(crate) fn failed(&mut self, node: Node, why: Why, now: Instant, at_least: Duration, jitter: f64) {
+    pub(crate) fn failed(&mut self, node: Node, error: AttemptError, now: Instant, at_least: Duration, jitter: f64) {
         let times = self.failed.get(&node).map_or(0, |failed| failed.times);
         let pause = doubled(FIRST_PAUSE, times, LONGEST_PAUSE).mul_f64(0.5 + jitter / 2.0);
         let not_before = now + pause.max(at_least.min(LONGEST_WAIT));
-        if let Why::Problem(problem) = &why {
+        if let AttemptError::Problem(problem) = &error {
             self.refused = Some(problem.clone());
         }
-        self.failed.insert(node, Failed { times: times.saturating_add(1), not_before, why });
+        self.failed.insert(node, FailedAttempts { times: times.saturating_add(1), not_before, error });
     }
 
     /// Returns the most useful error: a context that nodes lack, else the last refusal, else the failure of each node.
     pub(crate) fn error(&self, nodes: &Nodes) -> Error {
-        if let Some(problem) = self.failed.values().find_map(Failed::lacks_context).or(self.refused.as_ref()) {
+        if let Some(problem) = self.failed.values().find_map(FailedAttempts::lacks_context).or(self.refused.as_ref()) {
             return problem.clone().into();
         }
-        let reasons = self.failed.iter().map(|(node, failed)| (nodes.url(*node).to_owned(), failed.why.to_string()));
+        let reasons = self.failed.iter().map(|(node, failed)| (nodes.url(*node).to_owned(), failed.error.to_string()));
         Error::Unreachable { reasons: reasons.collect() }
     }
 
     pub(crate) fn reason(&self, node: Node) -> String {
-        self.failed.get(&node).map_or_else(|| "no answer in time".to_owned(), |failed| failed.why.to_string())
+        self.failed.get(&node).map_or_else(|| "no answer in time".to_owned(), |failed| failed.error.to_string())
     }
 }

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::ProblemKind;
-use crate::logic::errands::Update;
 
 fn lacks(obtainable: bool) -> Outcome {
     no("context-not-reached", 503, &json!({"lacking": [{"origin": "0.1", "wanted": 1, "obtainable": obtainable}]}))
@@ -53,9 +52,8 @@ fn zero_wait_is_sent_to_nodes() {
     Arc::get_mut(&mut world.settings).unwrap().wait = Duration::ZERO;
     world.read(&mut seen("before"), vec![found(&["v"])]).unwrap();
     let wait = WriteOptions::new().wait(Duration::ZERO);
-    let update = Update::new("k".to_owned(), |_| Ok::<_, Error>(None), wait);
-    let mut answers = [found(&["v"]), done()].into_iter();
-    world.run(&mut seen("before"), update, None, |_| answers.next().unwrap()).map(drop).unwrap();
+    let update = async |it: &mut Operation<'_, Script<'_>>| it.update("k", &wait, |_| Ok::<_, Error>(None)).await;
+    world.run(&mut seen("before"), None, [found(&["v"]), done()], update).unwrap();
     assert!(world.requests.iter().all(|request| header(request, "prefer") == Some("wait=0.000")));
 }
 

@@ -1,18 +1,22 @@
 //! Tests of the logic alone, with a simulated clock.
 #![allow(clippy::unwrap_used)]
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures_util::FutureExt;
 use serde_json::{Map, Value, json};
 
 use super::calls::Settings;
-use super::errands::{Errand, Read, Run, Set, Step};
+use super::context::SessionState;
+use super::io::{Answer, Failure, Io, Outcome, Request};
 use super::nodes::Nodes;
-use super::seen::Seen;
-use super::steps::{Answer, Failure, Outcome, Request};
-use crate::{Error, Values, WriteOptions};
+use super::operations::Operation;
+use crate::{Error, Siblings, Values, WriteOptions, Written};
 
 mod contexts;
 mod following;
@@ -24,7 +28,69 @@ const A: &str = "http://a";
 const B: &str = "http://b";
 const C: &str = "http://c";
 
-/// Performs steps: answers come from a list or a function, and time passes only in pauses.
+/// An action of the node that the client asks.
+enum Action {
+    Answers(Outcome),
+    /// Begins a stream of events.
+    Opens,
+    Sends(String),
+    Ends,
+}
+
+/// Nodes that act as a list says. After its end, they are silent. Time passes only in pauses.
+struct Script<'a> {
+    world: RefCell<&'a mut World>,
+    actions: RefCell<Box<dyn Iterator<Item = Action>>>,
+}
+
+impl<'a> Script<'a> {
+    fn new(world: &'a mut World, actions: impl IntoIterator<Item = Action> + 'static) -> Self {
+        Self { world: RefCell::new(world), actions: RefCell::new(Box::new(actions.into_iter())) }
+    }
+
+    async fn next(&self) -> Action {
+        let Some(action) = self.actions.borrow_mut().next() else { return pending().await };
+        action
+    }
+}
+
+impl Io for Script<'_> {
+    type Body = ();
+
+    fn now(&self) -> Instant {
+        self.world.borrow().now
+    }
+
+    async fn sleep(&self, pause: Duration) {
+        assert!(!pause.is_zero());
+        self.world.borrow_mut().now += pause;
+    }
+
+    async fn send(&self, request: Request) -> Outcome {
+        self.open(request).await.map(|(answer, _)| answer)
+    }
+
+    async fn open(&self, request: Request) -> Result<(Answer, Option<()>), Failure> {
+        let action = self.next().await;
+        self.world.borrow_mut().note(request);
+        match action {
+            Action::Answers(outcome) => Ok((outcome?, None)),
+            Action::Opens => Ok((answer(200, &[("content-type", "text/event-stream")], ""), Some(()))),
+            _ => panic!("nothing is open"),
+        }
+    }
+
+    async fn receive(&self, (): &mut (), within: Duration) -> Option<Bytes> {
+        assert_eq!(within, Duration::from_secs(45));
+        match self.next().await {
+            Action::Sends(text) => Some(text.into()),
+            Action::Ends => None,
+            _ => panic!("something is open"),
+        }
+    }
+}
+
+/// A client, its clock, and the requests that it made.
 struct World {
     settings: Arc<Settings>,
     began: Instant,
@@ -52,60 +118,45 @@ impl World {
         Self { settings: Arc::new(settings), began: now, now, requests: Vec::new(), asked: Vec::new() }
     }
 
-    fn run<E: Errand>(
+    /// Runs an operation. It must use all answers, unless they never end.
+    fn run<T>(
         &mut self,
-        seen: &mut Seen,
-        errand: E,
+        session: &mut SessionState,
         timeout: Option<u64>,
-        mut answer: impl FnMut(&Request) -> Outcome,
-    ) -> Result<E::Output, E::Error> {
-        let deadline = self.settings.deadline(self.now, timeout.map(Duration::from_secs))?;
-        let mut run = Run::begin(self.settings.clone(), seen, errand, deadline);
-        let mut outcome = None;
-        loop {
-            match run.step(self.now, outcome.take())? {
-                Step::Done(output) => return Ok(output),
-                Step::Pause(pause) => self.pause(pause),
-                Step::Send(request) => {
-                    self.note(&request);
-                    outcome = Some(answer(&request));
-                }
-            }
-        }
+        answers: impl IntoIterator<Item = Outcome> + 'static,
+        run: impl AsyncFnOnce(&mut Operation<'_, Script<'_>>) -> T,
+    ) -> T {
+        let settings = self.settings.clone();
+        let script = Script::new(self, answers.into_iter().map(Action::Answers));
+        let mut operation = Operation::begin(&settings, &script, session, timeout.map(Duration::from_secs)).unwrap();
+        let result = run(&mut operation).now_or_never().expect("more answers were asked for");
+        assert!(matches!(script.actions.borrow().size_hint().1, Some(0) | None), "not all answers were asked for");
+        result
     }
 
-    fn write(&mut self, seen: &mut Seen, answers: Vec<Outcome>) -> Result<crate::Written, Error> {
-        self.write_with(seen, WriteOptions::new(), answers)
+    fn write(&mut self, session: &mut SessionState, answers: Vec<Outcome>) -> Result<Written, Error> {
+        self.write_with(session, WriteOptions::new(), None, answers)
     }
 
     fn write_with(
         &mut self,
-        seen: &mut Seen,
+        session: &mut SessionState,
         options: WriteOptions,
-        answers: Vec<Outcome>,
-    ) -> Result<crate::Written, Error> {
-        let mut answers = answers.into_iter();
-        let written = self.run(seen, Set::new(Values::new().set("k", "v"), options), None, |_| answers.next().unwrap());
-        assert_eq!(answers.count(), 0, "not all answers were asked for");
-        written
+        timeout: Option<u64>,
+        answers: impl IntoIterator<Item = Outcome> + 'static,
+    ) -> Result<Written, Error> {
+        self.run(session, timeout, answers, async |it| it.write(Values::new().set("k", "v"), &options).await)
     }
 
-    fn read(&mut self, seen: &mut Seen, answers: Vec<Outcome>) -> Result<crate::Siblings, Error> {
-        let mut answers = answers.into_iter();
-        let found = self.run(seen, Read::new(["k".to_owned()]), None, |_| answers.next().unwrap());
-        assert_eq!(answers.count(), 0, "not all answers were asked for");
+    fn read(&mut self, session: &mut SessionState, answers: Vec<Outcome>) -> Result<Siblings, Error> {
+        let found = self.run(session, None, answers, async |it| it.read(vec!["k".to_owned()]).await);
         found.map(|mut found| found.remove("k").unwrap())
     }
 
-    fn pause(&mut self, pause: Duration) {
-        assert!(!pause.is_zero());
-        self.now += pause;
-    }
-
-    fn note(&mut self, request: &Request) {
+    fn note(&mut self, request: Request) {
         let after = u64::try_from((self.now - self.began).as_millis()).unwrap();
         self.asked.push((request.url[..A.len()].to_owned(), after));
-        self.requests.push(request.clone());
+        self.requests.push(request);
     }
 
     fn who(&self) -> Vec<&str> {
@@ -117,8 +168,12 @@ impl World {
     }
 }
 
-fn seen(context: &str) -> Seen {
-    Seen { context: Some(context.to_owned()), home: None }
+fn new_session() -> SessionState {
+    SessionState::default()
+}
+
+fn seen(context: &str) -> SessionState {
+    SessionState { context: Some(context.to_owned()), home: None }
 }
 
 fn header<'a>(request: &'a Request, name: &str) -> Option<&'a str> {

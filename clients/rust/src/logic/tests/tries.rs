@@ -1,5 +1,7 @@
 //! Retries: which node is asked, and when.
 
+use std::iter::{once, repeat};
+
 use serde_json::json;
 
 use super::*;
@@ -9,15 +11,15 @@ use crate::logic::nodes::Nodes;
 #[test]
 fn unreachable_node_is_skipped_and_avoided() {
     let mut world = World::new();
-    let mut session = Seen::default();
+    let mut session = new_session();
     world.write(&mut session, vec![no_connection(), no_connection(), done()]).unwrap();
     assert_eq!(world.when(), [(A, 0), (B, 0), (C, 0)]);
     // A session stays with the node that answered. A new one does not begin with an unavailable node.
     world.write(&mut session, vec![done()]).unwrap();
-    world.write(&mut Seen::default(), vec![done()]).unwrap();
+    world.write(&mut new_session(), vec![done()]).unwrap();
     assert_eq!(world.who()[3..], [C, C]);
     world.now += Duration::from_secs(60);
-    world.write(&mut Seen::default(), vec![done()]).unwrap();
+    world.write(&mut new_session(), vec![done()]).unwrap();
     world.write(&mut session, vec![done()]).unwrap();
     assert_eq!(world.who()[5..], [A, C]);
 }
@@ -49,7 +51,7 @@ fn uncertain_write_is_retried_on_one_node_only() {
     for unknown in unknown {
         let mut world = World::new();
         let answers = vec![unknown, no_connection(), no("overloaded", 503, &nothing), lost(), done()];
-        world.write(&mut Seen::default(), answers).unwrap();
+        world.write(&mut new_session(), answers).unwrap();
         assert_eq!(world.who(), [A; 5]);
         let first = header(&world.requests[0], "idempotency-key");
         assert!(world.requests.iter().all(|request| header(request, "idempotency-key") == first));
@@ -59,12 +61,8 @@ fn uncertain_write_is_retried_on_one_node_only() {
 #[test]
 fn unresolved_write_reports_unknown_outcome() {
     let mut world = World::new();
-    let mut tries = 0;
-    let set = Set::new(Values::new().set("k", "v"), WriteOptions::new());
-    let unknown = world.run(&mut Seen::default(), set, Some(5), |_| {
-        tries += 1;
-        if tries == 1 { lost() } else { no_connection() }
-    });
+    let answers = once(lost()).chain(repeat(no_connection()));
+    let unknown = world.write_with(&mut new_session(), WriteOptions::new(), Some(5), answers);
     let Err(Error::OutcomeUnknown(unknown)) = unknown else { panic!("{unknown:?}") };
     assert_eq!((unknown.node.as_str(), unknown.reason.as_str()), (A, "refused"));
     assert_eq!(unknown.values, Values::new().set("k", "v"));
@@ -74,14 +72,14 @@ fn unresolved_write_reports_unknown_outcome() {
     assert!(took > Duration::from_secs(3) && took <= Duration::from_secs(5), "{took:?}");
     // The caller can send it to another node.
     let options = WriteOptions::new().idempotency_key(&unknown.idempotency_key);
-    world.write_with(&mut Seen::default(), options, vec![done()]).unwrap();
+    world.write_with(&mut new_session(), options, None, [done()]).unwrap();
     assert_eq!(world.who().last(), Some(&B));
 }
 
 #[test]
 fn later_refusal_leaves_outcome_unknown() {
     let mut world = World::new();
-    let unknown = world.write(&mut Seen::default(), vec![lost(), no("token", 401, &json!({}))]);
+    let unknown = world.write(&mut new_session(), vec![lost(), no("token", 401, &json!({}))]);
     let Err(Error::OutcomeUnknown(unknown)) = unknown else { panic!("{unknown:?}") };
     assert_eq!(unknown.refusal.unwrap().kind(), ProblemKind::NotAllowed);
 }
@@ -93,7 +91,7 @@ fn failed_read_is_retried_on_another_node() {
     for failed in
         [lost(), no("internal", 500, &nothing), no("storage-unreadable", 500, &nothing), Ok(answer(503, &[], ""))]
     {
-        assert_eq!(world.read(&mut Seen::default(), vec![failed, found(&[])]).unwrap().value(), None);
+        assert_eq!(world.read(&mut new_session(), vec![failed, found(&[])]).unwrap().value(), None);
         world.now += Duration::from_secs(100);
     }
     assert_eq!(world.who(), [A, B].repeat(4));
@@ -102,9 +100,9 @@ fn failed_read_is_retried_on_another_node() {
 #[test]
 fn draining_node_still_gets_reads() {
     let mut world = World::new();
-    world.write(&mut Seen::default(), vec![no_until("draining", 503, "1"), done()]).unwrap();
-    world.read(&mut Seen::default(), vec![found(&[])]).unwrap();
-    world.write(&mut Seen::default(), vec![done()]).unwrap();
+    world.write(&mut new_session(), vec![no_until("draining", 503, "1"), done()]).unwrap();
+    world.read(&mut new_session(), vec![found(&[])]).unwrap();
+    world.write(&mut new_session(), vec![done()]).unwrap();
     assert_eq!(world.who(), [A, B, A, B]);
 }
 
@@ -112,7 +110,7 @@ fn draining_node_still_gets_reads() {
 fn retry_after_is_heeded_and_pauses_grow() {
     let mut world = World::of(&[A]);
     let answers = vec![no_until("overloaded", 503, "2"), no_connection(), no_connection(), no_connection(), done()];
-    world.write(&mut Seen::default(), answers).unwrap();
+    world.write(&mut new_session(), answers).unwrap();
     assert_eq!(world.when(), [(A, 0), (A, 2000), (A, 2100), (A, 2300), (A, 2700)]);
 }
 
@@ -120,23 +118,21 @@ fn retry_after_is_heeded_and_pauses_grow() {
 fn all_nodes_are_tried_before_backoff() {
     let mut world = World::new();
     let busy = || no_until("overloaded", 503, "1");
-    world.write(&mut Seen::default(), vec![busy(), busy(), busy(), done()]).unwrap();
+    world.write(&mut new_session(), vec![busy(), busy(), busy(), done()]).unwrap();
     assert_eq!(world.when(), [(A, 0), (B, 0), (C, 0), (A, 1000)]);
 }
 
 #[test]
 fn retries_stop_at_the_deadline() {
     let mut world = World::new();
-    let set = Set::new(Values::new().set("k", "v"), WriteOptions::new());
-    let unreachable = world.run(&mut Seen::default(), set, None, |_| no_connection());
+    let unreachable = world.write_with(&mut new_session(), WriteOptions::new(), None, repeat(no_connection()));
     let Err(Error::Unreachable { reasons }) = unreachable else { panic!("{unreachable:?}") };
     assert_eq!(reasons, [A, B, C].map(|node| (node.to_owned(), "refused".to_owned())).into());
     let took = world.now - world.began;
     assert!(took > Duration::from_secs(7) && took <= Duration::from_secs(10), "{took:?}");
     for seconds in ["10", "99999999999999999999999"] {
         let mut world = World::of(&[A]);
-        let error =
-            world.write(&mut Seen::default(), vec![no_until("insufficient-storage", 507, seconds)]).unwrap_err();
+        let error = world.write(&mut new_session(), vec![no_until("insufficient-storage", 507, seconds)]).unwrap_err();
         assert_eq!((error.kind(), world.now), (Some(ProblemKind::Unavailable), world.began));
     }
 }
@@ -145,11 +141,11 @@ fn retries_stop_at_the_deadline() {
 fn a_refusal_is_final() {
     let mut world = World::new();
     let members = json!({"limit": 5, "detail": "it is", "key": "k", "title": "Too long"});
-    let error = world.write(&mut Seen::default(), vec![no("value-too-long", 413, &members)]).unwrap_err();
+    let error = world.write(&mut new_session(), vec![no("value-too-long", 413, &members)]).unwrap_err();
     assert_eq!(error.to_string(), "Too long: it is (/problems/value-too-long, 413 of http://a)");
     let problem = error.problem().unwrap();
     assert_eq!((problem.kind(), problem.limit(), problem.node.as_str()), (ProblemKind::TooLarge, Some(5), A));
-    let bare = world.write(&mut Seen::default(), vec![Ok(answer(431, &[], ""))]).unwrap_err();
+    let bare = world.write(&mut new_session(), vec![Ok(answer(431, &[], ""))]).unwrap_err();
     let bare = bare.problem().unwrap();
     assert_eq!((bare.problem_type.as_str(), bare.title.as_str()), ("about:blank", "HTTP status 431"));
 }
@@ -165,7 +161,7 @@ fn unreached_context_fails_over_unless_lost() {
     world.write(&mut session, vec![lacks(true), done()]).unwrap();
     assert_eq!((world.who(), session.home), (vec![A, B], Some(1)));
     // Lacking the context does not make a node unavailable.
-    world.write(&mut Seen::default(), vec![done()]).unwrap();
+    world.write(&mut new_session(), vec![done()]).unwrap();
     assert_eq!(world.who().last(), Some(&A));
     let error = world.write(&mut session, vec![lacks(false)]).unwrap_err();
     assert_eq!(error.kind(), Some(ProblemKind::ContextNotReached));
@@ -177,15 +173,14 @@ fn unreached_context_fails_over_unless_lost() {
 fn server_wait_fits_within_the_timeout() {
     let seconds = Duration::from_secs_f64;
     let wait = |wait| WriteOptions::new().wait(seconds(wait));
-    let asked = |session: &Seen, options: WriteOptions, timeout| {
+    let asked = |session: &SessionState, options: WriteOptions, timeout| {
         let mut world = World::new();
-        let set = Set::new(Values::new().set("k", "v"), options);
-        world.run(&mut session.clone(), set, timeout, |_| done()).unwrap();
+        world.write_with(&mut session.clone(), options, timeout, [done()]).unwrap();
         let request = &world.requests[0];
         (header(request, "prefer").map(str::to_owned), request.answer_within.as_secs_f64(), request.url.clone())
     };
     let told = |prefer: &str, within, path: &str| (Some(prefer.to_owned()), within, format!("{A}{path}"));
-    let (new, old) = (Seen::default(), seen("before"));
+    let (new, old) = (new_session(), seen("before"));
     let all = asked(&new, wait(60.0).acks(crate::Acks::All), None);
     assert_eq!(all, told("wait=9.000", 10.0, "/set?acks=all"));
     let two = asked(&new, wait(5.0).acks(crate::Acks::Nodes(2)), Some(2));
@@ -200,7 +195,7 @@ fn server_wait_fits_within_the_timeout() {
 fn request_has_token_and_user_agent() {
     let mut world = World::new();
     Arc::get_mut(&mut world.settings).unwrap().token = Some("secret".to_owned());
-    world.write(&mut Seen::default(), vec![done()]).unwrap();
+    world.write(&mut new_session(), vec![done()]).unwrap();
     let request = &world.requests[0];
     assert_eq!(header(request, "authorization"), Some("Bearer secret"));
     assert_eq!(header(request, "user-agent"), Some(concat!("causeway-client/", env!("CARGO_PKG_VERSION"))));
@@ -231,7 +226,7 @@ fn invalid_settings_are_refused() {
 #[test]
 fn a_write_that_an_older_member_prevents_is_not_retried() {
     let refusal = no("not-supported-yet", 409, &json!({"node": 2}));
-    let error = World::new().write(&mut Seen::default(), vec![refusal]).unwrap_err();
+    let error = World::new().write(&mut new_session(), vec![refusal]).unwrap_err();
     assert_eq!(error.kind(), Some(ProblemKind::NotSupportedYet));
 }
 

@@ -1,12 +1,33 @@
-//! Requests to nodes, and their outcomes.
+//! Requests to nodes, their outcomes, and the trait that sends them.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
 /// The size limit of an answer or an event: the largest write with every byte escaped, and a reserve.
 pub(crate) const MAX_ANSWER_BYTES: usize = 256 << 20;
+
+/// The network and the clock.
+pub(crate) trait Io {
+    /// The unread body of an answer.
+    type Body;
+
+    fn now(&self) -> Instant;
+
+    async fn sleep(&self, pause: Duration);
+
+    /// Sends a request and reads the whole answer.
+    async fn send(&self, request: Request) -> Outcome;
+
+    /// Sends a request and reads the head of a good answer, or the whole of any other.
+    async fn open(&self, request: Request) -> Result<(Answer, Option<Self::Body>), Failure>;
+
+    /// Returns the next bytes of a body; `None` if it ended, broke off, or was silent for too long.
+    async fn receive(&self, body: &mut Self::Body, within: Duration) -> Option<Bytes>;
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
