@@ -17,7 +17,7 @@ pub(crate) const CONTEXT: &str = "causal-context";
 /// Nodes forget idempotency keys after ten minutes: a later retry would be a second write.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time reserved for the answer's way back when a node may wait.
-const WAY_BACK: Duration = Duration::from_secs(1);
+const RETURN_TRIP: Duration = Duration::from_secs(1);
 const SHORTEST: Duration = Duration::from_millis(1);
 const USER_AGENT: &str = concat!(env!("CARGO_PKG_NAME"), "/", env!("CARGO_PKG_VERSION"));
 
@@ -160,8 +160,8 @@ impl Call {
 
     pub(crate) fn request(&self, settings: &Settings, node: Node, now: Instant, deadline: Instant) -> Request {
         let left = deadline.saturating_duration_since(now);
-        let wait = self.wait.unwrap_or_default().min(left - WAY_BACK.min(left / 4));
-        let answer_within = settings.attempt_timeout.max(wait + WAY_BACK).min(left).max(SHORTEST);
+        let wait = self.wait.unwrap_or_default().min(left - RETURN_TRIP.min(left / 4));
+        let answer_within = settings.attempt_timeout.max(wait + RETURN_TRIP).min(left).max(SHORTEST);
         let url = format!("{}{}", settings.nodes.url(node), self.path);
         let mut request = self.request_to(settings, url, answer_within, deadline);
         request.headers.extend(self.wait.map(|_| ("prefer", format!("wait={:.3}", wait.as_secs_f64()))));
@@ -206,10 +206,10 @@ pub(crate) fn problem_of(url: &str, answer: &Answer) -> Problem {
 
 /// Judges an answer by its status and its problem.
 pub(crate) fn judge(answer: &Answer, problem: &Problem, write: bool) -> Verdict {
-    let is_passing = matches!(answer.status, 408 | 429);
+    let is_transient = matches!(answer.status, 408 | 429);
     match answer.status {
         200 | 202 => return Verdict::Done,
-        status if status < 500 && !is_passing => return Verdict::Refused,
+        status if status < 500 && !is_transient => return Verdict::Refused,
         _ => {}
     }
     let is_lost = |problem: &Problem| problem.lacking().iter().any(|lack| !lack.obtainable);
@@ -219,8 +219,9 @@ pub(crate) fn judge(answer: &Answer, problem: &Problem, write: bool) -> Verdict 
     let kind = problem.problem_type.as_str();
     // A problem without a type comes from a proxy in front of the node. With status 503 or 507, a node says that it did
     // nothing, unless it is stopping.
-    let is_told = kind.starts_with("/problems/") && matches!(answer.status, 503 | 507) && kind != "/problems/stopping";
-    match is_told || is_passing || kind == "/problems/storage-unreadable" || !write {
+    let is_not_made =
+        kind.starts_with("/problems/") && matches!(answer.status, 503 | 507) && kind != "/problems/stopping";
+    match is_not_made || is_transient || kind == "/problems/storage-unreadable" || !write {
         true => Verdict::TryAgain,
         false => Verdict::Unknown,
     }

@@ -126,18 +126,18 @@ pub(crate) struct Tries {
     write: bool,
     /// The only node that may be asked: it may have made the write, or it gave the cursor of the watch.
     pub(crate) pinned: Option<Node>,
-    failed: BTreeMap<Node, FailedAttempts>,
+    failed: BTreeMap<Node, NodeBackoff>,
     refused: Option<Problem>,
 }
 
 #[derive(Debug)]
-struct FailedAttempts {
+struct NodeBackoff {
     times: u32,
     not_before: Instant,
     error: AttemptError,
 }
 
-impl FailedAttempts {
+impl NodeBackoff {
     fn lacks_context(&self) -> Option<&Problem> {
         match &self.error {
             AttemptError::Problem(problem) if problem.kind() == ProblemKind::ContextNotReached => Some(problem),
@@ -194,11 +194,11 @@ impl Tries {
     fn left(&self, nodes: &Nodes, now: Instant) -> Vec<Node> {
         let failed = |node: &Node| self.failed.get(node);
         let mut left = nodes.order(self.home, now, self.write);
-        left.retain(|node| failed(node).and_then(FailedAttempts::lacks_context).is_none());
+        left.retain(|node| failed(node).and_then(NodeBackoff::lacks_context).is_none());
         if left.len() == nodes.urls().len() {
             return left;
         }
-        if left.iter().all(|node| failed(node).is_some_and(FailedAttempts::is_away)) {
+        if left.iter().all(|node| failed(node).is_some_and(NodeBackoff::is_away)) {
             return Vec::new();
         }
         left.sort_by_key(|node| failed(node).is_some());
@@ -213,12 +213,12 @@ impl Tries {
         if let AttemptError::Problem(problem) = &error {
             self.refused = Some(problem.clone());
         }
-        self.failed.insert(node, FailedAttempts { times: times.saturating_add(1), not_before, error });
+        self.failed.insert(node, NodeBackoff { times: times.saturating_add(1), not_before, error });
     }
 
     /// Returns the most useful error: a context that nodes lack, else the last refusal, else the failure of each node.
     pub(crate) fn error(&self, nodes: &Nodes) -> Error {
-        if let Some(problem) = self.failed.values().find_map(FailedAttempts::lacks_context).or(self.refused.as_ref()) {
+        if let Some(problem) = self.failed.values().find_map(NodeBackoff::lacks_context).or(self.refused.as_ref()) {
             return problem.clone().into();
         }
         let reasons = self.failed.iter().map(|(node, failed)| (nodes.url(*node).to_owned(), failed.error.to_string()));
