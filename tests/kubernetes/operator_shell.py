@@ -14,7 +14,7 @@ import yaml
 import readme
 
 # The limit of every wait. It only ends a test that hangs.
-PATIENCE_SECONDS = 600
+WAIT_LIMIT_SECONDS = 600
 BEGAN = time.monotonic()
 # All scenarios share one small host.
 REQUESTS = {"cpu": "50m", "memory": "64Mi"}
@@ -23,7 +23,7 @@ blocks_run: set[tuple[str, int]] = set()
 
 
 def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + WAIT_LIMIT_SECONDS
     while not holds():
         assert time.monotonic() < deadline, f"waited in vain until {what}"
         time.sleep(0.5)
@@ -65,7 +65,7 @@ class Shell:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_SECONDS,
+            timeout=WAIT_LIMIT_SECONDS,
         )
 
     def run(self, script: str) -> str:

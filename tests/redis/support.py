@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import httpx
 
-from nodes import PATIENCE_SECONDS, ROOT, Cluster, Node, free_ports, until
+from nodes import ROOT, WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
@@ -168,7 +168,7 @@ def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> It
 
 
 def get(url: str, cookies: httpx.Cookies | None = None) -> httpx.Response:
-    return httpx.get(url, cookies=cookies, timeout=PATIENCE_SECONDS, trust_env=False, verify=TLS)
+    return httpx.get(url, cookies=cookies, timeout=WAIT_LIMIT_SECONDS, trust_env=False, verify=TLS)
 
 
 def double_pops(cluster: Cluster) -> list[int]:

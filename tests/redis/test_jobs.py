@@ -11,7 +11,7 @@ from threading import Event
 
 import pytest
 
-from nodes import PATIENCE_SECONDS, Cluster, Node, free_ports, until
+from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
 from support import (
     Tokens,
     apps_python,
@@ -89,7 +89,7 @@ def working(node: Node, runs: Path) -> Iterator[None]:
         yield
         for worker in workers:
             worker.terminate()
-        assert [worker.wait(PATIENCE_SECONDS) for worker in workers] == [0] * WORKERS
+        assert [worker.wait(WAIT_LIMIT_SECONDS) for worker in workers] == [0] * WORKERS
 
 
 def until_all_ran(names: set[str], runs: Path) -> None:
@@ -177,7 +177,7 @@ def working_on_primary(settings: str, runs: Path) -> Iterator[None]:
         with running(command, cwd=directory) as worker:
             yield
             worker.terminate()
-            worker.wait(PATIENCE_SECONDS)
+            worker.wait(WAIT_LIMIT_SECONDS)
 
 
 def kill_with_waiting_tasks(cluster: Cluster, token: str, producer: Producer) -> tuple[Node, str]:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import httpx
 
-from nodes import PATIENCE_SECONDS, Cluster, Node, until
+from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, until
 from support import ask, get, sites_at
 
 
@@ -19,7 +19,7 @@ class ChatClient:
         assert get(self.url).text.startswith("40")
 
     def send(self, packet: str) -> None:
-        httpx.post(self.url, content=packet, timeout=PATIENCE_SECONDS, trust_env=False).raise_for_status()
+        httpx.post(self.url, content=packet, timeout=WAIT_LIMIT_SECONDS, trust_env=False).raise_for_status()
 
     def say(self, text: str) -> None:
         self.send("42" + json.dumps(["say", text]))

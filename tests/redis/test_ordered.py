@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pytest
 
-from nodes import PATIENCE_SECONDS, Cluster, Node, until
+from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, until
 from support import (
     apps_python,
     ask,
@@ -128,7 +128,7 @@ def test_each_job_runs_once(cluster: Cluster, queue: JobQueue) -> None:
         workers = [worker for site in sites for worker in site.workers]
         for worker in workers:
             worker.terminate()
-        assert {program.wait(PATIENCE_SECONDS) for program in producers + workers} == {0}
+        assert {program.wait(WAIT_LIMIT_SECONDS) for program in producers + workers} == {0}
         runs = [site.runs() for site in sites]
 
     print(f"runs at each node: {[len(each) for each in runs]}")

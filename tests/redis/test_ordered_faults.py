@@ -14,7 +14,7 @@ from typing import TextIO
 
 import pytest
 
-from nodes import LOOK_SECONDS, PATIENCE_SECONDS, Cluster, Node, until
+from nodes import POLL_SECONDS, WAIT_LIMIT_SECONDS, Cluster, Node, until
 from support import ask, ask_port, metric, ordered_cluster, scaled, sole_primary
 
 FAULTS = scaled(100)
@@ -26,7 +26,7 @@ CONCURRENT_WRITES = "causeway_ordered_concurrent_writes_total"
 
 
 def connect(node: Node) -> socket.socket:
-    return socket.create_connection(("127.0.0.1", node.redis_port), PATIENCE_SECONDS)
+    return socket.create_connection(("127.0.0.1", node.redis_port), WAIT_LIMIT_SECONDS)
 
 
 class Client:
@@ -44,7 +44,7 @@ class Client:
         self.last_success = time.monotonic()
 
     def run(self, stop: Event) -> None:
-        while not stop.wait(LOOK_SECONDS):
+        while not stop.wait(POLL_SECONDS):
             try:
                 with connect(self.node) as connection, connection.makefile("rw") as stream:
                     while not stop.is_set():
@@ -75,7 +75,7 @@ class Client:
             raise ConnectionResetError
         if reply.startswith("-"):
             self.failures.append(reply[1:].split()[0])
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
         else:
             self.longest_pause = max(self.longest_pause, time.monotonic() - self.last_success)
             self.last_success = time.monotonic()

@@ -10,7 +10,7 @@ import termios
 import pytest
 from causeway_client import Client, SiblingsLeftOut
 
-from nodes import PATIENCE_SECONDS, Cluster, Node, until
+from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, until
 from support import ask, documented, output_of, running
 
 both_tools = pytest.mark.parametrize("tool", ["redis-cli", "valkey-cli"])
@@ -95,7 +95,7 @@ def test_the_prompt_has_help_and_hints(node: Node, tool: str) -> None:
         type_until(terminal, "setex ", "key seconds value")
         type_until(terminal, "k 3600 typed\r", f"OK.*{prompt}")
         os.write(terminal, b"quit\r")
-        assert process.wait(PATIENCE_SECONDS) == 0
+        assert process.wait(WAIT_LIMIT_SECONDS) == 0
     os.close(terminal)
     os.close(device)
     assert ask(node, "GET", "k") == "typed"
@@ -141,7 +141,7 @@ def test_benchmarks_at_all_nodes_add_up(cluster: Cluster, node: Node) -> None:
 
 def test_the_python_client_reads_a_hash_as_bytes(cluster: Cluster, node: Node) -> None:
     cluster.until_equal()
-    with Client(node.url, timeout=PATIENCE_SECONDS) as client, client.watch(key="h") as watch:
+    with Client(node.url, timeout=WAIT_LIMIT_SECONDS) as client, client.watch(key="h") as watch:
         events, session = iter(watch), client.session()
         assert next(events).kind == "start"
         with cluster.without(0):

@@ -20,10 +20,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator
 
 ROOT = Path(__file__).resolve().parents[3]
-# Longer than anything takes: who waits so long has found something.
-PATIENCE_SECONDS = 30.0
-# A way is looked at so often.
-LOOK_SECONDS = 0.02
+# The limit of every wait. It only ends a test that hangs.
+WAIT_LIMIT_SECONDS = 30.0
+POLL_SECONDS = 0.02
 
 Found = TypeVar("Found")
 
@@ -38,11 +37,11 @@ def binary() -> str:
 
 def until(what: Callable[[], Found | None]) -> Found:
     """Wait until something is there."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + WAIT_LIMIT_SECONDS
     while (found := what()) is None:
         if time.monotonic() > deadline:
             raise TimeoutError(f"it never comes: {what}")
-        time.sleep(LOOK_SECONDS)
+        time.sleep(POLL_SECONDS)
     return found
 
 
@@ -111,7 +110,7 @@ class Relay:
 
     def _do(self, what: Coroutine[None, None, None]) -> None:
         assert Relay._loop is not None
-        asyncio.run_coroutine_threadsafe(what, Relay._loop).result(PATIENCE_SECONDS)
+        asyncio.run_coroutine_threadsafe(what, Relay._loop).result(WAIT_LIMIT_SECONDS)
 
     async def _begin(self) -> None:
         self._open = asyncio.Event()

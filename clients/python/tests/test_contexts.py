@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -11,24 +10,10 @@ from causeway_client import BadContext, BadRequest, ContextNotReached
 from causeway_client._calls import Settings
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
-from causeway_client._steps import Answer
-from world import DONE, LOST, REFUSED, SILENT, A, B, C, World, header, no
+from world import DONE, LOST, REFUSED, SILENT, A, B, C, World, found, header, lacks, no
 
 if TYPE_CHECKING:
-    from causeway_client._steps import Failure, Request
-
-
-def lacks(*, obtainable: bool = True) -> Answer:
-    """Refuse for what the context includes."""
-    lacking = [{"origin": "0.1", "wanted": 1, "obtainable": obtainable}]
-    return no("context-not-reached", retry_after="1", lacking=lacking)
-
-
-def found(value: str, context: str) -> Answer:
-    """Show the key `k`."""
-    sibling = {"value": value, "dot": "0.1.1", "node": 0, "written_at": "2026-11-24T14:08:11.532Z", "arrival": 1}
-    body = {"keys": [{"key": "k", "siblings": [sibling]}], "context": context}
-    return Answer(200, {"causal-context": context}, json.dumps(body).encode())
+    from causeway_client._steps import Answer, Failure, Request
 
 
 def contexts(world: World) -> list[str | None]:
@@ -72,7 +57,7 @@ def test_busy_node_is_retried_when_others_lack_the_context() -> None:
     assert world.asked == [(A, 0), (B, 0), (C, 0), (B, 1)]
     # Nor is one away that was reached, and whose answer was lost.
     world.asked.clear()
-    world.run(world.session("before").read(["k"], None), [lacks(), lacks(), LOST, found("v", "after")])
+    world.run(world.session("before").read(["k"], None), [lacks(), lacks(), LOST, found("v")])
     assert world.who() == [A, B, C, C]
 
 
@@ -85,8 +70,8 @@ def test_uncertain_write_stays_on_node_without_the_context() -> None:
 def test_zero_wait_is_sent_to_nodes() -> None:
     world = World()
     at_once = Settings(Nodes([A]), wait=0, clock=lambda: world.now)
-    world.run(SessionCore(at_once, "before").read(["k"], None), [found("v", "after")])
-    world.run(world.session("before").update("k", max, None, WriteOptions(wait=0)), [found("v", "after"), DONE])
+    world.run(SessionCore(at_once, "before").read(["k"], None), [found("v")])
+    world.run(world.session("before").update("k", max, None, WriteOptions(wait=0)), [found("v"), DONE])
     assert [header(request, "prefer") for request in world.requests] == ["wait=0.000"] * 3
 
 
@@ -95,7 +80,7 @@ def test_deferred_context_is_restored_once_reached() -> None:
     session = world.session("first")
     session.defer_context()
     # The node that answers is asked whether it has what was put off, too.
-    assert world.run(session.read(["k"], None), [found("old", "second"), lacks()])["k"].value == "old"
+    assert world.run(session.read(["k"], None), [found("old", context="second"), lacks()])["k"].value == "old"
     assert (contexts(world), set(world.who())) == ([None, "first"], {A})
     assert header(world.requests[1], "prefer") == "wait=0.000"
     world.run(session.set({"k": "v"}, WriteOptions()), [DONE])
@@ -103,7 +88,7 @@ def test_deferred_context_is_restored_once_reached() -> None:
     # Its text has both, for whoever goes on with it.
     assert session.context is not None
     later = world.session(session.context)
-    shown = world.run(later.read(["k"], None), [REFUSED, found("old", "third"), found("new", "both")])
+    shown = world.run(later.read(["k"], None), [REFUSED, found("old", context="third"), found("new", context="both")])
     assert shown["k"].value == "new"
     assert (contexts(world)[3:], world.who()[3:]) == (["after", "after", "first"], [A, B, B])
     assert later.context == "both"
@@ -116,10 +101,10 @@ def test_deferred_contexts_accumulate_and_lost_ones_are_dropped() -> None:
     session.defer_context()
     world.run(session.set({"k": "v"}, WriteOptions()), [DONE])
     session.defer_context()
-    world.run(session.read(["k"], None), [found("v", "third"), lacks(), lacks(obtainable=False)])
+    world.run(session.read(["k"], None), [found("v", context="third"), lacks(), lacks(obtainable=False)])
     assert contexts(world) == [None, None, "after", "first"]
-    world.run(session.read(["k"], None), [found("v", "fourth"), REFUSED])
-    world.run(session.read(["k"], None), [found("v", "fifth"), found("v", "all")])
+    world.run(session.read(["k"], None), [found("v", context="fourth"), REFUSED])
+    world.run(session.read(["k"], None), [found("v", context="fifth"), found("v", context="all")])
     assert contexts(world)[4:] == ["third", "after", "fourth", "after"]
     assert session.context == "all"
     new = world.session()
@@ -131,7 +116,7 @@ def test_deferred_contexts_accumulate_and_lost_ones_are_dropped() -> None:
 def test_altered_context_is_refused_locally(altered: str) -> None:
     world = World()
     for context in (altered, f"AQAB.{altered}"):
-        for program in (world.session(context).read(["k"], None), world.session(context).keys("", None, None)):
+        for program in (world.session(context).read(["k"], None), next(world.session(context).keys("", None))):
             with pytest.raises(BadContext, match="/problems/bad-context"):
                 world.run(program, [])
     with pytest.raises(BadRequest, match="/problems/bad-header"):
@@ -146,4 +131,4 @@ def test_a_context_that_a_node_refuses_is_the_same_error() -> None:
     with pytest.raises(BadContext):
         world.run(world.session("AQAB").read(["k"], None), [no("bad-context", 400)])
     with pytest.raises(BadContext):
-        world.run(world.session("AQAB.altered").read(["k"], None), [found("v", "after"), no("bad-context", 400)])
+        world.run(world.session("AQAB.altered").read(["k"], None), [found("v"), no("bad-context", 400)])

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from causeway_client import AsyncClient, Client, Element, NotACollection
-from nodes import PATIENCE_SECONDS
+from nodes import WAIT_LIMIT_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -27,7 +27,7 @@ def client(shared: Cluster) -> Iterator[Client]:
 def redis(cluster: Cluster, command: str, key: str, *arguments: bytes, reply_type: bytes = b":") -> None:
     """Run a command at the first node, and check the type of its reply."""
     words = [command.encode(), key.encode(), *arguments]
-    with socket.create_connection(("127.0.0.1", cluster.nodes[0].redis_port), PATIENCE_SECONDS) as connection:
+    with socket.create_connection(("127.0.0.1", cluster.nodes[0].redis_port), WAIT_LIMIT_SECONDS) as connection:
         connection.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words))
         assert connection.recv(1) == reply_type
 

@@ -8,33 +8,29 @@ from typing import TYPE_CHECKING
 import pytest
 
 from causeway_client import BadAnswer, BadRequest, Event, Unavailable, Unreachable
-from causeway_client._calls import Settings
-from causeway_client._nodes import Nodes
-from causeway_client._steps import Answer, Failure, Open, Outcome, Pause, Piece, Tell
+from causeway_client._steps import Answer, Chunk, Emit, Open, Outcome, Pause
 from causeway_client._watches import WatchCore
+from world import LOST, REFUSED, A, B, World, no
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-A, B = NODES = ("http://a", "http://b")
 OPENED = Answer(200, {"content-type": "text/event-stream"}, b"")
-GONE = Answer(410, {"content-type": "application/problem+json"}, b'{"type":"/problems/cursor-gone"}')
-REFUSED = Failure(sent=False, reason="refused")
-CUT = Failure(sent=True, reason="cut")
-END = Piece(b"")
+GONE = no("cursor-gone", 410)
+END = Chunk(b"")
 
 
-def said(name: str, identity: str | None = None, **data: object) -> Piece:
+def said(name: str, identity: str | None = None, **data: object) -> Chunk:
     """Make an event as a node sends it."""
     first = f"event: {name}\n" + (f"id: {identity}\n" if identity else "")
-    return Piece(f"{first}data: {json.dumps(data)}\n\n".encode())
+    return Chunk(f"{first}data: {json.dumps(data)}\n\n".encode())
 
 
-def start(identity: str) -> Piece:
+def start(identity: str) -> Chunk:
     return said("start", identity, node=0, context="token")
 
 
-def change(identity: str) -> Piece:
+def change(identity: str) -> Chunk:
     at = "2026-11-24T14:08:11.532Z"
     return said("change", identity, dot=identity, node=0, written_at=at, trace_id=None, entries=[])
 
@@ -42,10 +38,9 @@ def change(identity: str) -> Piece:
 class Follower:
     """Performs the steps of a watch: outcomes come in order, and time passes in pauses only."""
 
-    def __init__(self, cursor: str | None = None, nodes: Sequence[str] = NODES) -> None:
-        self.now = 1000.0
-        settings = Settings(Nodes(nodes), clock=lambda: self.now, jitter=lambda: 1.0)
-        self.core = WatchCore.begin(settings, "p/", cursor, 45, None)
+    def __init__(self, cursor: str | None = None, nodes: Sequence[str] = (A, B)) -> None:
+        self.world = World(nodes)
+        self.core = WatchCore.begin(self.world.settings, "p/", cursor, 45, None)
         self.opened: list[tuple[str, float]] = []
 
     def follow(self, outcomes: Sequence[Outcome], *, then: Outcome = None) -> list[Event]:
@@ -57,15 +52,16 @@ class Follower:
         while True:
             step = program.send(outcome)
             outcome = None
-            if isinstance(step, Tell):
+            if isinstance(step, Emit):
                 events.append(step.event)
             elif isinstance(step, Pause):
-                self.now += step.seconds
+                self.world.now += step.seconds
             elif not left and then is None:
                 return events
             else:
                 if isinstance(step, Open):
-                    self.opened.append((step.request.url.replace("/watch?prefix=p%2F", " "), round(self.now - 1000, 2)))
+                    url = step.request.url.replace("/watch?prefix=p%2F", " ")
+                    self.opened.append((url, round(self.world.now - 1000, 2)))
                 outcome = left.pop(0) if left else then
 
 
@@ -75,7 +71,7 @@ def kinds(events: Sequence[Event]) -> list[str]:
 
 def test_watch_resumes_at_last_cursor_with_one_start_event() -> None:
     follower = Follower()
-    outcomes: list[Outcome] = [OPENED, start("1"), change("2"), said("cursor", "3"), CUT]
+    outcomes: list[Outcome] = [OPENED, start("1"), change("2"), said("cursor", "3"), LOST]
     outcomes += [REFUSED, OPENED, start("3"), change("4"), END]
     for reason in ("too-slow", "stopping"):
         outcomes += [OPENED, start("4"), said("closed", reason=reason)]
@@ -90,7 +86,7 @@ def test_watch_resumes_at_last_cursor_with_one_start_event() -> None:
 def test_watch_retries_its_own_node_first() -> None:
     follower = Follower(f"7@{B}")
     with pytest.raises(Unreachable):
-        follower.follow([OPENED, start("7"), change("8"), CUT], then=REFUSED)
+        follower.follow([OPENED, start("7"), change("8"), LOST], then=REFUSED)
     own = [at for url, at in follower.opened if url == f"{B} &after=8"]
     others = [at for url, at in follower.opened if url == f"{A} "]
     assert min(own) < 1
@@ -103,7 +99,7 @@ def test_watch_retries_its_own_node_first() -> None:
 def test_watch_resets_after_failover() -> None:
     follower = Follower(f"7@{A}")
     lost: list[Outcome] = [REFUSED] * 7
-    events = follower.follow([*lost, OPENED, start("100"), change("101"), CUT, OPENED, start("101"), change("102")])
+    events = follower.follow([*lost, OPENED, start("100"), change("101"), LOST, OPENED, start("101"), change("102")])
     assert [event.kind for event in events] == ["reset", "start", "change", "change"]
     assert kinds(events) == ["reset", f"100@{B}", f"101@{B}", f"102@{B}"]
     assert follower.opened[-2][0] == f"{B} "
@@ -112,7 +108,7 @@ def test_watch_resets_after_failover() -> None:
 def test_watch_restarts_after_reset_or_gone_cursor() -> None:
     follower = Follower("0")
     events = follower.follow(
-        [OPENED, start("0"), change("1"), said("reset"), OPENED, start("90"), CUT, GONE, OPENED, start("95")]
+        [OPENED, start("0"), change("1"), said("reset"), OPENED, start("90"), LOST, GONE, OPENED, start("95")]
     )
     assert kinds(events) == [f"0@{A}", f"1@{A}", "reset", f"90@{A}", "reset", f"95@{A}"]
     assert [url for url, _ in follower.opened] == [f"{A} &after=0", f"{A} ", f"{A} &after=90", f"{A} "]
@@ -122,9 +118,7 @@ def test_watch_restarts_after_reset_or_gone_cursor() -> None:
 
 
 def test_watch_retries_or_skips_overloaded_node() -> None:
-    busy = Answer(
-        503, {"content-type": "application/problem+json", "retry-after": "1"}, b'{"type":"/problems/overloaded"}'
-    )
+    busy = no("overloaded", retry_after="1")
     follower = Follower()
     assert kinds(follower.follow([busy, OPENED, start("1")])) == [f"1@{B}"]
     alone = Follower(f"7@{A}", [A])
@@ -135,11 +129,10 @@ def test_watch_retries_or_skips_overloaded_node() -> None:
 
 
 def test_watch_raises_on_bad_answer_or_cursor() -> None:
-    for wrong in (said("start", "1"), said("change", None), Piece(b"event: change\nid: 1\ndata: no JSON\n\n")):
+    for wrong in (said("start", "1"), said("change", None), Chunk(b"event: change\nid: 1\ndata: no JSON\n\n")):
         with pytest.raises(BadAnswer):
             Follower().follow([OPENED, wrong])
     with pytest.raises(BadAnswer, match="does not send events"):
         Follower().follow([Answer(200, {"content-type": "text/html"}, b"")])
-    bad = Answer(400, {"content-type": "application/problem+json"}, b'{"type":"/problems/bad-cursor"}')
     with pytest.raises(BadRequest):
-        Follower("nothing").follow([bad])
+        Follower("nothing").follow([no("bad-cursor", 400)])

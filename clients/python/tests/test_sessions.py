@@ -21,7 +21,7 @@ from causeway_client import (
     TooLarge,
     TooManySiblings,
 )
-from nodes import PATIENCE_SECONDS
+from nodes import WAIT_LIMIT_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -104,6 +104,16 @@ def test_threads_that_share_a_session_take_turns(shared: Cluster, key: str) -> N
         assert session.read(key).values == [str(count)]
 
 
+def test_client_for_threads_works_inside_an_event_loop(shared: Cluster, key: str) -> None:
+    async def use() -> None:
+        with Client(shared.urls) as client, client.watch(key) as watch:
+            assert next(watch).kind == "start"
+            written = client.session().set({key: "v"})
+            assert next(watch).dot == written.dot
+
+    asyncio.run(use())
+
+
 def test_acks_list_nodes_with_the_write(parted: Cluster, key: str) -> None:
     with Client(parted.urls[0]) as client:
         session = client.session()
@@ -127,7 +137,7 @@ def test_session_never_reads_stale_values(parted: Cluster, key: str) -> None:
                 elsewhere.read(key)
             assert caught.value.obtainable
             assert other.session().read(key).value is None
-    with Client(parted.urls[1], wait=PATIENCE_SECONDS, timeout=2 * PATIENCE_SECONDS) as patient:
+    with Client(parted.urls[1], wait=WAIT_LIMIT_SECONDS, timeout=2 * WAIT_LIMIT_SECONDS) as patient:
         assert patient.session(elsewhere.context).read(key).value == "new"
 
 

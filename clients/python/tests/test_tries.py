@@ -14,7 +14,7 @@ from causeway_client._calls import Settings
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
 from causeway_client._steps import Answer, Failure
-from world import DONE, LOST, NODES, REFUSED, A, B, C, World, header, no
+from world import DONE, LOST, NODES, REFUSED, A, B, C, World, found, header, lacks, no
 
 if TYPE_CHECKING:
     from causeway_client._steps import Program
@@ -83,9 +83,8 @@ def test_later_refusal_leaves_outcome_unknown() -> None:
 
 def test_failed_read_is_retried_on_another_node() -> None:
     world = World()
-    found = Answer(200, {"causal-context": "after"}, b'{"keys":[{"key":"k","siblings":[]}],"context":"after"}')
     for unknown in (LOST, no("internal", 500), no("storage-unreadable", 500), Answer(503, {}, b"")):
-        assert world.run(world.session().read(["k"], None), [unknown, found])["k"].value is None
+        assert world.run(world.session().read(["k"], None), [unknown, found()])["k"].value is None
         world.now += 100
     assert world.who() == [A, B] * 4
 
@@ -93,8 +92,7 @@ def test_failed_read_is_retried_on_another_node() -> None:
 def test_draining_node_still_gets_reads() -> None:
     world = World()
     world.run(write(world.session()), [no("draining", retry_after="1"), DONE])
-    found = Answer(200, {"causal-context": "after"}, b'{"keys":[{"key":"k","siblings":[]}],"context":"after"}')
-    world.run(world.session().read(["k"], None), [found])
+    world.run(world.session().read(["k"], None), [found()])
     world.run(write(world.session()), [DONE])
     assert world.who() == [A, B, A, B]
 
@@ -137,9 +135,8 @@ def test_a_refusal_is_final() -> None:
 
 def test_unreached_context_fails_over_unless_lost() -> None:
     world = World()
-    lacks = no("context-not-reached", retry_after="1", lacking=[{"origin": "0.1", "wanted": 1, "obtainable": True}])
     session = world.session("before")
-    world.run(write(session), [lacks, DONE])
+    world.run(write(session), [lacks(), DONE])
     assert (world.who(), session.home) == ([A, B], B)
     # That is not the node's fault.
     world.run(write(world.session()), [DONE])
@@ -169,15 +166,9 @@ def test_server_wait_fits_within_the_timeout() -> None:
 
 def test_an_update_merges_again_when_siblings_came_in_between() -> None:
     world = World()
-
-    def found(*values: str) -> Answer:
-        times = {"written_at": "2026-11-24T14:08:11.532Z", "arrival": 1}
-        siblings = [{"value": value, "dot": "0.1.1", "node": 0, **times} for value in values]
-        body = {"keys": [{"key": "k", "siblings": siblings}], "context": "seen"}
-        return Answer(200, {"causal-context": f"seen-{len(values)}"}, json.dumps(body).encode())
-
     program = world.session().update("k", "+".join, None, WriteOptions())
-    written = world.run(program, [found("a", "b"), no("too-many-siblings", 409), found("a", "b", "c"), DONE])
+    two, three = found("a", "b", context="seen-2"), found("a", "b", "c", context="seen-3")
+    written = world.run(program, [two, no("too-many-siblings", 409), three, DONE])
     assert written.value == "a+b+c"
     reads, writes = world.requests[0::2], world.requests[1::2]
     assert [header(request, "causal-context") for request in writes] == ["seen-2", "seen-3"]

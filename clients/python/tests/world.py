@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from causeway_client._calls import Settings
@@ -27,6 +27,19 @@ def no(kind: str, status: int = 503, retry_after: str | None = None, **members: 
     if retry_after is not None:
         headers["retry-after"] = retry_after
     return Answer(status, headers, json.dumps({"type": f"/problems/{kind}", **members}).encode())
+
+
+def found(*values: str, context: str = "after") -> Answer:
+    """Show the siblings of the key `k`."""
+    members = {"dot": "0.1.1", "node": 0, "written_at": "2026-11-24T14:08:11.532Z", "arrival": 1}
+    body = {"keys": [{"key": "k", "siblings": [{"value": value, **members} for value in values]}], "context": context}
+    return Answer(200, {"causal-context": context}, json.dumps(body).encode())
+
+
+def lacks(*, obtainable: bool = True) -> Answer:
+    """Refuse for what the context includes."""
+    lacking = [{"origin": "0.1", "wanted": 1, "obtainable": obtainable}]
+    return no("context-not-reached", retry_after="1", lacking=lacking)
 
 
 @dataclass
@@ -72,5 +85,4 @@ class World:
 
 def header(request: Request, name: str) -> str | None:
     """Look a header up."""
-    headers: Mapping[str, str] = request.headers
-    return headers.get(name)
+    return request.headers.get(name)

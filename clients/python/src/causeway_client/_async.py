@@ -1,4 +1,4 @@
-"""The client for asyncio: performs what the programs of the core ask for with `httpx.AsyncClient`."""
+"""The client for asyncio: its interface, and its I/O with `httpx.AsyncClient`."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING, Self
 
 import httpx
 
-from causeway_client import _http
+from causeway_client import _driver, _http
 from causeway_client._calls import Settings
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
-from causeway_client._steps import Answer, Failure, Open, Pause, Piece, Send, Tell
 from causeway_client._watches import WatchCore
 
 if TYPE_CHECKING:
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
 
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
-    from causeway_client._steps import Outcome, Program, Receive, Result, WatchProgram
+    from causeway_client._steps import Program, Request, Result
     from causeway_client._values import Deleted, Element, Event, Item, Siblings, Value, Written
 
 
@@ -71,33 +70,7 @@ class AsyncClient:
         await self.aclose()
 
     async def _run(self, program: Program[Result]) -> Result:
-        outcome: Outcome = None
-        while True:
-            try:
-                step = program.send(outcome)
-            except StopIteration as end:
-                result: Result = end.value
-                return result
-            outcome = await self._perform(step)
-
-    async def _perform(self, step: Send | Pause) -> Answer | Failure | None:
-        if isinstance(step, Pause):
-            await asyncio.sleep(step.seconds)
-            return None
-        response: httpx.Response | None = None
-        try:
-            response = await self._http.send(_http.request_of(self._http, step.request), stream=True)
-            body = bytearray()
-            async for piece in response.aiter_raw():
-                body += piece
-                if self._settings.clock() > step.request.deadline:
-                    return _http.too_late()
-            return _http.answer_of(response, bytes(body))
-        except httpx.HTTPError as error:
-            return _http.failure_of(error)
-        finally:
-            if response is not None:
-                await response.aclose()
+        return await _driver.run(program, _Connection(self._http), self._settings.clock)
 
 
 class AsyncSession:
@@ -211,43 +184,27 @@ class AsyncSession:
 
     async def keys(self, prefix: str = "", *, timeout: float | None = None) -> AsyncIterator[str]:
         """List the keys that begin with `prefix`, in byte order; `timeout` is for each thousand of them."""
-        after: str | None = None
-        while True:
-            page, after = await self._run(self._core.keys(prefix, after, timeout))
-            for key in page:
+        for page in self._core.keys(prefix, timeout):
+            for key in await self._run(page):
                 yield key
-            if after is None:
-                return
 
     async def items(self, prefix: str = "", *, timeout: float | None = None) -> AsyncIterator[Item]:
         """List the keys that begin with `prefix`, each with its newest value; each page is as of one instant."""
-        after: str | None = None
-        while True:
-            page, after = await self._run(self._core.items(prefix, after, timeout))
-            for item in page:
+        for page in self._core.items(prefix, timeout):
+            for item in await self._run(page):
                 yield item
-            if after is None:
-                return
 
     async def conflicts(self, prefix: str = "", *, timeout: float | None = None) -> AsyncIterator[Siblings]:
         """List the keys that begin with `prefix` and have siblings, with them."""
-        after: str | None = None
-        while True:
-            page, after = await self._run(self._core.conflicts(prefix, after, timeout))
-            for siblings in page:
+        for page in self._core.conflicts(prefix, timeout):
+            for siblings in await self._run(page):
                 yield siblings
-            if after is None:
-                return
 
     async def elements(self, key: str, *, timeout: float | None = None) -> AsyncIterator[Element]:
         """List the elements of a collection, as `Session.elements` does."""
-        after: str | None = None
-        while True:
-            page, after = await self._run(self._core.elements(key, after, timeout))
-            for element in page:
+        for page in self._core.elements(key, timeout):
+            for element in await self._run(page):
                 yield element
-            if after is None:
-                return
 
     async def _run(self, program: Program[Result]) -> Result:
         async with self._lock:
@@ -258,41 +215,24 @@ class AsyncWatch:
     """Events, one after the other, as `Watch` has them. Whoever waits for one may be cancelled: none is lost."""
 
     def __init__(self, client: AsyncClient, core: WatchCore) -> None:
-        self._client = client
-        self._core = core
-        self._program: WatchProgram | None = None
-        self._response: httpx.Response | None = None
-        self._pieces: AsyncIterator[bytes] | None = None
-        self._closed = False
+        self._driver = _driver.WatchDriver(core, _Connection(client._http))  # noqa: SLF001
 
     @property
     def cursor(self) -> str | None:
         """How far it has come; a watch that begins with it goes on from there."""
-        return self._core.cursor
+        return self._driver.core.cursor
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Event:
-        if self._closed:
+        if self._driver.closed:
             raise StopAsyncIteration
-        if self._program is None:
-            self._program = self._core.run()
-        outcome: Outcome = None
-        try:
-            while True:
-                step = self._program.send(outcome)
-                if isinstance(step, Tell):
-                    return step.event
-                outcome = await self._perform(step)
-        except BaseException:
-            await self._break_off()
-            raise
+        return await self._driver.next()
 
     async def aclose(self) -> None:
         """End it."""
-        self._closed = True
-        await self._break_off()
+        await self._driver.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -302,32 +242,29 @@ class AsyncWatch:
     ) -> None:
         await self.aclose()
 
-    async def _break_off(self) -> None:
-        self._program = None
-        response, self._response, self._pieces = self._response, None, None
+
+class _Connection:
+    """A `_driver.Connection` that suspends its task."""
+
+    def __init__(self, http: httpx.AsyncClient) -> None:
+        self._http = http
+        self._response: httpx.Response | None = None
+        self._chunks: AsyncIterator[bytes] | None = None
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def open(self, request: Request) -> httpx.Response:
+        self._response = await self._http.send(_http.request_of(self._http, request), stream=True)
+        self._chunks = self._response.aiter_raw()
+        return self._response
+
+    async def read(self) -> bytes:
+        if self._chunks is None:
+            raise RuntimeError("nothing was opened")
+        return await anext(self._chunks, b"")
+
+    async def close(self) -> None:
+        response, self._response, self._chunks = self._response, None, None
         if response is not None:
             await response.aclose()
-
-    async def _perform(self, step: Open | Receive | Pause) -> Outcome:
-        if isinstance(step, Pause):
-            await asyncio.sleep(step.seconds)
-            return None
-        try:
-            return await (self._open(step) if isinstance(step, Open) else self._receive(step))
-        except httpx.HTTPError as error:
-            return _http.failure_of(error)
-
-    async def _open(self, step: Open) -> Answer:
-        if self._response is not None:
-            await self._response.aclose()
-        http = self._client._http  # noqa: SLF001
-        self._response = await http.send(_http.request_of(http, step.request), stream=True)
-        self._pieces = self._response.aiter_raw()
-        body = b"" if self._response.is_success else b"".join([piece async for piece in self._pieces])
-        return _http.answer_of(self._response, body)
-
-    async def _receive(self, step: Receive) -> Piece:
-        if self._response is None or self._pieces is None:
-            raise RuntimeError("nothing was opened")
-        _http.wait_for_pieces(self._response, step.within)
-        return Piece(await anext(self._pieces, b""))

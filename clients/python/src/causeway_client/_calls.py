@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 # A node forgets idempotency keys after ten minutes; what is sent later would be another write.
 LONGEST_TIMEOUT_SECONDS = 300.0
 # What is left for the way back, when a node may wait.
-WAY_BACK_SECONDS = 1.0
+RETURN_TRIP_SECONDS = 1.0
 USER_AGENT = "causeway-client/0.5.0"
 _VISIBLE = re.compile("[!-~]+")
 
@@ -104,13 +104,13 @@ class Call:
     def request(self, settings: Settings, url: str, deadline: float) -> Request:
         """Make its request to one node."""
         left = max(deadline - settings.clock(), 0.0)
-        wait = max(min(self.wait or 0.0, left - min(WAY_BACK_SECONDS, left / 4)), 0.0)
+        wait = max(min(self.wait or 0.0, left - min(RETURN_TRIP_SECONDS, left / 4)), 0.0)
         headers = settings.headers() | dict(self.headers)
         if self.wait is not None:
             headers["prefer"] = f"wait={wait:.3f}"
         if self.body:
             headers["content-type"] = "application/json"
-        answer_within = max(min(max(settings.attempt_timeout, wait + WAY_BACK_SECONDS), left), 0.001)
+        answer_within = max(min(max(settings.attempt_timeout, wait + RETURN_TRIP_SECONDS), left), 0.001)
         connect_within = min(settings.connect_timeout, answer_within)
         return Request(self.method, url + self.path, headers, self.body, connect_within, answer_within, deadline)
 
@@ -134,7 +134,7 @@ _UNREADABLE = "/problems/storage-unreadable"
 _NO_WRITES = {"/problems/draining", "/problems/read-only", "/problems/too-many-incarnations"}
 _OK = (200, 202)
 _SERVER_ERROR = 500
-_PASSING = (408, 429)
+_TRANSIENT = (408, 429)
 
 
 def members_of(answer: Answer) -> Mapping[str, Any]:
@@ -152,14 +152,14 @@ def judge(answer: Answer, problem: errors.Problem, *, write: bool) -> Verdict:
     """Decide by an answer, and the problem that it would be."""
     if answer.status in _OK:
         return Verdict.DONE
-    if answer.status < _SERVER_ERROR and answer.status not in _PASSING:
+    if answer.status < _SERVER_ERROR and answer.status not in _TRANSIENT:
         return Verdict.REFUSED
     if isinstance(problem, errors.ContextNotReached) and not problem.obtainable:
         return Verdict.REFUSED
     # What has no type comes from something before the node.
-    is_told = problem.type.startswith("/problems/") and answer.status in _NOT_MADE and problem.type != _MAYBE_MADE
-    is_passing = answer.status in _PASSING or problem.type == _UNREADABLE
-    return Verdict.TRY_AGAIN if is_told or is_passing or not write else Verdict.UNKNOWN
+    is_not_made = problem.type.startswith("/problems/") and answer.status in _NOT_MADE and problem.type != _MAYBE_MADE
+    is_transient = answer.status in _TRANSIENT or problem.type == _UNREADABLE
+    return Verdict.TRY_AGAIN if is_not_made or is_transient or not write else Verdict.UNKNOWN
 
 
 def retry_after(answer: Answer) -> float:
@@ -177,7 +177,7 @@ def perform(settings: Settings, call: Call, home: str | None, deadline: float) -
             yield choice
             continue
         outcome = yield Send(call.request(settings, choice, deadline))
-        answer = _judged(settings, tries, call, choice, outcome)
+        answer = _handle_outcome(settings, tries, call, choice, outcome)
         if answer is not None:
             return choice, answer
     raise _unknown(tries, call) or tries.error()
@@ -186,7 +186,7 @@ def perform(settings: Settings, call: Call, home: str | None, deadline: float) -
 def ask_once(settings: Settings, call: Call, node: str, deadline: float) -> Program[Answer | None]:
     """Make a call to one node; returns nothing when that can't do it now."""
     outcome = yield Send(call.request(settings, node, deadline))
-    return _judged(settings, settings.tries(node, deadline, write=call.write is not None), call, node, outcome)
+    return _handle_outcome(settings, settings.tries(node, deadline, write=call.write is not None), call, node, outcome)
 
 
 def _unknown(tries: Tries, call: Call) -> errors.OutcomeUnknown | None:
@@ -195,7 +195,7 @@ def _unknown(tries: Tries, call: Call) -> errors.OutcomeUnknown | None:
     return errors.OutcomeUnknown(tries.pinned, call.write.idempotency_key, call.write.values, tries.reason())
 
 
-def _judged(settings: Settings, tries: Tries, call: Call, node: str, outcome: Outcome) -> Answer | None:
+def _handle_outcome(settings: Settings, tries: Tries, call: Call, node: str, outcome: Outcome) -> Answer | None:
     """Return an answer that is good, raise one that is final, and note anything else."""
     is_write = call.write is not None
     if isinstance(outcome, Failure):

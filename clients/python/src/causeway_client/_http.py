@@ -1,4 +1,4 @@
-"""What both shells need of httpx: clients made alike, requests, and what its errors mean."""
+"""What both clients need of httpx: clients made alike, requests, and what its errors mean."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from causeway_client._steps import Request
 
 # A node ends a connection on which nothing is asked for 30 seconds.
-KEEP_SECONDS = 20.0
+IDLE_TIMEOUT_SECONDS = 20.0
 
 
 def client_options(urls: Sequence[str], verify: bool | str | ssl.SSLContext) -> dict[str, Any]:  # noqa: FBT001
@@ -27,7 +27,7 @@ def client_options(urls: Sequence[str], verify: bool | str | ssl.SSLContext) -> 
     if not any(url.startswith("https:") for url in urls):
         # Reading the certificates that everybody trusts takes longer than all else that a client begins with.
         trusted = False
-    limits = httpx.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=KEEP_SECONDS)
+    limits = httpx.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=IDLE_TIMEOUT_SECONDS)
     return {"verify": trusted, "limits": limits, "trust_env": False, "http2": False, "follow_redirects": False}
 
 
@@ -40,8 +40,8 @@ def request_of(client: httpx.Client | httpx.AsyncClient, request: Request) -> ht
     )
 
 
-def wait_for_pieces(response: httpx.Response, seconds: float) -> None:
-    """Change how long each piece of a body may take: until now it was how long the head may."""
+def set_read_timeout(response: httpx.Response, seconds: float) -> None:
+    """Limit the wait for each chunk of the body. This replaces the limit that applied to the head."""
     response.request.extensions["timeout"]["read"] = seconds
 
 

@@ -15,8 +15,8 @@ Clock = Callable[[], float]
 
 FIRST_PAUSE_SECONDS = 0.05
 LONGEST_PAUSE_SECONDS = 2.0
-FIRST_AWAY_SECONDS = 1.0
-LONGEST_AWAY_SECONDS = 30.0
+FIRST_OUTAGE_SECONDS = 1.0
+LONGEST_OUTAGE_SECONDS = 30.0
 
 
 def _base(url: str) -> str:
@@ -51,7 +51,7 @@ class Nodes:
     def failed(self, url: str, now: float, at_least: float = 0.0, *, writes_only: bool = False) -> None:
         """Note that a node can't be used, for longer each time."""
         times = self._away.get((url, writes_only), (0.0, 0))[1]
-        away = min(FIRST_AWAY_SECONDS * 2.0 ** min(times, 10), LONGEST_AWAY_SECONDS)
+        away = min(FIRST_OUTAGE_SECONDS * 2.0 ** min(times, 10), LONGEST_OUTAGE_SECONDS)
         self._away[url, writes_only] = (now + max(away, at_least), times + 1)
 
     def works(self, url: str, *, write: bool) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from urllib.parse import urlencode
@@ -23,7 +23,7 @@ Merge: TypeAlias = Callable[[Sequence[str]], str | None]
 
 _CONTEXT = "causal-context"
 # Stands between the context that a session carries and those that it put off. No context has one.
-_BEHIND = "."
+_SEPARATOR = "."
 # The status of a write that fewer nodes have than were asked for.
 _NOT_ENOUGH = 202
 
@@ -52,11 +52,11 @@ class SessionCore:
     def defer_context(self) -> None:
         """Carry nothing, and put off what was carried."""
         if self._carried:
-            self.context = f"{_BEHIND}{self.context}"
+            self.context = f"{_SEPARATOR}{self.context}"
 
     @property
     def _carried(self) -> str:
-        return (self.context or "").partition(_BEHIND)[0]
+        return (self.context or "").partition(_SEPARATOR)[0]
 
     def read(
         self, keys: Iterable[str], timeout: float | None, *, binary: bool = False
@@ -107,7 +107,7 @@ class SessionCore:
             wait = self._wait(options.wait, needed=options.acks is not None)
             call = Call("DELETE", path, wait=wait, write=Write({}, ""))
             answer = yield from self._call(call, self.settings.deadline(options.timeout))
-            deleted, more = _parsed(answer, lambda body: (body["deleted"], body["more"]))
+            deleted, more = _from_json(answer, lambda body: (body["deleted"], body["more"]))
             count += deleted
             enough &= answer.status != _NOT_ENOUGH
         return Deleted(count, enough)
@@ -127,49 +127,51 @@ class SessionCore:
         written = yield from self._merge(siblings, merge, None, options, deadline)
         return written.value
 
-    def keys(self, prefix: str, after: str | None, timeout: float | None) -> Program[tuple[list[str], str | None]]:
-        """List keys: a page, and where the next one begins."""
-        path = _page("/keys", prefix, after, 1000)
+    def keys(self, prefix: str, timeout: float | None) -> Iterator[Program[list[str]]]:
+        """List keys."""
+        query = {"prefix": prefix or None, "limit": 1000}
+        return self._pages("/keys", query, lambda body: [entry["key"] for entry in body["keys"]], timeout)
 
-        def parse(body: Mapping[str, Any]) -> tuple[list[str], str | None]:
-            return [entry["key"] for entry in body["keys"]], body["next"]
+    def items(self, prefix: str, timeout: float | None) -> Iterator[Program[list[Item]]]:
+        """List keys with their newest values."""
+        query = {"prefix": prefix or None, "limit": 1000, "values": "true", "resolve": "newest"}
+        return self._pages("/keys", query, lambda body: list(map(_json.item, body["keys"])), timeout)
 
-        return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
+    def conflicts(self, prefix: str, timeout: float | None) -> Iterator[Program[list[Siblings]]]:
+        """List keys that have siblings, with them."""
+        return self._pages("/conflicts", {"prefix": prefix or None, "limit": 100}, _json.all_siblings, timeout)
 
-    def items(self, prefix: str, after: str | None, timeout: float | None) -> Program[tuple[list[Item], str | None]]:
-        """List keys with their newest values: a page, and where the next one begins."""
-        path = _page("/keys", prefix, after, 1000) + "&values=true&resolve=newest"
+    def elements(self, key: str, timeout: float | None) -> Iterator[Program[list[Element]]]:
+        """List the elements of a collection."""
+        query = {"key": key, "limit": 1000, "values": "base64"}
+        return self._pages("/elements", query, lambda body: list(map(_json.element, body["elements"])), timeout)
 
-        def parse(body: Mapping[str, Any]) -> tuple[list[Item], str | None]:
-            return [_json.item(entry) for entry in body["keys"]], body["next"]
+    def _pages(
+        self,
+        path: str,
+        query: Mapping[str, object],
+        parse: Callable[[Mapping[str, Any]], Result],
+        timeout: float | None,
+    ) -> Iterator[Program[Result]]:
+        """Yield a program for each page of a list. The caller must run each one before it takes the next."""
+        after: str | None = None
 
-        return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
+        def page() -> Program[Result]:
+            nonlocal after
+            target = _path(path, {**query, "after": after})
+            deadline = self.settings.deadline(timeout)
+            found, after = yield from self._fetch(target, None, lambda body: (parse(body), body["next"]), deadline)
+            return found
 
-    def conflicts(
-        self, prefix: str, after: str | None, timeout: float | None
-    ) -> Program[tuple[list[Siblings], str | None]]:
-        """List keys that have siblings, with them: a page, and where the next one begins."""
-        path = _page("/conflicts", prefix, after, 100)
-
-        def parse(body: Mapping[str, Any]) -> tuple[list[Siblings], str | None]:
-            return _json.all_siblings(body), body["next"]
-
-        return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
-
-    def elements(self, key: str, after: str | None, timeout: float | None) -> Program[tuple[list[Element], str | None]]:
-        """List the elements of a collection: a page, and where the next one begins."""
-        path = _path("/elements", {"key": key, "after": after, "limit": 1000, "values": "base64"})
-
-        def parse(body: Mapping[str, Any]) -> tuple[list[Element], str | None]:
-            return [_json.element(element) for element in body["elements"]], body["next"]
-
-        return (yield from self._ask(path, None, parse, self.settings.deadline(timeout)))
+        yield page()
+        while after is not None:
+            yield page()
 
     def _read(
         self, keys: Sequence[str], deadline: float, wait: float | None = None, *, binary: bool = False
     ) -> Program[list[Siblings[Any]]]:
         path = _path("/read", {"resolve": "all", "values": "base64" if binary else None})
-        return (yield from self._ask(path, {"keys": keys}, _json.all_siblings, deadline, wait))
+        return (yield from self._fetch(path, {"keys": keys}, _json.all_siblings, deadline, wait))
 
     def _read_to_merge(self, key: str, options: WriteOptions, deadline: float) -> Program[Siblings]:
         shown = yield from self._read([key], deadline, options.wait)
@@ -206,7 +208,7 @@ class SessionCore:
         path = _path("/set", {"acks": options.acks, "replaces": options.replaces})
         headers = {"idempotency-key": name}
         wait = self._wait(options.wait, needed=options.acks is not None)
-        call = Call("PATCH", path, headers, _dumped(fields), wait, Write(made, name, options.pinned))
+        call = Call("PATCH", path, headers, _to_json(fields), wait, Write(made, name, options.pinned))
         answer = yield from self._call(call, deadline)
 
         def parse(body: Mapping[str, Any]) -> Written[Value]:
@@ -221,9 +223,9 @@ class SessionCore:
                 expires_at=_json.expiry(answer.headers.get("causeway-expires")),
             )
 
-        return _parsed(answer, parse)
+        return _from_json(answer, parse)
 
-    def _ask(
+    def _fetch(
         self,
         path: str,
         body: Mapping[str, Any] | None,
@@ -231,29 +233,29 @@ class SessionCore:
         deadline: float,
         wait: float | None = None,
     ) -> Program[Result]:
-        method, dumped = ("GET", b"") if body is None else ("POST", _dumped(body))
+        method, dumped = ("GET", b"") if body is None else ("POST", _to_json(body))
         call = Call(method, path, {}, dumped, self._wait(wait, needed=False))
-        return _parsed((yield from self._call(call, deadline)), parse)
+        return _from_json((yield from self._call(call, deadline)), parse)
 
-    def _wait(self, wished: float | None, *, needed: bool) -> float | None:
+    def _wait(self, requested: float | None, *, needed: bool) -> float | None:
         """Tell how long a node may wait, when it may have to."""
-        wait = self.settings.wait if wished is None else wished
+        wait = self.settings.wait if requested is None else requested
         return wait if needed or self._carried else None
 
     def _call(self, call: Call, deadline: float) -> Program[Answer]:
         if self.context is not None:
             check_header("the context", self.context, "/problems/bad-context")
-        carried, *deferred = (self.context or "").split(_BEHIND)
+        carried, *deferred = (self.context or "").split(_SEPARATOR)
         asked = replace(call, headers={**call.headers, _CONTEXT: carried}) if carried else call
         self.home, answer = yield from perform(self.settings, asked, self.home, deadline)
         if call.write is None:
-            answer, deferred = yield from self._take_up(call, self.home, answer, deferred, deadline)
+            answer, deferred = yield from self._repeat_with_deferred(call, self.home, answer, deferred, deadline)
         if _CONTEXT not in answer.headers:
             raise errors.BadAnswer(f"the answer of {self.home} has no causal context")
-        self.context = _BEHIND.join([answer.headers[_CONTEXT], *deferred])
+        self.context = _SEPARATOR.join([answer.headers[_CONTEXT], *deferred])
         return answer
 
-    def _take_up(
+    def _repeat_with_deferred(
         self, call: Call, node: str, answer: Answer, deferred: Sequence[str], deadline: float
     ) -> Program[tuple[Answer, list[str]]]:
         """Read once more with each context that was put off; returns the last answer, and what the node still lacks.
@@ -280,16 +282,12 @@ def _path(path: str, query: Mapping[str, object]) -> str:
     return f"{path}?{chosen}" if chosen else path
 
 
-def _page(path: str, prefix: str, after: str | None, limit: int) -> str:
-    return _path(path, {"prefix": prefix or None, "after": after, "limit": limit})
-
-
-def _dumped(body: Mapping[str, Any]) -> bytes:
+def _to_json(body: Mapping[str, Any]) -> bytes:
     # What is not Unicode (half of a surrogate pair) is refused here.
     return json.dumps(body, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
 
 
-def _parsed(answer: Answer, parse: Callable[[Mapping[str, Any]], Result]) -> Result:
+def _from_json(answer: Answer, parse: Callable[[Mapping[str, Any]], Result]) -> Result:
     try:
         return parse(json.loads(answer.body))
     except (ValueError, KeyError, TypeError) as error:

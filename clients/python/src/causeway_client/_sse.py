@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from causeway_client._errors import BadAnswer
 
 # The largest write, with every byte of it escaped, and room to spare.
-MOST_BYTES = 256 << 20
+MAX_EVENT_BYTES = 256 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +37,8 @@ class EventParser:
             start = 0
             if event is not None:
                 events.append(event)
-        if len(self._buffer) > MOST_BYTES:
-            raise BadAnswer(f"an event of a watch has more than {MOST_BYTES} bytes")
+        if len(self._buffer) > MAX_EVENT_BYTES:
+            raise BadAnswer(f"an event of a watch has more than {MAX_EVENT_BYTES} bytes")
         return events
 
 

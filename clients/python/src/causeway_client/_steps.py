@@ -1,7 +1,7 @@
-"""What the core asks of the shells, and what they answer.
+"""The steps that the core asks for, and their outcomes.
 
 All that this package does is written once, as *programs*: generators that yield steps, get the outcome of each, and
-return a result. They decide on requests, retries and waits, and do no I/O. `_sync` and `_async` perform the steps.
+return a result. They decide on requests, retries and waits, and do no I/O. `_driver` performs the steps.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Receive:
 
 
 @dataclass(frozen=True, slots=True)
-class Tell:
+class Emit:
     """Hand an event to whoever watches."""
 
     event: Event
@@ -87,15 +87,15 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True)
-class Piece:
+class Chunk:
     """Bytes of an answer that was opened; none at its end."""
 
     data: bytes
 
 
-Outcome: TypeAlias = Answer | Failure | Piece | None
+Outcome: TypeAlias = Answer | Failure | Chunk | None
 
 Result = TypeVar("Result")
 
 Program: TypeAlias = Generator[Send | Pause, Outcome, Result]
-WatchProgram: TypeAlias = Generator[Open | Receive | Pause | Tell, Outcome, None]
+WatchProgram: TypeAlias = Generator[Open | Receive | Pause | Emit, Outcome, None]

@@ -1,4 +1,8 @@
-"""The client for threads: performs what the programs of the core ask for with `httpx.Client`."""
+"""The client for threads: its interface, and its I/O with `httpx.Client`.
+
+Both clients spell out their methods, so that type checkers, `help` and mocks see real signatures and real coroutine
+functions. The methods only pass their arguments on to the shared core.
+"""
 
 from __future__ import annotations
 
@@ -9,21 +13,20 @@ from typing import TYPE_CHECKING, Self
 
 import httpx
 
-from causeway_client import _http
+from causeway_client import _driver, _http
 from causeway_client._calls import Settings
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
-from causeway_client._steps import Answer, Failure, Open, Pause, Piece, Send, Tell
 from causeway_client._watches import WatchCore
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
     from types import TracebackType
 
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
-    from causeway_client._steps import Outcome, Program, Receive, Result, WatchProgram
+    from causeway_client._steps import Program, Request, Result
     from causeway_client._values import Deleted, Element, Event, Item, Siblings, Value, Written
 
 
@@ -83,33 +86,7 @@ class Client:
         self.close()
 
     def _run(self, program: Program[Result]) -> Result:
-        outcome: Outcome = None
-        while True:
-            try:
-                step = program.send(outcome)
-            except StopIteration as end:
-                result: Result = end.value
-                return result
-            outcome = self._perform(step)
-
-    def _perform(self, step: Send | Pause) -> Answer | Failure | None:
-        if isinstance(step, Pause):
-            time.sleep(step.seconds)
-            return None
-        response: httpx.Response | None = None
-        try:
-            response = self._http.send(_http.request_of(self._http, step.request), stream=True)
-            body = bytearray()
-            for piece in response.iter_raw():
-                body += piece
-                if self._settings.clock() > step.request.deadline:
-                    return _http.too_late()
-            return _http.answer_of(response, bytes(body))
-        except httpx.HTTPError as error:
-            return _http.failure_of(error)
-        finally:
-            if response is not None:
-                response.close()
+        return _complete(_driver.run(program, _Connection(self._http), self._settings.clock))
 
 
 class Session:
@@ -252,42 +229,26 @@ class Session:
 
     def keys(self, prefix: str = "", *, timeout: float | None = None) -> Iterator[str]:
         """List the keys that begin with `prefix`, in byte order; `timeout` is for each thousand of them."""
-        after: str | None = None
-        while True:
-            page, after = self._run(self._core.keys(prefix, after, timeout))
-            yield from page
-            if after is None:
-                return
+        for page in self._core.keys(prefix, timeout):
+            yield from self._run(page)
 
     def items(self, prefix: str = "", *, timeout: float | None = None) -> Iterator[Item]:
         """List the keys that begin with `prefix`, each with its newest value; each page is as of one instant."""
-        after: str | None = None
-        while True:
-            page, after = self._run(self._core.items(prefix, after, timeout))
-            yield from page
-            if after is None:
-                return
+        for page in self._core.items(prefix, timeout):
+            yield from self._run(page)
 
     def conflicts(self, prefix: str = "", *, timeout: float | None = None) -> Iterator[Siblings]:
         """List the keys that begin with `prefix` and have siblings, with them."""
-        after: str | None = None
-        while True:
-            page, after = self._run(self._core.conflicts(prefix, after, timeout))
-            yield from page
-            if after is None:
-                return
+        for page in self._core.conflicts(prefix, timeout):
+            yield from self._run(page)
 
     def elements(self, key: str, *, timeout: float | None = None) -> Iterator[Element]:
         """List the elements of a collection, those of a sorted set by score; nothing if the key has no value.
 
         Each page is as of one instant. Of concurrent collections of several types, it lists the newest.
         """
-        after: str | None = None
-        while True:
-            page, after = self._run(self._core.elements(key, after, timeout))
-            yield from page
-            if after is None:
-                return
+        for page in self._core.elements(key, timeout):
+            yield from self._run(page)
 
     def _run(self, program: Program[Result]) -> Result:
         with self._turn():
@@ -313,41 +274,24 @@ class Watch:
     """
 
     def __init__(self, client: Client, core: WatchCore) -> None:
-        self._client = client
-        self._core = core
-        self._program: WatchProgram | None = None
-        self._response: httpx.Response | None = None
-        self._pieces: Iterator[bytes] = iter(())
-        self._closed = False
+        self._driver = _driver.WatchDriver(core, _Connection(client._http))  # noqa: SLF001
 
     @property
     def cursor(self) -> str | None:
         """How far it has come; a watch that begins with it goes on from there."""
-        return self._core.cursor
+        return self._driver.core.cursor
 
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> Event:
-        if self._closed:
+        if self._driver.closed:
             raise StopIteration
-        if self._program is None:
-            self._program = self._core.run()
-        outcome: Outcome = None
-        try:
-            while True:
-                step = self._program.send(outcome)
-                if isinstance(step, Tell):
-                    return step.event
-                outcome = self._perform(step)
-        except BaseException:
-            self._break_off()
-            raise
+        return _complete(self._driver.next())
 
     def close(self) -> None:
         """End it."""
-        self._closed = True
-        self._break_off()
+        _complete(self._driver.close())
 
     def __enter__(self) -> Self:
         return self
@@ -357,31 +301,37 @@ class Watch:
     ) -> None:
         self.close()
 
-    def _break_off(self) -> None:
-        self._program = None
-        response, self._response, self._pieces = self._response, None, iter(())
+
+class _Connection:
+    """A `_driver.Connection` that blocks its thread, and never suspends."""
+
+    def __init__(self, http: httpx.Client) -> None:
+        self._http = http
+        self._response: httpx.Response | None = None
+        self._chunks: Iterator[bytes] = iter(())
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251
+
+    async def open(self, request: Request) -> httpx.Response:
+        self._response = self._http.send(_http.request_of(self._http, request), stream=True)
+        self._chunks = self._response.iter_raw()
+        return self._response
+
+    async def read(self) -> bytes:
+        return next(self._chunks, b"")
+
+    async def close(self) -> None:
+        response, self._response, self._chunks = self._response, None, iter(())
         if response is not None:
             response.close()
 
-    def _perform(self, step: Open | Receive | Pause) -> Outcome:
-        if isinstance(step, Pause):
-            time.sleep(step.seconds)
-            return None
-        try:
-            return self._open(step) if isinstance(step, Open) else self._receive(step)
-        except httpx.HTTPError as error:
-            return _http.failure_of(error)
 
-    def _open(self, step: Open) -> Answer:
-        if self._response is not None:
-            self._response.close()
-        http = self._client._http  # noqa: SLF001
-        self._response = http.send(_http.request_of(http, step.request), stream=True)
-        self._pieces = self._response.iter_raw()
-        body = b"" if self._response.is_success else b"".join(self._pieces)
-        return _http.answer_of(self._response, body)
-
-    def _receive(self, step: Receive) -> Piece:
-        if self._response is not None:
-            _http.wait_for_pieces(self._response, step.within)
-        return Piece(next(self._pieces, b""))
+def _complete(coroutine: Coroutine[None, None, Result]) -> Result:
+    """Run a coroutine that never suspends. This neither needs an event loop nor disturbs one that is running."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: Result = end.value
+        return result
+    raise AssertionError("a blocking connection has suspended")

@@ -18,7 +18,7 @@ from causeway_client import _errors as errors
 from causeway_client import _json
 from causeway_client._calls import Call, Settings, Verdict, judge, members_of, retry_after
 from causeway_client._sse import EventParser, RawEvent
-from causeway_client._steps import Answer, Failure, Open, Outcome, Pause, Piece, Receive, Request, Tell, WatchProgram
+from causeway_client._steps import Answer, Chunk, Emit, Failure, Open, Outcome, Pause, Receive, Request, WatchProgram
 from causeway_client._values import Event
 
 if TYPE_CHECKING:
@@ -29,8 +29,8 @@ BEGINNING = "0"
 _GONE = 410
 
 
-class Ended(Enum):
-    """How a node ended what it said."""
+class StreamEnd(Enum):
+    """How a stream of events ended."""
 
     RESET = auto()
     # The connection was cut, or the node said that it closes it.
@@ -39,7 +39,7 @@ class Ended(Enum):
     SILENT = auto()
 
 
-_Parts: TypeAlias = Generator[Open | Receive | Pause | Tell, Outcome, Ended]
+_StreamProgram: TypeAlias = Generator[Open | Receive | Pause | Emit, Outcome, StreamEnd]
 
 
 @dataclass(slots=True)
@@ -56,7 +56,7 @@ class WatchCore:
     node: str | None
     silence: float
     timeout: float
-    # Whether its start is still to be told.
+    # Whether its start is still to be reported.
     fresh: bool
     # The node that it was at last, where it also begins anew.
     home: str | None = None
@@ -105,9 +105,9 @@ class WatchCore:
                 self.settings.nodes.works(node, write=False)
                 self.home = node
                 ended = yield from self._events(node)
-                if ended is not Ended.SILENT:
+                if ended is not StreamEnd.SILENT:
                     tries = self._tries()
-                if ended is not Ended.RESET:
+                if ended is not StreamEnd.RESET:
                     # A pause keeps it from asking again and again.
                     tries.failed(node, Failure(sent=True, reason="the watch broke off"))
             elif isinstance(outcome, Answer) and outcome.status == _GONE:
@@ -120,9 +120,9 @@ class WatchCore:
 
     def _next(self, tries: Tries) -> str | Pause:
         """Choose who is asked: its own node, and after a while any."""
-        patient = self.settings.clock() < tries.deadline - self.timeout / 2
+        in_first_half = self.settings.clock() < tries.deadline - self.timeout / 2
         alone = len(self.settings.nodes.urls) == 1
-        tries.pinned = self.node if self.id is not None and (patient or alone) and self._is_known() else None
+        tries.pinned = self.node if self.id is not None and (in_first_half or alone) and self._is_known() else None
         choice = tries.next()
         if choice is None:
             raise tries.error()
@@ -157,46 +157,46 @@ class WatchCore:
         self.settings.nodes.failed(node, self.settings.clock(), later)
         tries.failed(node, problem, later)
 
-    def _reset(self) -> _Parts:
+    def _reset(self) -> _StreamProgram:
         """Say that what comes next does not go on from what came."""
         self.id = self.node = None
         self.fresh = True
-        yield Tell(Event("reset"))
-        return Ended.RESET
+        yield Emit(Event("reset"))
+        return StreamEnd.RESET
 
-    def _events(self, node: str) -> _Parts:
+    def _events(self, node: str) -> _StreamProgram:
         """Tell what a node says until it ends; returns how it ended."""
         if self.id is not None and self.node is not None and node != self.node:
             yield from self._reset()
-        ended = Ended.SILENT
+        ended = StreamEnd.SILENT
         parser = EventParser()
         while True:
             outcome = yield Receive(self.silence)
-            if not isinstance(outcome, Piece) or not outcome.data:
+            if not isinstance(outcome, Chunk) or not outcome.data:
                 return ended
             for raw in parser.feed(outcome.data):
-                ended = Ended.BROKEN
+                ended = StreamEnd.BROKEN
                 if raw.name == "reset":
                     return (yield from self._reset())
                 if raw.name == "closed":
                     return ended
-                event = self._taken(raw, node)
+                event = self._advance(raw, node)
                 if event is not None:
-                    yield Tell(event)
+                    yield Emit(event)
 
-    def _taken(self, raw: RawEvent, node: str) -> Event | None:
+    def _advance(self, raw: RawEvent, node: str) -> Event | None:
         """Go on to an event's cursor; returns what there is to tell of it."""
         try:
             members = json.loads(raw.data)
             if raw.name in ("start", "change", "cursor"):
                 if raw.id is None:
                     raise errors.BadAnswer(f"an event of {node} has no id")
-                told = _event(raw, members, f"{raw.id}@{node}")
+                event = _event(raw, members, f"{raw.id}@{node}")
                 self.id, self.node = raw.id, node
                 if raw.name != "start":
-                    return told
+                    return event
                 was_fresh, self.fresh = self.fresh, False
-                return told if was_fresh else None
+                return event if was_fresh else None
         except (ValueError, KeyError, TypeError) as error:
             raise errors.BadAnswer(f"an event of {node} is not as a node's: {error!r}") from error
         # Others may come with a later version.
