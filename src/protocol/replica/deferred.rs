@@ -8,13 +8,14 @@
 //! Nothing here is acknowledged, so losing it is safe.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use super::apply::{ApplyError, KeptBytes, OpBefore};
 use super::delivery::ReceivedOp;
-use super::effect::{Effect, KeyUpdate, Now, RequestId, Write};
+use super::effect::{KeyUpdate, RequestId, Write};
 use super::removal_scan::RemovalScan;
-use super::{KeyStates, Replica};
-use crate::causality::Dot;
+use super::{KeyStates, ReplicaOptions};
+use crate::causality::{Ancestry, Dot};
 use crate::types::Entry;
 
 #[derive(Debug)]
@@ -31,12 +32,28 @@ pub(super) struct DeferredWork {
     /// They take turns. At most one op of each origin is among them, because the next depends on it.
     tasks: VecDeque<(DeferredTask, Scans)>,
     /// The ops that only a peer's state can bring.
-    pub(super) oversized: BTreeSet<Dot>,
+    oversized: BTreeSet<Dot>,
 }
 
 impl DeferredWork {
     pub(super) fn push(&mut self, task: DeferredTask, scans: Scans) {
         self.tasks.push_back((task, scans));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<(DeferredTask, Scans)> {
+        self.tasks.pop_front()
+    }
+
+    pub(super) fn has_tasks(&self) -> bool {
+        !self.tasks.is_empty()
+    }
+
+    pub(super) fn note_oversized(&mut self, op: Dot) {
+        self.oversized.insert(op);
+    }
+
+    pub(super) fn has_oversized_op(&self) -> bool {
+        !self.oversized.is_empty()
     }
 
     pub(super) fn contains(&self, dot: Dot) -> bool {
@@ -62,78 +79,51 @@ impl DeferredWork {
     }
 }
 
-impl Replica {
-    /// Whether the replica needs an [`Input::Resume`](super::Input). Other inputs may come first.
-    pub fn has_deferred_work(&self) -> bool {
-        !self.deferred.tasks.is_empty() && !self.keeps_too_much()
-    }
-
-    /// Whether the ops of peers must wait for the next commit.
-    pub(super) fn keeps_too_much(&self) -> bool {
-        self.kept_bytes > self.options.max_kept_bytes
-    }
-
-    pub(super) fn resume(&mut self, now: Now, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
-        let Some((task, mut scans)) = self.deferred.tasks.pop_front() else { return };
-        match task {
-            DeferredTask::Op(received) if self.read_only || self.ancestry.covers(&self.staged, received.op.dot) => {}
-            // If a key can't be read, the op is dropped. It was not acknowledged, so it comes again.
-            DeferredTask::Op(received) => {
-                drop(self.deliver_scanned(received, scans, self.options.scan_slice_records, states, effects))
-            }
-            DeferredTask::Write(request, write) => match self.advance(&mut scans, states) {
-                Ok(true) => self.write(now, request, write, scans, states, effects),
-                Ok(false) => self.deferred.push(DeferredTask::Write(request, write), scans),
-                Err(error) => effects.push(Effect::Written { request, outcome: Err(error.into()) }),
-            },
+/// Returns a scan for each bulk removal of the entries: one of `earlier`, or a new one.
+pub(super) fn scans_for(entries: &[Entry], mut earlier: Scans, ancestry: &Arc<Ancestry>) -> Scans {
+    let mut scans = Vec::new();
+    // Usually the next one is then the last.
+    earlier.reverse();
+    for entry in entries {
+        for removal in &entry.removals {
+            scans.push(match earlier.iter().rposition(|scan| scan.key == entry.key && scan.mask.removal == *removal) {
+                Some(place) => earlier.remove(place),
+                None => RemovalScan::new(&entry.key, removal, ancestry),
+            });
         }
     }
+    scans
+}
 
-    /// Returns a scan for each bulk removal of the entries: one of `earlier`, or a new one.
-    pub(super) fn scans_for(&self, entries: &[Entry], mut earlier: Scans) -> Scans {
-        let mut scans = Vec::new();
-        // Usually the next one is then the last.
-        earlier.reverse();
-        for entry in entries {
-            for removal in &entry.removals {
-                scans.push(
-                    match earlier.iter().rposition(|scan| scan.key == entry.key && scan.mask.removal == *removal) {
-                        Some(place) => earlier.remove(place),
-                        None => RemovalScan::new(&entry.key, removal, &self.ancestry),
-                    },
-                );
-            }
+/// Reads one slice. Returns whether all scans are done.
+pub(super) fn advance_scans(
+    scans: &mut Scans,
+    records: &dyn KeyStates,
+    options: &ReplicaOptions,
+) -> Result<bool, ApplyError> {
+    let mut budget = options.scan_slice_records;
+    for scan in scans {
+        scan.advance(records, &mut budget)?;
+        KeptBytes::at_most(options.max_kept_bytes).check(scan)?;
+        if !scan.is_done() {
+            return Ok(false);
         }
-        scans
     }
+    Ok(true)
+}
 
-    /// Reads one slice. Returns whether all scans are done.
-    pub(super) fn advance(&self, scans: &mut Scans, states: &dyn KeyStates) -> Result<bool, ApplyError> {
-        let mut budget = self.options.scan_slice_records;
-        for scan in scans {
-            scan.advance(&self.overlay.over(states), &mut budget)?;
-            KeptBytes::at_most(self.options.max_kept_bytes).check(scan)?;
-            if !scan.is_done() {
-                return Ok(false);
-            }
+/// Hands the finished scans to the keys of their entries.
+pub(super) fn add_scans(
+    entries: &[Entry],
+    before: &mut OpBefore,
+    scans: Scans,
+    records: &dyn KeyStates,
+) -> Result<(), ApplyError> {
+    let mut scans = scans.into_iter();
+    for (entry, key) in entries.iter().zip(&mut before.keys) {
+        for scan in scans.by_ref().take(entry.removals.len()) {
+            key.add_scan(scan, records, &mut before.kept)?;
         }
-        Ok(true)
     }
-
-    /// Hands the finished scans to the keys of their entries.
-    pub(super) fn add_scans(
-        &self,
-        entries: &[Entry],
-        before: &mut OpBefore,
-        scans: Scans,
-        states: &dyn KeyStates,
-    ) -> Result<(), ApplyError> {
-        let mut scans = scans.into_iter();
-        for (entry, key) in entries.iter().zip(&mut before.keys) {
-            for scan in scans.by_ref().take(entry.removals.len()) {
-                key.add_scan(scan, &self.overlay.over(states), &mut before.kept)?;
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }

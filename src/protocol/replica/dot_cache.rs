@@ -10,7 +10,7 @@ use hashbrown::HashTable;
 use siphasher::sip128::SipHasher13;
 
 use super::Seed;
-use super::staging::SiblingDots;
+use super::staged_keys::SiblingDots;
 use crate::causality::{Dot, Incarnation, NodeId, Origin};
 use crate::types::{Expiry, Key, KeySummary, Siblings};
 

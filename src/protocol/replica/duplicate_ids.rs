@@ -15,7 +15,6 @@
 
 use std::collections::BTreeMap;
 
-use super::Replica;
 use super::effect::{Effect, MonoMs, Now};
 use super::message::{Echo, Statement};
 use crate::causality::{NodeId, WallMs};
@@ -28,8 +27,10 @@ pub const PROOF_MS: u64 = 30_000;
 const MAX_NODES: usize = 256;
 const MAX_PROCESSES: usize = 16;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct DuplicateIds {
+    node: NodeId,
+    boot: u64,
     processes: BTreeMap<NodeId, Vec<HeardProcess>>,
     claims: BTreeMap<NodeId, DuplicateId>,
 }
@@ -60,6 +61,15 @@ impl HeardProcess {
 }
 
 impl DuplicateIds {
+    pub(super) fn new(node: NodeId, boot: u64) -> Self {
+        Self { node, boot, processes: BTreeMap::new(), claims: BTreeMap::new() }
+    }
+
+    /// Whether a statement comes from another process with this node's id.
+    pub(super) fn is_duplicate(&self, statement: &Statement) -> bool {
+        statement.node == self.node && statement.boot != self.boot
+    }
+
     /// Records a push. `statements`: how many this node has made.
     fn hear(&mut self, now: MonoMs, sender: &Statement, echoed: u64, statements: u64) {
         if !self.processes.contains_key(&sender.node) && self.processes.len() == MAX_NODES {
@@ -107,16 +117,15 @@ impl DuplicateIds {
     pub(super) fn view(&self) -> BTreeMap<NodeId, WallMs> {
         self.claims.iter().map(|(node, claim)| (*node, claim.since)).collect()
     }
-}
 
-impl Replica {
     /// Records the process that pushed. If its node id is a duplicate, returns how many milliseconds ago the other process
     /// was last proven to be alive.
-    pub(super) fn record_run(
+    pub(super) fn note_push(
         &mut self,
         now: Now,
         sender: &Statement,
         echo: Option<Echo>,
+        statements: u64,
         effects: &mut Vec<Effect>,
     ) -> Option<u64> {
         let Statement { node, boot, .. } = *sender;
@@ -126,44 +135,44 @@ impl Replica {
         }
         // An echo of an earlier process of this node proves nothing.
         let echoed = echo.filter(|echo| echo.boot == self.boot).map_or(0, |echo| echo.number);
-        self.duplicate_ids.hear(now.mono, sender, echoed, self.statements);
-        if node == self.options.node {
+        self.hear(now.mono, sender, echoed, statements);
+        if node == self.node {
             // The sender echoed a statement of this process, so both were alive at once. The answer shows the sender its
             // own id.
-            let alive = self.duplicate_ids.alive(node, boot);
-            alive.into_iter().for_each(|alive| self.claim_duplicate_id(now, node, alive, effects));
+            let alive = self.alive(node, boot);
+            alive.into_iter().for_each(|alive| self.claim(now, node, alive, effects));
             return None;
         }
-        let other = self.duplicate_ids.other_of(node, boot)?;
-        let own = self.duplicate_ids.alive(node, boot)?;
-        self.claim_duplicate_id(now, node, other.min(own), effects);
+        let other = self.other_of(node, boot)?;
+        let own = self.alive(node, boot)?;
+        self.claim(now, node, other.min(own), effects);
         Some(now.mono.since(other)).filter(|age_ms| *age_ms < PROOF_MS)
     }
 
     /// An unexpected node answered a push of this node. If it has this node's id, it is another process.
-    pub(super) fn answered_by_own_id(&mut self, now: Now, answering: &Statement, effects: &mut Vec<Effect>) {
-        if answering.node == self.options.node && answering.boot != self.boot {
-            self.claim_duplicate_id(now, self.options.node, now.mono, effects);
+    pub(super) fn note_unexpected_answer(&mut self, now: Now, answering: &Statement, effects: &mut Vec<Effect>) {
+        if self.is_duplicate(answering) {
+            self.claim(now, self.node, now.mono, effects);
         }
     }
 
     /// A peer reported how long ago another process with this node's id was last proven to be alive.
-    pub(super) fn duplicate_id_reported(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
+    pub(super) fn note_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
         // The age lacks the answer's travel time, so a slow answer makes a proof look newer. An old proof may only extend
         // a claim: it would otherwise restart the one that has just ended.
-        let has_claim = self.duplicate_ids.claims.contains_key(&self.options.node);
+        let has_claim = self.claims.contains_key(&self.node);
         let max_age_ms = if has_claim { PROOF_MS } else { PROOF_MS / 2 };
         if age_ms < max_age_ms {
-            self.claim_duplicate_id(now, self.options.node, proven, effects);
+            self.claim(now, self.node, proven, effects);
         }
     }
 
-    fn claim_duplicate_id(&mut self, now: Now, node: NodeId, proven: MonoMs, effects: &mut Vec<Effect>) {
+    fn claim(&mut self, now: Now, node: NodeId, proven: MonoMs, effects: &mut Vec<Effect>) {
         if now.mono.since(proven) >= PROOF_MS {
             return;
         }
-        let claim = self.duplicate_ids.claims.entry(node).or_insert_with(|| {
+        let claim = self.claims.entry(node).or_insert_with(|| {
             effects.push(Effect::DuplicateId { node, seen: true });
             DuplicateId { since: now.wall, proven }
         });
@@ -171,8 +180,8 @@ impl Replica {
     }
 
     /// Ends claims without a recent proof.
-    pub(super) fn expire_duplicate_ids(&mut self, now: MonoMs, effects: &mut Vec<Effect>) {
-        self.duplicate_ids.claims.retain(|node, claim| {
+    pub(super) fn expire(&mut self, now: MonoMs, effects: &mut Vec<Effect>) {
+        self.claims.retain(|node, claim| {
             let holds = now.since(claim.proven) < PROOF_MS;
             if !holds {
                 effects.push(Effect::DuplicateId { node: *node, seen: false });

@@ -12,8 +12,7 @@ use super::protocol::Protocol;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, MinProtocol, Name, NameRange, Number, RemovalMask,
-    Siblings,
+    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, Name, NameRange, Number, RemovalMask, Siblings,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -176,12 +175,6 @@ impl Write {
     pub fn size(&self) -> usize {
         let changes = self.entries.iter().map(|(key, change)| key.len() + change.size());
         changes.chain(self.messages.iter().map(Message::size)).sum()
-    }
-
-    /// Returns the oldest version of the protocol in which the write can be made.
-    pub fn min_protocol(&self) -> MinProtocol {
-        let of_messages = if self.messages.is_empty() { MinProtocol::V1 } else { MinProtocol::V4 };
-        self.entries.iter().map(|(_, change)| change.min_protocol()).fold(of_messages, MinProtocol::max)
     }
 
     pub fn only_removes(&self) -> bool {

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::Replica;
-use super::effect::{AcceptedWrite, Effect, IdempotentRequest, MonoMs, Now, RequestId, WriteError, WriteResults};
+use super::effect::{AcceptedWrite, Effect, MonoMs, Now, RequestId, Write, WriteError, WriteResults};
+use super::log::LogState;
 use super::op::Op;
 use crate::causality::{Dot, Hlc};
 use crate::types::{Change, ExpiryChange, Key, Ttl};
@@ -158,33 +158,32 @@ impl IdempotencyCache {
             self.weight -= self.entries.remove(&key).map_or(0, |cached| cached.weight());
         }
     }
-}
 
-impl Replica {
     /// Answers a write whose key is cached, as soon as the cached op is durable. Returns whether the key is cached.
     pub(super) fn repeat(
         &mut self,
         now: Now,
         request: RequestId,
-        once: &IdempotentRequest,
-        entries: &[(Key, Change)],
+        write: &Write,
+        log: &LogState,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let Some(IdempotencyEntry { dot, position, hash, results }) = self.idempotency.find(now, &once.key) else {
+        let Some(once) = &write.once else { return false };
+        let Some(IdempotencyEntry { dot, position, hash, results }) = self.find(now, &once.key) else {
             return false;
         };
-        let outcome = if request_hash(entries) == hash {
+        let outcome = if request_hash(&write.entries) == hash {
             // Not the state's vector: it may include writes of others that this client never saw.
-            let context = once.context.clone().after_write(dot, &self.ancestry);
+            let context = once.context.clone().after_write(dot, log.ancestry());
             Ok(AcceptedWrite { dot, context, replayed: true, results })
         } else {
             Err(WriteError::KeyReused { dot })
         };
-        if position <= self.durable {
+        if position <= log.applied().position {
             effects.push(Effect::Written { request, outcome });
         } else {
-            self.idempotency.waiting.push(WaitingRepeat { position, request, outcome });
-            if self.read_only {
+            self.waiting.push(WaitingRepeat { position, request, outcome });
+            if log.is_read_only() {
                 self.fail_repeats(effects);
             }
         }
@@ -192,15 +191,14 @@ impl Replica {
     }
 
     /// Answers the repeated requests whose ops are durable now.
-    pub(super) fn answer_repeats(&mut self, effects: &mut Vec<Effect>) {
-        let durable = self.durable;
-        let ready = self.idempotency.waiting.extract_if(.., |waiting| waiting.position <= durable);
+    pub(super) fn answer_repeats(&mut self, durable: u64, effects: &mut Vec<Effect>) {
+        let ready = self.waiting.extract_if(.., |waiting| waiting.position <= durable);
         effects.extend(ready.map(|WaitingRepeat { request, outcome, .. }| Effect::Written { request, outcome }));
     }
 
     /// Answers all waiting requests: the outcome of their ops is unknown.
     pub(super) fn fail_repeats(&mut self, effects: &mut Vec<Effect>) {
-        for WaitingRepeat { request, outcome, .. } in std::mem::take(&mut self.idempotency.waiting) {
+        for WaitingRepeat { request, outcome, .. } in std::mem::take(&mut self.waiting) {
             let outcome = outcome.and(Err(WriteError::OutcomeUnknown));
             effects.push(Effect::Written { request, outcome });
         }

@@ -12,11 +12,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
+use super::log::LogState;
 use super::message::{Echo, Push, Statement};
 use super::peer_progress::{self, PeerProgress};
+use super::removal::PeerHorizon;
 use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
-use super::{Replica, ReplicaOptions, TICK_MS};
-use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector, WallMs};
+use super::{ReplicaOptions, TICK_MS};
+use crate::causality::{Ancestry, Dot, NodeId, Origin, WallMs};
 
 /// The longest and the first pause between attempts to reach a peer.
 const MAX_RETRY_MS: u64 = 400;
@@ -36,12 +38,22 @@ const MAX_FORWARD_STAGGER_MS: u64 = 1_000;
 /// How many earlier boots of a peer are remembered, to recognize their late statements.
 const MAX_OLD_BOOTS: usize = 8;
 
+/// The links to all configured peers.
+#[derive(Debug)]
+pub(super) struct Links {
+    links: Vec<Link>,
+    options: ReplicaOptions,
+    /// The time of the last [`Input::Hurry`](super::Input).
+    hurried: Option<MonoMs>,
+}
+
 #[derive(Debug, Default)]
-pub(super) struct Link {
+struct Link {
     node: Option<NodeId>,
     /// Whether the id is configured. If not, `node` is the id that the address answered with first.
     configured: bool,
     progress: Option<PeerProgress>,
+    horizon: PeerHorizon,
     old_boots: VecDeque<u64>,
     /// Ops that the peer took but its newest statement does not include.
     sent: BTreeMap<Origin, SentOps>,
@@ -50,10 +62,10 @@ pub(super) struct Link {
     is_asked: bool,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
-    pub(super) refusals: u32,
+    refusals: u32,
     retry_at: MonoMs,
     /// The earliest time to offer this node's state.
-    pub(super) state_at: MonoMs,
+    state_at: MonoMs,
     /// Whether the last thing sent to the peer, digests aside, was a chunk of this node's state.
     in_state_transfer: bool,
     /// When something was last sent.
@@ -98,15 +110,7 @@ enum LinkAction {
 }
 
 impl Link {
-    pub(super) fn new(node: Option<NodeId>) -> Self {
-        Self { node, configured: node.is_some(), ..Self::default() }
-    }
-
-    pub(super) fn node(&self) -> Option<NodeId> {
-        self.node
-    }
-
-    pub(super) fn view(&self) -> LinkView {
+    fn view(&self) -> LinkView {
         let progress = self.progress.as_ref();
         LinkView {
             node: self.node,
@@ -119,8 +123,10 @@ impl Link {
         }
     }
 
-    fn lacks(&mut self, applied: &VersionVector, ancestry: &Arc<Ancestry>) -> Arc<[OpRange]> {
-        self.progress.as_mut().map_or_else(Default::default, |progress| progress.lacks(applied, ancestry))
+    fn lacks(&mut self, log: &LogState) -> Arc<[OpRange]> {
+        self.progress
+            .as_mut()
+            .map_or_else(Default::default, |progress| progress.lacks(&log.applied().vector, log.ancestry()))
     }
 
     /// Whether `statement` is newer than the known one. A statement of an earlier boot counts only in an answer,
@@ -208,7 +214,7 @@ impl Link {
     }
 
     /// Returns when the link needs a tick. Only the spacing of pushes needs an exact one.
-    pub(super) fn due(&self) -> Option<MonoMs> {
+    fn due(&self) -> Option<MonoMs> {
         let is_spaced = !self.window.is_empty() || self.window.held_until() == Some(self.due);
         let step_ms = if is_spaced { 1 } else { TICK_MS };
         (self.due < NEVER).then(|| MonoMs(self.due.0.next_multiple_of(step_ms)))
@@ -243,9 +249,37 @@ impl Link {
     }
 }
 
-impl Replica {
+impl Links {
+    pub(super) fn new(options: ReplicaOptions) -> Self {
+        let link = |node: &Option<NodeId>| Link { node: *node, configured: node.is_some(), ..Link::default() };
+        Self { links: options.peers.iter().map(link).collect(), options, hurried: None }
+    }
+
+    pub(super) fn nodes(&self) -> impl Iterator<Item = Option<NodeId>> {
+        self.links.iter().map(|link| link.node)
+    }
+
+    pub(super) fn views(&self) -> Vec<LinkView> {
+        self.links.iter().map(Link::view).collect()
+    }
+
+    pub(super) fn due(&self) -> Option<MonoMs> {
+        self.links.iter().filter_map(Link::due).min()
+    }
+
+    pub(super) fn horizons(&self) -> impl ExactSizeIterator<Item = &PeerHorizon> {
+        self.links.iter().map(|link| &link.horizon)
+    }
+
+    /// Ends the [deadlock of full disks](super::removal), if all peers that answer are full.
+    pub(super) fn pass_full_peers(&mut self) {
+        if self.links.iter().all(|link| link.horizon.was_full() || link.away.is_some()) {
+            self.links.iter_mut().for_each(|link| link.horizon.pass_if_full());
+        }
+    }
+
     /// Notes that ops of these origins are visible now and may have to be sent.
-    pub(super) fn make_links_due(&mut self, applied: &BTreeSet<Origin>) {
+    pub(super) fn make_due_for(&mut self, applied: &BTreeSet<Origin>) {
         let own = applied.iter().any(|origin| origin.node == self.options.node);
         for link in &mut self.links {
             if own || applied.iter().any(|origin| link.forward.contains(origin)) {
@@ -255,43 +289,54 @@ impl Replica {
     }
 
     /// Makes all links due, so that the replica decides again what to send.
-    pub(super) fn make_all_links_due(&mut self) {
+    pub(super) fn make_all_due(&mut self) {
         self.links.iter_mut().for_each(Link::make_due);
     }
 
     pub(super) fn note_round_trip(&mut self, id: LinkId, took_ms: u64) {
-        let Some(link) = self.links.get_mut(id.0) else { return };
+        let link = &mut self.links[id.0];
         link.window.add_sample(took_ms);
         link.make_due();
     }
 
     pub(super) fn ask(&mut self, id: LinkId) {
-        let Some(link) = self.links.get_mut(id.0) else { return };
+        let link = &mut self.links[id.0];
         link.is_asked = true;
         link.make_due();
     }
 
     pub(super) fn hurry(&mut self, now: MonoMs) {
         self.hurried = Some(now);
-        self.make_all_links_due();
+        self.make_all_due();
     }
 
     /// Sends every peer what it should get now. Runs after every input, so links that are not due must cost next to
-    /// nothing.
-    pub(super) fn offer_all(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    /// nothing. `is_damaged`: a node whose own keys are damaged can't send its state.
+    pub(super) fn offer_all(
+        &mut self,
+        now: MonoMs,
+        log: &LogState,
+        is_damaged: bool,
+        mut statement: impl FnMut() -> Statement,
+        effects: &mut Vec<Effect>,
+    ) {
         for index in 0..self.links.len() {
             let id = LinkId(index);
-            while self.links[index].due <= now.mono {
-                self.offer(id, now, effects);
+            while self.links[index].due <= now {
+                match self.next(id, now, log, is_damaged) {
+                    LinkAction::Send(ops) => effects.push(self.send(id, now, ops, false, statement())),
+                    LinkAction::State(ops) => effects.push(self.send(id, now, ops, true, statement())),
+                    LinkAction::Wait(until) => self.links[index].due = until,
+                }
             }
             if cfg!(debug_assertions) {
-                let next = self.next(id, now.mono);
+                let next = self.next(id, now, log, is_damaged);
                 assert!(matches!(next, LinkAction::Wait(_)), "not found due: {:?}", self.links[index]);
             }
         }
     }
 
-    fn next(&mut self, id: LinkId, now: MonoMs) -> LinkAction {
+    fn next(&mut self, id: LinkId, now: MonoMs, log: &LogState, is_damaged: bool) -> LinkAction {
         let link = &mut self.links[id.0];
         let Some(opens_at) = link.window.opens_at(self.options.max_in_flight) else { return LinkAction::Wait(NEVER) };
         if now < link.retry_at {
@@ -304,16 +349,15 @@ impl Replica {
         {
             return LinkAction::Wait(beat);
         }
-        let lacks = link.lacks(&self.applied, &self.ancestry);
+        let lacks = link.lacks(log);
         let link = &self.links[id.0];
         let wanted = link.wanted(&lacks, self.options.node);
         if link.failures > 0 {
             return LinkAction::Send(link.unsent(wanted));
         }
         let digest_at = self.digest_at(link);
-        // A node whose own keys are damaged can't send its state.
-        let state_at = if link.supports_state_transfer() && !self.wants_state { link.state_at } else { NEVER };
-        let is_trimmed = peer_progress::is_trimmed(&wanted, &self.floor, &self.ancestry);
+        let state_at = if link.supports_state_transfer() && !is_damaged { link.state_at } else { NEVER };
+        let is_trimmed = peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry());
         let needs_state = is_trimmed || link.wants_state();
         if !link.window.is_empty() {
             // A chunk travels alone.
@@ -349,16 +393,7 @@ impl Replica {
         MonoMs(last_sent.0 + interval_ms * answering.max(share) as u64 / share as u64)
     }
 
-    fn offer(&mut self, id: LinkId, now: Now, effects: &mut Vec<Effect>) {
-        let (ops, state) = match self.next(id, now.mono) {
-            LinkAction::Send(ops) => (ops, false),
-            LinkAction::State(ops) => (ops, true),
-            LinkAction::Wait(until) => {
-                self.links[id.0].due = until;
-                return;
-            }
-        };
-        let sender = self.statement();
+    fn send(&mut self, id: LinkId, now: MonoMs, ops: Vec<OpRange>, state: bool, sender: Statement) -> Effect {
         let link = &mut self.links[id.0];
         let probe = link.failures > 0 || (ops.is_empty() && !state);
         let payload = match (state, probe) {
@@ -366,69 +401,13 @@ impl Replica {
             (false, true) => PushPayload::Digest,
             (false, false) => PushPayload::Ops,
         };
-        link.window.send(now.mono, payload, ops.clone(), link.failures);
+        link.window.send(now, payload, ops.clone(), link.failures);
         link.is_asked = false;
         link.in_state_transfer = state || (link.in_state_transfer && probe);
-        link.last_sent = Some(now.mono);
+        link.last_sent = Some(now);
         let push =
             Push { cluster: self.options.cluster.clone(), to: link.node, sender, ops: Vec::new(), echo: link.echo };
-        effects.push(Effect::Send(SendOrder { link: id, push, ops, probe, state }));
-    }
-
-    /// Takes the statement of a peer's own push. If the peer did not answer recently, the next attempt is made at once.
-    pub(super) fn heard_from(&mut self, now: Now, statement: Statement, effects: &mut Vec<Effect>) {
-        let Some(index) = self.links.iter().position(|link| link.node == Some(statement.node)) else { return };
-        let link = &mut self.links[index];
-        link.make_due();
-        if link.failures > 0 {
-            link.retry_at = now.mono;
-        }
-        if let Some(wall) = statement.clock.filter(|_| link.is_newer(&statement, false)) {
-            self.cluster_clock.read_push(LinkId(index), wall, now.mono);
-        }
-        self.learn(now, LinkId(index), statement, None, effects);
-    }
-
-    /// Takes a peer's statement and reports which of this node's ops it acknowledges. `implied` is set only for an
-    /// answer.
-    fn learn(
-        &mut self,
-        now: Now,
-        id: LinkId,
-        statement: Statement,
-        implied: Option<Vec<Dot>>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let stagger_ms = self.forward_stagger_ms(statement.node);
-        let ReplicaOptions { node: own, forward_after_ms, .. } = self.options;
-        let link = &mut self.links[id.0];
-        link.heard = Some(now.wall);
-        if !link.is_newer(&statement, implied.is_some()) {
-            return;
-        }
-        let before = link.lacks(&self.applied, &self.ancestry);
-        let peer = statement.node;
-        link.replace_progress(statement, implied, &self.ancestry);
-        let lacks = link.lacks(&self.applied, &self.ancestry);
-        link.note_lags(now.mono, &lacks, own, forward_after_ms + stagger_ms);
-        let is_clear = |progress: &PeerProgress| progress.unclear(&self.applied, &self.ancestry).is_empty();
-        link.stuck = !link.progress.as_ref().is_none_or(is_clear)
-            || lacks.iter().any(|range| !peer_progress::has_progressed(range, &before));
-        let owned = before.iter().filter(|range| range.origin.node == own);
-        let ops: Vec<OpRange> = owned.filter_map(|range| peer_progress::acknowledged_part(range, &lacks)).collect();
-        if !ops.is_empty() {
-            let by_state =
-                self.links[id.0].in_state_transfer && peer_progress::is_trimmed(&ops, &self.floor, &self.ancestry);
-            effects.push(Effect::Acknowledged { peer, ops, by_state });
-        }
-    }
-
-    /// Returns this node's extra delay before it forwards to `peer`. It grows with the node's id.
-    fn forward_stagger_ms(&self, peer: NodeId) -> u64 {
-        let own = self.options.node;
-        let before = self.links.iter().filter_map(|link| link.node).filter(|node| *node != peer && *node < own).count();
-        // One of the other nodes is the origin itself, which does not forward.
-        (before.saturating_sub(1) as u64 * FORWARD_STAGGER_MS).min(MAX_FORWARD_STAGGER_MS)
+        Effect::Send(SendOrder { link: id, push, ops, probe, state })
     }
 }
 

@@ -11,10 +11,11 @@
 //! to storage. One commit makes everything appended so far durable, together with a [`Checkpoint`]. On
 //! [`Input::Persisted`] the replica *applies* the op: it acknowledges the op, and sends it to peers. So there are
 //! two version vectors. `staged` decides which ops of peers can be staged next, and what a new write depends on.
-//! Views and statements show only `applied`, so they never include an op that is not durable. (See [`staging`].)
+//! Views and statements show only `applied`, so they never include an op that is not durable. (See [`log`] and
+//! [`staging`].)
 //!
 //! A *key state* is the set of a key's [`Siblings`](crate::types::Siblings). The store holds the key states. The replica reads them through
-//! [`KeyStates`] and keeps only those that are staged but not yet persisted, and a [`dot_cache`].
+//! [`KeyStates`] and keeps only those that are staged but not yet persisted, and a [`dot_cache`] ([`staged_keys`]).
 //!
 //! # Causal delivery
 //!
@@ -79,7 +80,7 @@
 //! A node also opens an incarnation after it has received ops with its own node id that it did not have. This happens
 //! if it was restored from an older copy, or if another process uses a copy of its volume.
 //!
-//! The first op of an incarnation names the node's earlier incarnations as its parents; see [`Ancestry`]. Every node
+//! The first op of an incarnation names the node's earlier incarnations as its parents; see [`own_ops`]. Every node
 //! remembers incarnations for ever, so each node limits how many it opens. At that limit, it refuses writes of clients
 //! but still accepts ops of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
 
@@ -93,23 +94,28 @@ mod duplicate_ids;
 mod effect;
 mod idempotency;
 mod link;
+mod log;
 mod lost_updates;
 mod members;
 mod message;
 mod op;
 mod overlay;
+mod own_ops;
 mod peer_progress;
 mod protocol;
 mod receive;
 mod removal;
 mod removal_scan;
+mod staged_keys;
 mod staging;
 mod state_transfer;
+mod statements;
+mod statistics;
 mod two_primaries;
 mod window;
 mod write;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use apply::{ApplyError, KeptBytes, KeyBefore};
@@ -117,8 +123,6 @@ use cluster_clock::ClusterClock;
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 use deferred::{DeferredWork, Scans};
 use delivery::DeliveryBuffer;
-use dot_cache::DotCache;
-use double_pops::DoublePops;
 use duplicate_ids::DuplicateIds;
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
@@ -128,26 +132,26 @@ pub use effect::{
 };
 use idempotency::IdempotencyCache;
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
-use link::Link;
+use link::Links;
+use log::LogState;
+use members::UnknownMembers;
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Op, Publication, RequestRecord, TraceContext};
-use overlay::Overlay;
 pub use overlay::{StagedRecords, StagedState};
-pub use protocol::Protocol;
+use own_ops::OwnOps;
+pub use protocol::{COMMON_OP_BYTES, Protocol};
 use receive::PendingAnswer;
 pub use removal::DiskShortage;
-use removal::PeerHorizon;
-use staging::Staged;
+use staged_keys::StagedKeys;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, PeerState, StateMerge};
-use two_primaries::OrderedOps;
+use statements::OwnStatements;
+use statistics::ReplicaStatistics;
 pub use two_primaries::TwoPrimaries;
 pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
-use crate::causality::{
-    Ancestry, Dot, HybridClock, Incarnation, MAX_INCARNATIONS, NodeId, Origin, VersionVector, WallMs,
-};
+use crate::causality::{Dot, Incarnation, MAX_INCARNATIONS, NodeId, WallMs};
+use crate::types::{Horizon, MinProtocol, RemovalBudgets};
 pub use crate::types::{KeyStates, Unreadable};
-use crate::types::{MinProtocol, RemovalBudgets};
 
 /// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
 /// the same time.
@@ -155,9 +159,6 @@ pub const TICK_MS: u64 = 25;
 
 /// The links of a node share so many messages in flight, because each needs a connection.
 const MAX_IN_FLIGHT_OF_NODE: usize = 128;
-
-/// Every node takes an op of this size, in all releases and with all settings.
-pub const COMMON_OP_BYTES: usize = 63 << 20;
 
 /// The identity and the limits of a replica.
 #[derive(Clone, Debug)]
@@ -239,63 +240,24 @@ pub struct Seed {
 #[derive(Debug)]
 pub struct Replica {
     options: ReplicaOptions,
-    boot: u64,
-    /// The number of statements made in this boot.
-    statements: u64,
-    random: SplitMix64,
-    clock: HybridClock,
-    cluster_clock: ClusterClock,
     /// The time of the last input.
     now: Now,
-    /// The current incarnation; `None` before the first write after a start.
-    origin: Option<Origin>,
-    /// Entries of other nodes that changed since this origin's last op. They become the next op's dependencies.
-    changed: BTreeMap<Origin, u64>,
-    /// All ops that have a position in the log.
-    staged: VersionVector,
-    /// All ops that are durable and visible; never ahead of `staged`.
-    applied: VersionVector,
-    ancestry: Arc<Ancestry>,
-    /// The ops that the log no longer contains.
-    floor: VersionVector,
-    installations: u64,
-    /// The positions of the last staged op and of the last durable op.
-    position: u64,
-    durable: u64,
-    staged_totals: Totals,
-    applied_totals: Totals,
-    overlay: Overlay,
-    dot_cache: DotCache,
-    pending: VecDeque<Staged>,
-    answers: VecDeque<PendingAnswer>,
-    buffer: DeliveryBuffer,
-    deferred: DeferredWork,
-    /// The memory for the values that the staged ops [keep](apply).
-    kept_bytes: usize,
-    links: Vec<Link>,
-    /// The time of the last [`Input::Hurry`].
-    hurried: Option<MonoMs>,
-    /// One for each link.
-    horizons: Vec<PeerHorizon>,
-    /// Nodes of this cluster that pushed but are not configured here, and when each was last heard.
-    unknown: BTreeMap<NodeId, WallMs>,
-    idempotency: IdempotencyCache,
-    duplicate_ids: DuplicateIds,
+    cluster_clock: ClusterClock,
+    random: SplitMix64,
+    log: LogState,
+    keys: StagedKeys,
+    own: OwnOps,
     /// The newest protocol that all peers speak.
     writable: MinProtocol,
-    read_only: bool,
-    /// Whether stored keys are damaged, so that this node needs a peer's state.
-    wants_state: bool,
-    disk_shortage: DiskShortage,
-    received_ops: u64,
-    redundant_ops: u64,
-    received_pushes: u64,
-    expired_keys: u64,
-    late_messages: u64,
-    late_entries: u64,
-    lost_updates: u64,
-    pops: DoublePops,
-    ordered_ops: OrderedOps,
+    idempotency: IdempotencyCache,
+    buffer: DeliveryBuffer,
+    deferred: DeferredWork,
+    answers: VecDeque<PendingAnswer>,
+    statements: OwnStatements,
+    links: Links,
+    unknown_members: UnknownMembers,
+    duplicate_ids: DuplicateIds,
+    statistics: ReplicaStatistics,
 }
 
 impl Replica {
@@ -303,49 +265,22 @@ impl Replica {
     pub fn new(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> Self {
         let Recovered { checkpoint, ancestry, keyed, floor } = recovered;
         Self {
-            boot: seed.boot,
-            statements: 0,
-            random: SplitMix64(seed.random),
-            clock: HybridClock::resume(checkpoint.hlc),
-            cluster_clock: ClusterClock::new(options.peers.len()),
             now: Now::default(),
-            origin: None,
-            changed: BTreeMap::new(),
-            staged: checkpoint.vector.clone(),
-            applied: checkpoint.vector,
-            ancestry: Arc::new(ancestry),
-            floor,
-            installations: 0,
-            position: checkpoint.position,
-            durable: checkpoint.position,
-            staged_totals: checkpoint.totals,
-            applied_totals: checkpoint.totals,
-            overlay: Overlay::new(seed.boot),
-            dot_cache: DotCache::new(options.dot_cache_bytes, seed),
-            pending: VecDeque::new(),
-            answers: VecDeque::new(),
+            cluster_clock: ClusterClock::new(options.peers.len()),
+            random: SplitMix64(seed.random),
+            own: OwnOps::new(options.node, options.max_incarnations, checkpoint.hlc),
+            log: LogState::new(checkpoint, ancestry, floor),
+            keys: StagedKeys::new(options.dot_cache_bytes, seed),
+            writable: protocol::NEWEST_FORMS,
+            idempotency: IdempotencyCache::new(keyed),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
             deferred: DeferredWork::default(),
-            kept_bytes: 0,
-            links: options.peers.iter().map(|node| Link::new(*node)).collect(),
-            hurried: None,
-            horizons: vec![PeerHorizon::default(); options.peers.len()],
-            unknown: BTreeMap::new(),
-            idempotency: IdempotencyCache::new(keyed),
-            duplicate_ids: DuplicateIds::default(),
-            writable: MinProtocol::V5,
-            read_only: false,
-            wants_state: false,
-            disk_shortage: DiskShortage::Nothing,
-            received_ops: 0,
-            redundant_ops: 0,
-            received_pushes: 0,
-            expired_keys: 0,
-            late_messages: 0,
-            late_entries: 0,
-            lost_updates: 0,
-            pops: DoublePops::default(),
-            ordered_ops: OrderedOps::default(),
+            answers: VecDeque::new(),
+            statements: OwnStatements::new(options.node, seed.boot),
+            links: Links::new(options.clone()),
+            unknown_members: UnknownMembers::default(),
+            duplicate_ids: DuplicateIds::new(options.node, seed.boot),
+            statistics: ReplicaStatistics::default(),
             options,
         }
     }
@@ -358,32 +293,56 @@ impl Replica {
         // A new write is not durable yet, so there is nothing to send to peers.
         let may_offer = !matches!(input, Input::Write { .. });
         match input {
-            Input::Write { request, write } => self.write(now, request, write, Scans::new(), states, &mut effects),
-            Input::Push { request, push } => self.receive(now, request, push, states, &mut effects),
-            Input::Answered { link, carried, answer } => self.answered(now, link, &carried, answer, &mut effects),
-            Input::SendFailed { link, rejection } => self.send_failed(now, link, rejection, &mut effects),
+            Input::Write { request, write } => self.write(request, write, Scans::new(), states, &mut effects),
+            Input::Push { request, push } => self.receive(request, push, states, &mut effects),
+            Input::Answered { link, carried, answer } => self.answered(link, &carried, answer, &mut effects),
+            Input::SendFailed { link, rejection } => {
+                self.links.send_failed(now, link, rejection, self.random.next(), &mut effects)
+            }
             Input::Persisted { through } => self.persisted(through, &mut effects),
             Input::PersistFailed => self.persist_failed(&mut effects),
             Input::ChunkAnswered { link, answer, accepted } => {
-                self.chunk_answered(now, link, answer, accepted, &mut effects)
+                self.links.note_chunk(now.mono, link, accepted);
+                self.answered(link, &[], answer, &mut effects);
             }
-            Input::Trimmed { floor } => self.trimmed(&floor),
-            Input::Installed(installed) => self.installed(now, *installed, states, &mut effects),
+            Input::Trimmed { floor } => {
+                self.log.trim(&floor);
+                self.links.make_all_due();
+            }
+            Input::Installed(installed) => self.installed(*installed, states, &mut effects),
             Input::WantsState(wants) => {
-                self.wants_state = wants;
-                self.make_all_links_due();
+                self.statements.is_damaged = wants;
+                self.links.make_all_due();
             }
-            Input::RoundTrip { link, took_ms } => self.note_round_trip(link, took_ms),
-            Input::Ask { link } => self.ask(link),
-            Input::Hurry => self.hurry(now.mono),
+            Input::RoundTrip { link, took_ms } => self.links.note_round_trip(link, took_ms),
+            Input::Ask { link } => self.links.ask(link),
+            Input::Hurry => self.links.hurry(now.mono),
             Input::Tick => {}
-            Input::Resume => self.resume(now, states, &mut effects),
+            Input::Resume => self.resume(states, &mut effects),
         }
         if may_offer {
-            self.expire_duplicate_ids(now.mono, &mut effects);
-            self.offer_all(now, &mut effects);
+            self.duplicate_ids.expire(now.mono, &mut effects);
+            let is_damaged = self.statements.is_damaged;
+            let statement = || self.statements.next(now.wall, &self.log, &self.deferred);
+            self.links.offer_all(now.mono, &self.log, is_damaged, statement, &mut effects);
         }
         effects
+    }
+
+    fn answered(&mut self, link: LinkId, carried: &[Dot], answer: PushAnswer, effects: &mut Vec<Effect>) {
+        if !self.links.identify(link, &answer.receiver) {
+            self.duplicate_ids.note_unexpected_answer(self.now, &answer.receiver, effects);
+            let rejection = Rejection::Misdirected { actual: answer.receiver.node };
+            return self.links.send_failed(self.now, link, Some(rejection), self.random.next(), effects);
+        }
+        let (clock, duplicate_ms) = (answer.receiver.clock, answer.duplicate_ms);
+        let sent = self.links.answered(self.now, link, carried, answer, &self.log, effects);
+        if let Some(wall) = clock {
+            self.cluster_clock.read_answer(link, wall, sent, self.now.mono);
+        }
+        if let Some(age_ms) = duplicate_ms {
+            self.duplicate_ids.note_report(self.now, age_ms, effects);
+        }
     }
 
     /// Tells the time without another input. The first [view](Self::view) needs this to know cluster time.
@@ -397,6 +356,18 @@ impl Replica {
         self.writable = protocol;
     }
 
+    /// Call about once a second. Peers learn of [`DiskShortage::PeerOps`] from the next statement.
+    pub fn set_disk_shortage(&mut self, shortage: DiskShortage) {
+        self.statements.disk_shortage = shortage;
+        if shortage == DiskShortage::PeerOps {
+            self.links.pass_full_peers();
+        }
+    }
+
+    fn horizon(&self) -> Option<Horizon> {
+        removal::horizon(self.links.horizons(), self.now, self.cluster_clock.time(), self.statements.disk_shortage)
+    }
+
     fn cluster_time(&self) -> WallMs {
         self.cluster_clock.time().at(self.now.mono)
     }
@@ -408,64 +379,43 @@ impl Replica {
 
     /// Returns when the replica needs an [`Input::Tick`], unless another input comes first. `None`: it needs none.
     pub fn due(&self) -> Option<MonoMs> {
-        self.links.iter().filter_map(Link::due).chain(self.duplicate_ids.due()).min()
+        self.links.due().into_iter().chain(self.duplicate_ids.due()).min()
     }
 
     /// Returns what storage persists together with the last staged op.
     pub fn checkpoint(&self) -> Checkpoint {
-        Checkpoint {
-            vector: self.staged.clone(),
-            position: self.position,
-            hlc: self.clock.last(),
-            totals: self.staged_totals,
-        }
+        self.log.checkpoint(self.own.last_hlc())
     }
 
     pub fn view(&self) -> View {
         View {
-            vector: self.applied.clone(),
-            position: self.durable,
-            ancestry: self.ancestry.clone(),
-            floor: self.floor.clone(),
-            links: self.links.iter().map(Link::view).collect(),
-            totals: self.applied_totals,
-            read_only: self.read_only,
-            out_of_incarnations: self.is_out_of_incarnations(),
+            vector: self.log.applied().vector.clone(),
+            position: self.log.applied().position,
+            ancestry: self.log.ancestry().clone(),
+            floor: self.log.floor().clone(),
+            links: self.links.views(),
+            totals: self.log.applied().totals,
+            read_only: self.log.is_read_only(),
+            out_of_incarnations: self.own.is_out_of_incarnations(&self.log),
             waiting_ops: self.buffer.len(),
             waiting_bytes: self.buffer.bytes(),
             buffer_full: self.buffer.is_full(),
-            has_oversized_op: !self.deferred.oversized.is_empty(),
+            has_oversized_op: self.deferred.has_oversized_op(),
             waiting_for: self.buffer.missing().take(MAX_SHOWN_MISSING).collect::<BTreeSet<Dot>>(),
-            received_ops: self.received_ops,
-            redundant_ops: self.redundant_ops,
-            received_pushes: self.received_pushes,
-            installations: self.installations,
+            received_ops: self.statistics.received_ops,
+            redundant_ops: self.statistics.redundant_ops,
+            received_pushes: self.statistics.received_pushes,
+            installations: self.statistics.installations,
             duplicate_ids: self.duplicate_ids.view(),
-            unknown_members: self.unknown_members(),
+            unknown_members: self.unknown_members.view(&self.links),
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
-            expired_keys: self.expired_keys,
-            late_messages: self.late_messages,
-            double_pops: self.pops.count,
-            late_entries: self.late_entries,
-            lost_updates: self.lost_updates,
-            two_primaries: self.ordered_ops.two_primaries.clone(),
-        }
-    }
-
-    fn statement(&mut self) -> Statement {
-        self.statements += 1;
-        Statement {
-            node: self.options.node,
-            boot: self.boot,
-            number: self.statements,
-            vector: self.applied.clone(),
-            protocol: Protocol::OWN,
-            wants_state: self.wants_state
-                || !self.deferred.oversized.is_empty()
-                || self.disk_shortage == DiskShortage::PeerOps,
-            is_full: self.disk_shortage == DiskShortage::PeerOps,
-            clock: Some(self.now.wall),
+            expired_keys: self.statistics.expired_keys,
+            late_messages: self.statistics.late_messages,
+            double_pops: self.statistics.pops.count,
+            late_entries: self.statistics.late_entries,
+            lost_updates: self.statistics.lost_updates,
+            two_primaries: self.statistics.ordered_ops.two_primaries.clone(),
         }
     }
 }

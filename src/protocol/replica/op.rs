@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::causality::{Dot, Hlc, Parents, WallMs};
-use crate::types::{ElementEntry, Entry, Message, MinProtocol, Value};
+use crate::types::{ElementEntry, Entry, Message, Value};
 
 /// One accepted write, as the log stores it and peers receive it. It never changes once it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,15 +80,6 @@ impl Op {
     /// Returns about the memory that the op's entries and messages take.
     pub(super) fn memory_bytes(&self) -> usize {
         self.entries.iter().map(Entry::memory_bytes).chain(self.messages().iter().map(Message::size)).sum()
-    }
-
-    /// Returns the oldest version of the protocol that a peer must speak to read the op.
-    pub fn min_protocol(&self) -> MinProtocol {
-        if self.is_ordered {
-            return MinProtocol::V5;
-        }
-        let of_messages = if self.publication.is_some() { MinProtocol::V4 } else { MinProtocol::V1 };
-        self.entries.iter().map(Entry::min_protocol).fold(of_messages, MinProtocol::max)
     }
 
     /// Whether the op only deletes keys or elements, or changes expiries.

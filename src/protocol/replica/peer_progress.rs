@@ -71,12 +71,6 @@ impl View {
         let Some(theirs) = &link.vector else { return Vec::new() };
         walk(theirs, &link.implied, vector.above(theirs).collect(), &self.ancestry)
     }
-
-    /// Whether the peer can get the ops `lacks` only by a state transfer, and its version has none.
-    pub fn is_too_old(&self, link: &LinkView, lacks: &[OpRange]) -> bool {
-        link.protocol.is_some_and(|protocol| !protocol.has_state_transfer())
-            && is_trimmed(lacks, &self.floor, &self.ancestry)
-    }
 }
 
 /// Whether a log without the ops that `floor` includes lacks some of these ops.

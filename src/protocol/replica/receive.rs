@@ -1,7 +1,7 @@
 //! A peer's push: checks the address, delivers the ops, and answers once they are durable.
 
 use super::delivery::ReceivedOp;
-use super::effect::{Effect, Now, RequestId};
+use super::effect::{Effect, RequestId};
 use super::message::{Push, PushAnswer, Rejection};
 use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{Dot, Origin, VersionVector};
@@ -31,7 +31,6 @@ struct PushOutcome {
 impl Replica {
     pub(super) fn receive(
         &mut self,
-        now: Now,
         request: RequestId,
         push: Push,
         states: &dyn KeyStates,
@@ -41,19 +40,22 @@ impl Replica {
             effects.push(Effect::Pushed { request, outcome: Err(rejection) });
             return;
         }
-        let duplicate_ms = self.record_run(now, &push.sender, push.echo, effects);
+        let duplicate_ms =
+            self.duplicate_ids.note_push(self.now, &push.sender, push.echo, self.statements.count(), effects);
         let mut outcome = PushOutcome { sender: push.sender.vector.clone(), duplicate_ms, ..PushOutcome::default() };
         outcome.of_ops.extend(push.ops.iter().map(|op| op.dot.origin));
         outcome.of_ops.dedup();
         let sender = push.sender.node;
         let carries_ops = !push.ops.is_empty();
-        self.received_pushes += u64::from(carries_ops);
-        self.note_sender(now, sender, effects);
-        self.heard_from(now, push.sender, effects);
+        self.statistics.received_pushes += u64::from(carries_ops);
+        if sender != self.options.node {
+            self.unknown_members.note(self.now.wall, sender, &self.links, effects);
+        }
+        self.links.heard_from(self.now, push.sender, &self.log, &mut self.cluster_clock, effects);
         // Usually one effect for each op. Without this, the growing vector would be copied repeatedly.
         effects.reserve(push.ops.len());
         for op in push.ops {
-            let received = ReceivedOp { op, from: sender, at: now };
+            let received = ReceivedOp { op, from: sender, at: self.now };
             if let Err(Unreadable(why)) = self.take_op(received, &mut outcome, states, effects) {
                 effects.push(Effect::Pushed { request, outcome: Err(Rejection::Unreadable(why)) });
                 return;
@@ -61,7 +63,7 @@ impl Replica {
         }
         // An op that this node already had may not be durable yet. So the answer to a push with ops waits for
         // everything that is staged.
-        let after = if carries_ops { self.position } else { 0 };
+        let after = if carries_ops { self.log.staged().position } else { 0 };
         self.answers.push_back(PendingAnswer { request, after, outcome });
         self.answer_durable(effects);
     }
@@ -70,14 +72,15 @@ impl Replica {
         if push.cluster != self.options.cluster {
             return Err(Rejection::WrongCluster { actual: self.options.cluster.clone() });
         }
-        self.check_sender(push.sender.node)?;
         let own = self.options.node;
+        if self.options.removed.contains(&push.sender.node) {
+            return Err(Rejection::Removed { by: own });
+        }
         // Another process with this node's id gets an answer, so that both learn of the duplicate node id.
-        let is_duplicate = push.sender.node == own && push.sender.boot != self.boot;
-        if push.to.is_some_and(|node| node != own) && !is_duplicate {
+        if push.to.is_some_and(|node| node != own) && !self.duplicate_ids.is_duplicate(&push.sender) {
             return Err(Rejection::Misdirected { actual: own });
         }
-        if self.read_only && !push.ops.is_empty() {
+        if self.log.is_read_only() && !push.ops.is_empty() {
             return Err(Rejection::ReadOnly);
         }
         Ok(())
@@ -91,14 +94,14 @@ impl Replica {
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Unreadable> {
-        self.received_ops += 1;
+        self.statistics.received_ops += 1;
         let dot = received.op.dot;
-        if self.ancestry.covers(&self.staged, dot) || self.buffer.contains(dot) || self.deferred.contains(dot) {
-            self.redundant_ops += 1;
+        if self.log.has_staged(dot) || self.buffer.contains(dot) || self.deferred.contains(dot) {
+            self.statistics.redundant_ops += 1;
             outcome.redundant += 1;
             return Ok(());
         }
-        match self.first_missing(&received.op) {
+        match self.log.first_missing(&received.op) {
             None => self.deliver(received, states, effects),
             Some(missing) => {
                 if self.buffer.insert(received, missing).is_err() {
@@ -114,7 +117,7 @@ impl Replica {
 
     /// Answers the pushes whose ops are durable now, and those without ops.
     pub(super) fn answer_durable(&mut self, effects: &mut Vec<Effect>) {
-        let durable = self.durable;
+        let durable = self.log.applied().position;
         let (ready, waiting) =
             std::mem::take(&mut self.answers).into_iter().partition(|answer| answer.after <= durable);
         self.answers = waiting;
@@ -126,12 +129,19 @@ impl Replica {
 
     fn answer(&mut self, outcome: PushOutcome) -> PushAnswer {
         let PushOutcome { sender, of_ops, missing, redundant, duplicate_ms } = outcome;
-        let of_sender = sender.above(&self.applied).map(|dot| dot.origin);
-        let mut named: Vec<Origin> = of_sender.chain(of_ops).filter(|origin| self.applied.get(*origin) == 0).collect();
+        let applied = &self.log.applied().vector;
+        let of_sender = sender.above(applied).map(|dot| dot.origin);
+        let mut named: Vec<Origin> = of_sender.chain(of_ops).filter(|origin| applied.get(*origin) == 0).collect();
         named.sort();
         named.dedup();
-        let implied = named.into_iter().map(|origin| origin.dot(self.ancestry.covered_up_to(&self.applied, origin)));
+        let implied = named.into_iter().map(|origin| origin.dot(self.log.ancestry().covered_up_to(applied, origin)));
         let implied = implied.filter(|dot| dot.counter > 0).collect();
-        PushAnswer { receiver: self.statement(), implied, missing, redundant, duplicate_ms }
+        PushAnswer {
+            receiver: self.statements.next(self.now.wall, &self.log, &self.deferred),
+            implied,
+            missing,
+            redundant,
+            duplicate_ms,
+        }
     }
 }

@@ -12,11 +12,11 @@
 //! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
 //! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
 
-use super::Replica;
-use super::cluster_clock::majority;
-use super::effect::{MonoMs, View};
+use super::cluster_clock::{ClusterTime, majority};
+use super::effect::{MonoMs, Now, View};
+use super::log::LogState;
 use super::message::Statement;
-use crate::causality::{Ancestry, NodeId, VersionVector, WallMs};
+use crate::causality::{NodeId, WallMs};
 use crate::types::{Horizon, Removal};
 
 /// How long each member waits for the one before it.
@@ -44,14 +44,8 @@ pub(super) struct PeerHorizon {
 
 impl PeerHorizon {
     /// Takes the statement in the answer to a push that was sent at `sent`.
-    pub(super) fn answered(
-        &mut self,
-        sent: MonoMs,
-        statement: &Statement,
-        applied: &VersionVector,
-        ancestry: &Ancestry,
-    ) {
-        let has_all = |statement: &Statement| ancestry.includes(applied, &statement.vector);
+    pub(super) fn answered(&mut self, sent: MonoMs, statement: &Statement, log: &LogState) {
+        let has_all = |statement: &Statement| log.ancestry().includes(&log.applied().vector, &statement.vector);
         self.was_full = statement.is_full.then_some(sent);
         if has_all(statement) {
             (self.reached, self.awaited) = (Some(sent), None);
@@ -65,31 +59,32 @@ impl PeerHorizon {
             self.awaited = Some((sent, statement.clone()));
         }
     }
+
+    pub(super) fn was_full(&self) -> bool {
+        self.was_full.is_some()
+    }
+
+    /// Takes the last answer of a full peer as if this node had its ops.
+    pub(super) fn pass_if_full(&mut self) {
+        self.reached = self.reached.max(self.was_full);
+    }
 }
 
-impl Replica {
-    /// Call about once a second. Peers learn of [`DiskShortage::PeerOps`] from the next statement.
-    pub fn set_disk_shortage(&mut self, shortage: DiskShortage) {
-        self.disk_shortage = shortage;
-        let mut peers = self.horizons.iter().zip(&self.links);
-        if shortage == DiskShortage::PeerOps
-            && peers.all(|(peer, link)| peer.was_full.is_some() || link.view().away_since.is_some())
-        {
-            self.horizons.iter_mut().for_each(|peer| peer.reached = peer.reached.max(peer.was_full));
-        }
-    }
-
-    /// Returns the horizon in cluster time; `None` if this node must not remove anything.
-    pub(super) fn horizon(&self) -> Option<Horizon> {
-        let time = self.cluster_clock.time();
-        let mut moments: Vec<MonoMs> = self.horizons.iter().filter_map(|peer| peer.reached).collect();
-        moments.push(self.now.mono);
-        moments.sort_unstable();
-        let moment = moments.iter().rev().nth(majority(self.horizons.len() + 1) - 1)?;
-        let all = moments.first().filter(|_| moments.len() > self.horizons.len());
-        let all = if self.disk_shortage == DiskShortage::Nothing { all } else { Some(moment) };
-        time.is_agreed.then(|| Horizon::new(time.at(*moment), all.map(|moment| time.at(*moment))))
-    }
+/// Returns the horizon in cluster time; `None` if this node must not remove anything.
+pub(super) fn horizon<'a>(
+    peers: impl ExactSizeIterator<Item = &'a PeerHorizon>,
+    now: Now,
+    time: ClusterTime,
+    shortage: DiskShortage,
+) -> Option<Horizon> {
+    let members = peers.len() + 1;
+    let mut moments: Vec<MonoMs> = peers.filter_map(|peer| peer.reached).collect();
+    moments.push(now.mono);
+    moments.sort_unstable();
+    let moment = moments.iter().rev().nth(majority(members) - 1)?;
+    let all = moments.first().filter(|_| moments.len() == members);
+    let all = if shortage == DiskShortage::Nothing { all } else { Some(moment) };
+    time.is_agreed.then(|| Horizon::new(time.at(*moment), all.map(|moment| time.at(*moment))))
 }
 
 impl View {

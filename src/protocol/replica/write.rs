@@ -1,19 +1,17 @@
-//! A client's write: which siblings it replaces, its dot, and its dependencies.
+//! A client's write: which siblings it replaces, and the op that it becomes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::apply::{ApplyError, KeyBefore, OpBefore};
-use super::deferred::{DeferredTask, Scans};
-use super::effect::{Effect, Now, Replaces, RequestId, Write, WriteError, WriteResults};
+use super::deferred::{DeferredTask, Scans, add_scans, advance_scans, scans_for};
+use super::effect::{Effect, Replaces, RequestId, Write, WriteError, WriteResults};
 use super::idempotency::request_hash;
+use super::log::OpSource;
 use super::op::{Op, Publication, RequestRecord};
-use super::staging::{OpSource, SiblingDots};
-use super::{COMMON_OP_BYTES, KeyStates, Replica};
-use crate::causality::{Dot, Origin, Parents};
-use crate::types::{
-    Change, ClientKnowledge, Entry, EntryWriter, Key, Message, MinProtocol, NextOp, PreparedEntry, RemovalNotes,
-};
+use super::staged_keys::SiblingDots;
+use super::{KeyStates, Replica, protocol};
+use crate::types::{Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes};
 
 /// The entries of an op that is not staged yet.
 struct PreparedWrite {
@@ -31,26 +29,25 @@ impl Replica {
     /// `scans` are those that were made while the write was deferred.
     pub(super) fn write(
         &mut self,
-        now: Now,
         request: RequestId,
         mut write: Write,
         mut scans: Scans,
         states: &dyn KeyStates,
         effects: &mut Vec<Effect>,
     ) {
-        if write.once.as_ref().is_some_and(|once| self.repeat(now, request, once, &write.entries, effects)) {
+        if self.idempotency.repeat(self.now, request, &write, &self.log, effects) {
             return;
         }
         // The changes of other writes may hold only for the present state.
         let may_wait = matches!(write.replaces, Replaces::Seen(_));
         let changes =
             if may_wait || write.once.is_some() { write.entries.clone() } else { std::mem::take(&mut write.entries) };
-        let prepared = self.prepare(now, changes, &write.replaces, states).and_then(|prepared| {
+        let prepared = self.prepare(changes, &write.replaces, states).and_then(|prepared| {
             self.check_size(&prepared.entries, &write.messages)?;
             Ok(self.scan(prepared, &mut scans, may_wait, states)?)
         });
         match prepared {
-            Ok(Some(prepared)) => self.accept(now, request, write, prepared, effects),
+            Ok(Some(prepared)) => self.accept(request, write, prepared, effects),
             Ok(None) => self.deferred.push(DeferredTask::Write(request, write), scans),
             Err(error) => effects.push(Effect::Written { request, outcome: Err(error) }),
         }
@@ -62,10 +59,7 @@ impl Replica {
             return Err(WriteError::NothingExpired);
         }
         let bytes: usize = entries.iter().map(Entry::max_encoded_bytes).chain(messages.iter().map(Message::size)).sum();
-        let mut limit = self.options.max_op_bytes;
-        if self.writable < MinProtocol::V5 {
-            limit = limit.min(COMMON_OP_BYTES);
-        }
+        let limit = protocol::max_op_bytes(self.writable, self.options.max_op_bytes);
         if bytes <= limit {
             return Ok(());
         }
@@ -81,49 +75,40 @@ impl Replica {
         may_wait: bool,
         states: &dyn KeyStates,
     ) -> Result<Option<PreparedWrite>, ApplyError> {
-        *scans = self.scans_for(&prepared.entries, std::mem::take(scans));
+        *scans = scans_for(&prepared.entries, std::mem::take(scans), self.log.ancestry());
         for scan in scans.iter_mut() {
             if let Some(RemovalNotes { spared: Some(count), .. }) = prepared.notes.get(&scan.key) {
-                scan.skip_own_trim(count, &self.overlay.over(states))?;
+                scan.skip_own_trim(count, &self.keys.over(states))?;
             }
         }
-        while !self.advance(scans, states)? {
+        while !advance_scans(scans, &self.keys.over(states), &self.options)? {
             if may_wait {
                 return Ok(None);
             }
         }
-        self.add_scans(&prepared.entries, &mut prepared.before, std::mem::take(scans), states)?;
+        add_scans(&prepared.entries, &mut prepared.before, std::mem::take(scans), &self.keys.over(states))?;
         Ok(Some(prepared))
     }
 
     /// Makes the op and stages it. `write` still has its changes if it has an idempotency key.
-    fn accept(
-        &mut self,
-        now: Now,
-        request: RequestId,
-        write: Write,
-        prepared: PreparedWrite,
-        effects: &mut Vec<Effect>,
-    ) {
+    fn accept(&mut self, request: RequestId, write: Write, prepared: PreparedWrite, effects: &mut Vec<Effect>) {
         let Write { entries: changes, replaces, trace, once, messages, is_ordered } = write;
         let PreparedWrite { entries, before, notes, sums, removals } = prepared;
         for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
             effects.push(Effect::ResetsLeftOut { key });
         }
-        self.expired_keys += removals;
-        let (dot, parents) = self.next_dot();
-        // The mark only serves reports. An older peer could read neither this op nor any later one.
-        let is_ordered = is_ordered && self.writable >= MinProtocol::V5;
+        self.statistics.expired_keys += removals;
+        let (dot, parents) = self.own.next_dot(&self.log, &mut self.random);
+        let is_ordered = is_ordered && protocol::may_mark_ordered(self.writable);
         if is_ordered {
             debug_assert!(once.is_none(), "an ordered write has no idempotency key");
-            self.changed.extend(self.staged.entries().map(|last| (last.origin, last.counter)));
+            self.log.staged().vector.entries().for_each(|last| self.own.note_dependency(last));
         }
-        let deps = self.take_deps(dot);
-        let hlc = self.clock.tick(now.wall);
+        let deps = self.own.take_deps(&self.log);
+        let hlc = self.own.tick(self.now.wall);
         let idempotency_key = once.map(|once| once.key);
         let results = WriteResults::of(&entries, &sums);
-        let is_recorded =
-            idempotency_key.is_some() && entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1);
+        let is_recorded = idempotency_key.is_some() && protocol::needs_request_record(&entries);
         let record = is_recorded.then(|| Box::new(RequestRecord { hash: request_hash(&changes), sums }));
         let publication =
             (!messages.is_empty()).then(|| Box::new(Publication { at: self.undisputed_time(), messages }));
@@ -139,35 +124,27 @@ impl Replica {
             publication,
             is_ordered,
         });
-        self.stage(op, before, OpSource::Client(request, replaces, results), now, effects);
+        self.stage(op, before, OpSource::Client(request, replaces, results), self.now, effects);
     }
 
     /// Turns the changes into entries, or refuses them all. Changes nothing.
     fn prepare(
         &self,
-        now: Now,
         changes: Vec<(Key, Change)>,
         replaced: &Replaces,
         states: &dyn KeyStates,
     ) -> Result<PreparedWrite, WriteError> {
-        if self.read_only {
+        if self.log.is_read_only() {
             return Err(WriteError::ReadOnly);
         }
-        if self.is_out_of_incarnations() {
+        if self.own.is_out_of_incarnations(&self.log) {
             return Err(WriteError::TooManyIncarnations { limit: self.options.max_incarnations });
         }
-        let last = self.last_own();
-        let next = NextOp {
-            origin: last.map(|last| last.origin),
-            counter: last.map_or(1, |last| last.counter + 1),
-            hlc: self.clock.next(now.wall),
-            now: self.cluster_time(),
-        };
         let context = if let Replaces::Seen(context) = replaced { Some(context) } else { None };
         let mut writer = EntryWriter {
-            next,
-            records: &self.overlay.over(states),
-            seen: ClientKnowledge { context, held: &self.staged, ancestry: &self.ancestry },
+            next: self.own.next_op(&self.log, self.now.wall, self.cluster_time()),
+            records: &self.keys.over(states),
+            seen: ClientKnowledge { context, held: &self.log.staged().vector, ancestry: self.log.ancestry() },
             writable: self.writable,
             budgets: self.options.removal_budgets,
         };
@@ -178,7 +155,7 @@ impl Replica {
             sums: Vec::new(),
             removals: 0,
         };
-        self.dot_cache.prefetch(changes.iter().map(|(key, _)| key));
+        self.keys.prefetch(changes.iter().map(|(key, _)| key));
         for (key, change) in changes {
             let (change, cause) = change.without_cause();
             let is_removal = matches!(change, Change::RemoveExpired(_));
@@ -202,7 +179,7 @@ impl Replica {
         states: &dyn KeyStates,
     ) -> Result<Option<(Entry, KeyBefore)>, WriteError> {
         if let Change::Set(..) | Change::Delete = change {
-            let SiblingDots { mut dots, summary } = self.staged_dots(&key, states)?;
+            let SiblingDots { mut dots, summary } = self.keys.dots(&key, states)?;
             let held = dots.len();
             dots.retain(|dot| writer.seen.covers(*dot));
             let (siblings, limit) = (summary.values, self.sibling_limit(&change));
@@ -211,7 +188,7 @@ impl Replica {
             }
             // Most writes need only the dots that they replace.
             if !summary.has_new_forms {
-                let before = self.before(&key, summary, dots.len() == held, states)?;
+                let before = self.keys.before(&key, summary, dots.len() == held, states)?;
                 let entry = match change {
                     Change::Set(value, expiry) => Entry { replaces: dots, ..writer.next.set(key, value, expiry) },
                     _ => Entry::new(key, None, dots),
@@ -219,7 +196,7 @@ impl Replica {
                 return Ok(Some((entry, before)));
             }
         }
-        let siblings = self.staged_siblings(&key, states)?;
+        let siblings = self.keys.siblings(&key, states)?;
         let prepared = writer.entry(key, change, &siblings, || self.horizon())?;
         Ok(prepared.map(|PreparedEntry { entry, elements, notes, sum }| {
             write.sums.extend(sum);
@@ -235,48 +212,5 @@ impl Replica {
     fn sibling_limit(&self, change: &Change) -> usize {
         let most = self.options.max_siblings;
         (most / change.size().div_ceil(1 << 20).max(1)).max(most.min(2))
-    }
-
-    /// Returns the last op of the current incarnation. `None`: the next write opens one, because there is none yet or
-    /// the version vector has other entries of this node.
-    fn last_own(&self) -> Option<Dot> {
-        let mut own = self.staged.entries_of(self.options.node);
-        match (self.origin, own.next(), own.next()) {
-            (Some(origin), Some(last), None) if last.origin == origin => Some(last),
-            _ => None,
-        }
-    }
-
-    /// Whether the next write would open an incarnation beyond the maximum.
-    pub(super) fn is_out_of_incarnations(&self) -> bool {
-        let had = || self.ancestry.incarnations(&self.staged, self.options.node);
-        self.last_own().is_none() && had() >= self.options.max_incarnations
-    }
-
-    /// Returns the next op's dot. If the op opens an incarnation, its parents are all entries of this node.
-    fn next_dot(&mut self) -> (Dot, Parents) {
-        match self.last_own() {
-            Some(last) => (last.origin.dot(last.counter + 1), Parents::new()),
-            None => {
-                let own: Parents = self.staged.entries_of(self.options.node).collect();
-                let origin = Origin::new(self.options.node, self.random.incarnation());
-                self.origin = Some(origin);
-                self.changed = self.staged.entries().map(|dot| (dot.origin, dot.counter)).collect();
-                (origin.dot(1), own)
-            }
-        }
-    }
-
-    /// Returns the next op's dependencies: the entries of other nodes that changed since the previous op of this
-    /// origin.
-    fn take_deps(&mut self, dot: Dot) -> Vec<Dot> {
-        let changed = std::mem::take(&mut self.changed);
-        let others = changed.into_iter().filter(|(origin, _)| origin.node != dot.origin.node);
-        // If an entry is missing because a later incarnation implies it, the entry of that incarnation has changed,
-        // too.
-        others
-            .filter(|(origin, counter)| self.staged.get(*origin) == *counter)
-            .map(|(origin, counter)| origin.dot(counter))
-            .collect()
     }
 }

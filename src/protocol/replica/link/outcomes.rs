@@ -1,39 +1,53 @@
-//! The outcome of a link's oldest message: an answer or a failure.
+//! What a link learns of its peer: from the outcome of its oldest message, an answer or a failure, and from the peer's pushes.
 
-use super::{FIRST_RETRY_MS, SentOps, pause_ms};
-use crate::causality::Dot;
-use crate::replica::Replica;
+use super::{FIRST_RETRY_MS, FORWARD_STAGGER_MS, Links, MAX_FORWARD_STAGGER_MS, SentOps, pause_ms};
+use crate::causality::{Dot, NodeId};
+use crate::replica::ReplicaOptions;
+use crate::replica::cluster_clock::ClusterClock;
 use crate::replica::effect::{Effect, LinkId, MonoMs, Now, OpRange, PeerChange};
+use crate::replica::log::LogState;
 use crate::replica::message::{Echo, PushAnswer, Rejection, Statement};
-use crate::replica::state_transfer::TRANSFER_RETRY_MS;
+use crate::replica::peer_progress::{self, PeerProgress};
 use crate::replica::window::PushPayload;
 
 /// After a single failed push, the peer counts as away if it took at least this long.
 const SILENT_MS: u64 = 1_500;
 
-impl Replica {
+/// How long this node waits before it offers its state again to a peer that did not take a chunk.
+const TRANSFER_RETRY_MS: u64 = 1_000;
+
+impl Links {
+    /// Notes who has answered. Returns whether it is the peer; if not, the message has failed.
+    pub(in crate::replica) fn identify(&mut self, id: LinkId, answering: &Statement) -> bool {
+        let link = &mut self.links[id.0];
+        let Statement { node, boot, number, .. } = *answering;
+        link.echo = Some(Echo { boot, number });
+        node != self.options.node && *link.node.get_or_insert(node) == node
+    }
+
+    pub(in crate::replica) fn note_chunk(&mut self, now: MonoMs, id: LinkId, accepted: bool) {
+        let link = &mut self.links[id.0];
+        if accepted {
+            // A full peer refuses ops and takes chunks. The pauses between pushes must not slow these down.
+            link.refusals = 0;
+        } else {
+            link.state_at = MonoMs(now.0 + TRANSFER_RETRY_MS);
+        }
+    }
+
+    /// Takes the answer of an [identified](Self::identify) peer. Returns when its message was sent.
     pub(in crate::replica) fn answered(
         &mut self,
         now: Now,
         id: LinkId,
         carried: &[Dot],
         answer: PushAnswer,
+        log: &LogState,
         effects: &mut Vec<Effect>,
-    ) {
-        let Some(link) = self.links.get_mut(id.0) else { return };
-        let Statement { node, boot, number, .. } = answer.receiver;
-        link.echo = Some(Echo { boot, number });
-        if node == self.options.node || link.node.is_some_and(|expected| expected != node) {
-            self.answered_by_own_id(now, &answer.receiver, effects);
-            self.send_failed(now, id, Some(Rejection::Misdirected { actual: node }), effects);
-            return;
-        }
-        link.node = Some(node);
+    ) -> MonoMs {
+        let link = &mut self.links[id.0];
         let message = link.window.answered(now.mono, carried);
-        self.horizons[id.0].answered(message.sent, &answer.receiver, &self.applied, &self.ancestry);
-        if let Some(wall) = answer.receiver.clock {
-            self.cluster_clock.read_answer(id, wall, message.sent, now.mono);
-        }
+        link.horizon.answered(message.sent, &answer.receiver, log);
         self.ended(id, 0);
         let link = &mut self.links[id.0];
         link.note_push(&message, !carried.is_empty());
@@ -61,17 +75,15 @@ impl Replica {
                 link.retry_at = MonoMs(now.mono.0 + FIRST_RETRY_MS);
             }
         }
-        self.learn(now, id, answer.receiver, Some(answer.implied), effects);
-        if let Some(age_ms) = answer.duplicate_ms {
-            self.duplicate_id_reported(now, age_ms, effects);
-        }
+        self.learn(now, id, answer.receiver, Some(answer.implied), log, effects);
         let link = &mut self.links[id.0];
         link.forward.extend(answer.missing.iter().map(|dot| dot.origin));
         if let Some(since) = link.away.take() {
-            let lacks = link.lacks(&self.applied, &self.ancestry).iter().map(OpRange::count).sum();
+            let lacks = link.lacks(log).iter().map(OpRange::count).sum();
             let change = PeerChange::Back { away_ms: now.mono.since(since.mono), lacks };
             effects.push(Effect::Peer { link: id, node: link.node, change });
         }
+        message.sent
     }
 
     pub(in crate::replica) fn send_failed(
@@ -79,10 +91,10 @@ impl Replica {
         now: Now,
         id: LinkId,
         rejection: Option<Rejection>,
+        random: u64,
         effects: &mut Vec<Effect>,
     ) {
-        let random = self.random.next();
-        let Some(link) = self.links.get_mut(id.0) else { return };
+        let link = &mut self.links[id.0];
         let message = link.window.failed();
         self.ended(id, message.failures.saturating_add(1));
         let link = &mut self.links[id.0];
@@ -107,6 +119,69 @@ impl Replica {
         }
     }
 
+    /// Takes the statement of a peer's own push. If the peer did not answer recently, the next attempt is made at once.
+    pub(in crate::replica) fn heard_from(
+        &mut self,
+        now: Now,
+        statement: Statement,
+        log: &LogState,
+        clock: &mut ClusterClock,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(index) = self.links.iter().position(|link| link.node == Some(statement.node)) else { return };
+        let link = &mut self.links[index];
+        link.make_due();
+        if link.failures > 0 {
+            link.retry_at = now.mono;
+        }
+        if let Some(wall) = statement.clock.filter(|_| link.is_newer(&statement, false)) {
+            clock.read_push(LinkId(index), wall, now.mono);
+        }
+        self.learn(now, LinkId(index), statement, None, log, effects);
+    }
+
+    /// Takes a peer's statement and reports which of this node's ops it acknowledges. `implied` is set only for an
+    /// answer.
+    fn learn(
+        &mut self,
+        now: Now,
+        id: LinkId,
+        statement: Statement,
+        implied: Option<Vec<Dot>>,
+        log: &LogState,
+        effects: &mut Vec<Effect>,
+    ) {
+        let stagger_ms = self.forward_stagger_ms(statement.node);
+        let ReplicaOptions { node: own, forward_after_ms, .. } = self.options;
+        let link = &mut self.links[id.0];
+        link.heard = Some(now.wall);
+        if !link.is_newer(&statement, implied.is_some()) {
+            return;
+        }
+        let before = link.lacks(log);
+        let peer = statement.node;
+        link.replace_progress(statement, implied, log.ancestry());
+        let lacks = link.lacks(log);
+        link.note_lags(now.mono, &lacks, own, forward_after_ms + stagger_ms);
+        let is_clear = |progress: &PeerProgress| progress.unclear(&log.applied().vector, log.ancestry()).is_empty();
+        link.stuck = !link.progress.as_ref().is_none_or(is_clear)
+            || lacks.iter().any(|range| !peer_progress::has_progressed(range, &before));
+        let owned = before.iter().filter(|range| range.origin.node == own);
+        let ops: Vec<OpRange> = owned.filter_map(|range| peer_progress::acknowledged_part(range, &lacks)).collect();
+        if !ops.is_empty() {
+            let by_state = link.in_state_transfer && peer_progress::is_trimmed(&ops, log.floor(), log.ancestry());
+            effects.push(Effect::Acknowledged { peer, ops, by_state });
+        }
+    }
+
+    /// Returns this node's extra delay before it forwards to `peer`. It grows with the node's id.
+    fn forward_stagger_ms(&self, peer: NodeId) -> u64 {
+        let own = self.options.node;
+        let before = self.links.iter().filter_map(|link| link.node).filter(|node| *node != peer && *node < own).count();
+        // One of the other nodes is the origin itself, which does not forward.
+        (before.saturating_sub(1) as u64 * FORWARD_STAGGER_MS).min(MAX_FORWARD_STAGGER_MS)
+    }
+
     /// A message was answered or failed. `failures` counts failures in a row.
     fn ended(&mut self, id: LinkId, failures: u32) {
         let link = &mut self.links[id.0];
@@ -114,7 +189,7 @@ impl Replica {
         let before = std::mem::replace(&mut link.failures, failures);
         if (before == 0) != (failures == 0) {
             // The number of answering peers decides how often each of them is asked.
-            self.make_all_links_due();
+            self.make_all_due();
         }
     }
 }

@@ -18,6 +18,9 @@ pub(crate) struct Place {
 pub(crate) const WRITE: &str = "src/protocol/replica/write.rs";
 pub(crate) const STAGING: &str = "src/protocol/replica/staging.rs";
 pub(crate) const OVERLAY: &str = "src/protocol/replica/overlay.rs";
+const LOG: &str = "src/protocol/replica/log.rs";
+pub(crate) const OWN_OPS: &str = "src/protocol/replica/own_ops.rs";
+const STAGED_KEYS: &str = "src/protocol/replica/staged_keys.rs";
 const RECEIVE: &str = "src/protocol/replica/receive.rs";
 const LINK: &str = "src/protocol/replica/link.rs";
 const WINDOW: &str = "src/protocol/replica/window.rs";
@@ -51,13 +54,16 @@ pub(crate) const BUGS: &[Bug] = &[
     // Idempotency keys.
     one("repeat-taken-as-new", &[at(IDEMPOTENCY, "«self.entries.get(key).cloned()»", "None")]),
     one("names-lost-at-a-start", &[at(REPLICA, "IdempotencyCache::new(«keyed»)", "KeyedOps::default()")]),
-    one("repeat-answered-before-it-is-durable", &[at(IDEMPOTENCY, "if «position <= self.durable» {", "true")]),
+    one(
+        "repeat-answered-before-it-is-durable",
+        &[at(IDEMPOTENCY, "if «position <= log.applied().position» {", "true")],
+    ),
     one(
         "context-of-a-repeat-covers-the-state",
         &[at(
             IDEMPOTENCY,
-            "«once.context.clone().after_write(dot, &self.ancestry)»",
-            "crate::causality::CausalContext::of_state(self.applied.clone())",
+            "«once.context.clone().after_write(dot, log.ancestry())»",
+            "crate::causality::CausalContext::of_state(log.applied().vector.clone())",
         )],
     ),
     // Duplicate node ids.
@@ -70,21 +76,21 @@ pub(crate) const BUGS: &[Bug] = &[
         &[at(DUPLICATE_IDS, "«Some(now.mono.since(other)).filter(|age_ms| *age_ms < PROOF_MS)»", "None")],
     ),
     // Dots and incarnations.
-    one("incarnations-share-a-name", &[at(WRITE, "«self.random.incarnation()»", "crate::causality::Incarnation(1)")]),
+    one("incarnations-share-a-name", &[at(OWN_OPS, "«random.incarnation()»", "crate::causality::Incarnation(1)")]),
     one(
         "counter-goes-on-after-a-restart",
         &[at(
-            WRITE,
+            OWN_OPS,
             "match («self.origin», own",
-            "self.origin.or(self.staged.entries_of(self.options.node).next().map(|dot| dot.origin))",
+            "self.origin.or(log.staged().vector.entries_of(self.node).next().map(|dot| dot.origin))",
         )],
     ),
-    one("incarnation-without-parents", &[at(WRITE, "(origin.dot(1), «own»)", "Parents::new()")]),
+    one("incarnation-without-parents", &[at(OWN_OPS, "(origin.dot(1), «own»)", "Parents::new()")]),
     one(
         "incarnation-without-dependencies",
         &[at(
-            WRITE,
-            "self.changed = «self.staged.entries().map(|dot| (dot.origin, dot.counter)).collect()»;",
+            OWN_OPS,
+            "self.changed = «log.staged().vector.entries().map(|dot| (dot.origin, dot.counter)).collect()»;",
             "std::collections::BTreeMap::new()",
         )],
     ),
@@ -100,43 +106,43 @@ pub(crate) const BUGS: &[Bug] = &[
         "folding-one-generation",
         &[at(LINEAGE, "if «is_reached(&next)» {", "reached.get(&next.chain) == Some(&next.place)")],
     ),
-    one("commit-failure-ignored", &[at(STAGING, "self.read_only = «true»;", "false")]),
+    one("commit-failure-ignored", &[at(LOG, "self.read_only = «true»;", "false")]),
     // Causal delivery.
     one(
         "dependency-dropped",
         &[at(
-            WRITE,
-            "«self.staged.get(*origin) == *counter»",
-            "origin.node.0 != 0 && self.staged.get(*origin) == *counter",
+            OWN_OPS,
+            "«log.staged().vector.get(*origin) == *counter»",
+            "origin.node.0 != 0 && log.staged().vector.get(*origin) == *counter",
         )],
     ),
     one("dependencies-not-awaited", &[at(OP, "chain(«self.deps.iter()»", "self.deps[..0].iter()")]),
     one("parents-not-awaited", &[at(OP, "chain(«self.parents.iter()»", "self.parents[..0].iter()")]),
     one(
         "late-op-taken-again",
-        &[at(RECEIVE, "if «self.ancestry.covers(&self.staged, dot)» ||", "self.staged.get(dot.origin) >= dot.counter")],
+        &[at(RECEIVE, "if «self.log.has_staged(dot)» ||", "self.log.staged().vector.get(dot.origin) >= dot.counter")],
     ),
     // Staging and the disk.
     one(
         "earlier-write-of-the-commit-unknown",
         &[at(OVERLAY, "«self.0.get(key)».map(|staged| &staged.siblings)", "self.0.get(key).filter(|_| false)")],
     ),
-    one("cached-dots-outlive-a-state-transfer", &[at(STATE_TRANSFER, "«self.dot_cache.clear()»;", "()")]),
+    one("cached-dots-outlive-a-state-transfer", &[at(STATE_TRANSFER, "«self.keys.clear()»;", "()")]),
     one("overlay-dropped-too-early", &[at(OVERLAY, "«staged.position > through»\n        });", "false")]),
     one(
         "acknowledged-before-it-is-durable",
         &[at(
             WRITE,
-            "«self.stage(op, before, OpSource::Client(request, replaces, results), now, effects)»;",
+            "«self.stage(op, before, OpSource::Client(request, replaces, results), self.now, effects)»;",
             "{
-                self.stage(op, before, OpSource::Client(request, replaces, results.clone()), now, effects);
-                let context = crate::causality::CausalContext::of_state(self.staged.clone());
+                self.stage(op, before, OpSource::Client(request, replaces, results.clone()), self.now, effects);
+                let context = crate::causality::CausalContext::of_state(self.log.staged().vector.clone());
                 let outcome = Ok(super::effect::AcceptedWrite { dot, context, replayed: false, results });
                 effects.push(Effect::Written { request, outcome });
             }",
         )],
     ),
-    one("position-not-kept", &[at(REPLICA, "position: «checkpoint.position»,\n            durable", "0")]),
+    one("position-not-kept", &[at(LOG, "staged: «applied.clone()»", "LogPrefix { position: 0, ..applied.clone() }")]),
     one(
         "vector-ahead-of-the-data",
         &[at(
@@ -169,7 +175,7 @@ pub(crate) const BUGS: &[Bug] = &[
     one(
         "siblings-that-stay-are-dropped",
         &[at(
-            STAGING,
+            STAGED_KEYS,
             "«dots.iter().all(|dot| entry.replaces.contains(dot))»",
             "dots.iter().any(|dot| entry.replaces.contains(dot))",
         )],
@@ -184,8 +190,8 @@ pub(crate) const BUGS: &[Bug] = &[
         "context-covers-what-was-not-seen",
         &[at(
             STAGING,
-            "«context.after_write(op.dot, &self.ancestry)»",
-            "{ let _ = context; CausalContext::of_state(self.applied.clone()) }",
+            "«context.after_write(op.dot, self.log.ancestry())»",
+            "{ let _ = context; CausalContext::of_state(self.log.applied().vector.clone()) }",
         )],
     ),
     one(
@@ -248,18 +254,18 @@ pub(crate) const BUGS: &[Bug] = &[
     // Trimming and state transfer.
     one(
         "state-never-offered",
-        &[at(LINK, "«peer_progress::is_trimmed(&wanted, &self.floor, &self.ancestry)»", "false")],
+        &[at(LINK, "«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "false")],
     ),
     one(
         "state-offered-for-anything",
-        &[at(LINK, "«peer_progress::is_trimmed(&wanted, &self.floor, &self.ancestry)»", "!wanted.is_empty()")],
+        &[at(LINK, "«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "!wanted.is_empty()")],
     ),
     one(
         "floor-lost-at-a-start",
         &[at(
             REPLICA,
             "let Recovered { checkpoint, ancestry, keyed, floor } = «recovered»;",
-            "Recovered { floor: VersionVector::new(), ..recovered }",
+            "Recovered { floor: Default::default(), ..recovered }",
         )],
     ),
     one(
@@ -295,10 +301,7 @@ pub(crate) const BUGS: &[Bug] = &[
             "if !self.merge.covers(op.dot) { update.siblings.arrived(op.dot, position) }",
         )],
     ),
-    one(
-        "no-dependency-on-a-state",
-        &[at(STATE_TRANSFER, "«self.changed.extend(changed.map(|dot| (dot.origin, dot.counter)))»;", "drop(changed)")],
-    ),
+    one("no-dependency-on-a-state", &[at(STATE_TRANSFER, "«self.own.note_dependency(last)»", "()")]),
     one(
         "waiting-ops-forgotten-at-an-installation",
         &[at(STATE_TRANSFER, "«self.retry_buffered_ops(states, effects)»;", "{ let _ = states; }")],

@@ -1,6 +1,6 @@
 //! The planted bugs that only the schedules for data types can find.
 
-use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STAGING, STATE_MERGE, at, one};
+use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STATE_MERGE, at, one};
 use crate::extended::{BUILDER, KEY_WRITE, NEXT_OP};
 
 const APPLY: &str = "src/protocol/replica/apply.rs";
@@ -23,6 +23,7 @@ const SCORES: &str = "src/protocol/types/view/scores.rs";
 const SEEN: &str = "src/protocol/types/write/seen.rs";
 const SPAN: &str = "src/protocol/types/transaction/span.rs";
 const VALUES: &str = "src/protocol/types/view/values.rs";
+const STATISTICS: &str = "src/protocol/replica/statistics.rs";
 const WRITER: &str = "src/protocol/types/write/writer.rs";
 
 pub(crate) const TYPES_BUGS: &[Bug] = &[
@@ -142,8 +143,8 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     one(
         "pop-of-a-peer-counts-as-own",
         &[at(
-            STAGING,
-            "«self.pops.note(entry, &key.elements, matches!(source, OpSource::Client(..)))»",
+            STATISTICS,
+            "«self.pops.note(entry, &key.elements, is_own)»",
             "self.pops.note(entry, &key.elements, true).or_else(|| self.pops.note(entry, &key.elements, false).and(None))",
         )],
     ),

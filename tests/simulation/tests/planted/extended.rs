@@ -1,6 +1,6 @@
 //! The planted bugs that only extended schedules can find. Each group begins with rules that look right and are not.
 
-use crate::bugs::{Bug, IDEMPOTENCY, INCOMING_STATE, SIBLINGS, STATE_MERGE, WRITE, at, one};
+use crate::bugs::{Bug, IDEMPOTENCY, INCOMING_STATE, OWN_OPS, SIBLINGS, STATE_MERGE, at, one};
 
 pub(crate) const BUILDER: &str = "src/protocol/types/write/builder.rs";
 const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
@@ -21,18 +21,15 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
             at(CLUSTER_CLOCK, "«agreeing[(agreeing.len() - 1) / 2]»", "median"),
         ],
     },
-    one("end-by-the-own-clock", &[at(WRITE, "now: «self.cluster_time()»", "now.wall")]),
+    one("end-by-the-own-clock", &[at(OWN_OPS, "now: «cluster_time»", "wall")]),
     one(
         "removal-by-the-own-clock",
-        &[at(REMOVAL, "Horizon::new(«time.at(*moment)»,", "WallMs(self.now.wall.0 - self.now.mono.since(*moment))")],
+        &[at(REMOVAL, "Horizon::new(«time.at(*moment)»,", "WallMs(now.wall.0 - now.mono.since(*moment))")],
     ),
     one("removal-before-clocks-agree", &[at(REMOVAL, "«time.is_agreed».then", "true")]),
     // Removal.
     one("removal-at-once", &[at(EXPIRY, "«self.ttl_ms.clamp(MIN_GRACE_MS, MAX_GRACE_MS)»", "0")]),
-    one(
-        "removal-by-a-node-that-is-cut-off",
-        &[at(REMOVAL, "Horizon::new(«time.at(*moment)»,", "time.at(self.now.mono)")],
-    ),
+    one("removal-by-a-node-that-is-cut-off", &[at(REMOVAL, "Horizon::new(«time.at(*moment)»,", "time.at(now.mono)")]),
     one(
         "removal-by-a-restored-node",
         &[at(REMOVAL, "if «has_all(statement)» {", "self.reached.is_none() || has_all(statement)")],
@@ -67,9 +64,9 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     one(
         "sum-taken-over-after-a-restart",
         &[at(
-            WRITE,
+            OWN_OPS,
             "origin: «last.map(|last| last.origin)»,",
-            "last.or(self.staged.entries_of(self.options.node).next()).map(|last| last.origin)",
+            "last.or(log.staged().vector.entries_of(self.node).next()).map(|last| last.origin)",
         )],
     ),
     one(

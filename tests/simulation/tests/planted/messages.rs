@@ -14,9 +14,9 @@ pub(crate) const MESSAGE_BUGS: &[Bug] = &[
         places: &[
             at(
                 STAGING,
-                "«self.idempotency.note(received, self.position, &op)»;",
+                "«self.idempotency.note(received, position, &op)»;",
                 "{
-                    self.idempotency.note(received, self.position, &op);
+                    self.idempotency.note(received, position, &op);
                     let early = Visible { op: op.clone(), from: None, received: received.wall, is_late: false, concurrent_with: None };
                     effects.push(Effect::Visible(early));
                 }",
@@ -47,14 +47,14 @@ pub(crate) const MESSAGE_BUGS: &[Bug] = &[
         "message-without-dependencies",
         &[at(
             WRITE,
-            "let deps = «self.take_deps(dot)»;",
-            "if entries.is_empty() { Vec::new() } else { self.take_deps(dot) }",
+            "let deps = «self.own.take_deps(&self.log)»;",
+            "if entries.is_empty() { Vec::new() } else { self.own.take_deps(&self.log) }",
         )],
     ),
     // Lateness.
     one("late-message-heard", &[at(EFFECT, "if «self.is_late» {", "false")]),
     one("own-message-late", &[at(STAGING, "«from.is_some()» && self.is_late", "true")]),
     one("late-ops-counted", &[at(STAGING, "«op.messages().len() as u64»", "1")]),
-    one("message-dated-by-the-own-clock", &[at(WRITE, "«self.undisputed_time()»", "Some(now.wall)")]),
+    one("message-dated-by-the-own-clock", &[at(WRITE, "«self.undisputed_time()»", "Some(self.now.wall)")]),
     one("message-late-by-the-own-clock", &[at(STAGING, "«self.undisputed_time()»", "Some(self.now.wall)")]),
 ];

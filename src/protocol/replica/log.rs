@@ -1,0 +1,164 @@
+//! What the replica knows of its log: the ops that are staged, those that are applied, and those that were trimmed.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::effect::{Append, Checkpoint, Replaces, RequestId, Totals, WriteResults};
+use super::op::Op;
+use crate::causality::{Ancestry, Dot, Hlc, NodeId, VersionVector, WallMs};
+
+/// Invariant: `staged` is `applied` and the `pending` ops.
+#[derive(Debug)]
+pub(super) struct LogState {
+    /// All ops that have a position in the log.
+    staged: LogPrefix,
+    /// All ops that are durable and visible.
+    applied: LogPrefix,
+    pending: VecDeque<StagedOp>,
+    /// The memory for the values that the pending ops [keep](super::apply).
+    kept_bytes: usize,
+    ancestry: Arc<Ancestry>,
+    /// The ops that the log no longer contains.
+    floor: VersionVector,
+    /// Whether a commit has failed.
+    read_only: bool,
+}
+
+/// All ops up to a position.
+#[derive(Clone, Debug)]
+pub(super) struct LogPrefix {
+    pub(super) vector: VersionVector,
+    pub(super) position: u64,
+    pub(super) totals: Totals,
+}
+
+/// An op between its staging and its commit.
+#[derive(Debug)]
+pub(super) struct StagedOp {
+    position: u64,
+    pub(super) op: Arc<Op>,
+    pub(super) source: OpSource,
+    pub(super) received: WallMs,
+    /// The totals after this op.
+    totals: Totals,
+    kept_bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) enum OpSource {
+    /// A client of this node, which waits for an answer. `Replaces` decides the causal context in the answer.
+    Client(RequestId, Replaces, Option<Arc<WriteResults>>),
+    /// A peer. Its push is answered once the log is durable up to some position (`PendingAnswer`).
+    Peer(NodeId),
+}
+
+impl LogState {
+    pub(super) fn new(checkpoint: Checkpoint, ancestry: Ancestry, floor: VersionVector) -> Self {
+        let Checkpoint { vector, position, totals, .. } = checkpoint;
+        let applied = LogPrefix { vector, position, totals };
+        let (pending, ancestry) = (VecDeque::new(), Arc::new(ancestry));
+        Self { staged: applied.clone(), applied, pending, kept_bytes: 0, ancestry, floor, read_only: false }
+    }
+
+    pub(super) fn staged(&self) -> &LogPrefix {
+        &self.staged
+    }
+
+    pub(super) fn applied(&self) -> &LogPrefix {
+        &self.applied
+    }
+
+    pub(super) fn ancestry(&self) -> &Arc<Ancestry> {
+        &self.ancestry
+    }
+
+    pub(super) fn floor(&self) -> &VersionVector {
+        &self.floor
+    }
+
+    pub(super) fn pending_ops(&self) -> usize {
+        self.pending.len()
+    }
+
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.kept_bytes
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.read_only
+    }
+
+    pub(super) fn has_staged(&self, dot: Dot) -> bool {
+        self.ancestry.covers(&self.staged.vector, dot)
+    }
+
+    /// Returns the first op that must be staged before `op`; `None` if `op` can be staged now.
+    pub(super) fn first_missing(&self, op: &Op) -> Option<Dot> {
+        op.needs().find(|dot| !self.has_staged(*dot))
+    }
+
+    pub(super) fn checkpoint(&self, hlc: Hlc) -> Checkpoint {
+        let LogPrefix { vector, position, totals } = self.staged.clone();
+        Checkpoint { vector, position, hlc, totals }
+    }
+
+    pub(super) fn stage(&mut self, append: &Append, source: OpSource, received: WallMs, kept_bytes: usize) {
+        let (position, op) = (append.position, append.op.clone());
+        debug_assert_eq!(position, self.staged.position + 1, "positions have no gaps");
+        self.staged.position = position;
+        if !op.parents.is_empty() {
+            Arc::make_mut(&mut self.ancestry).insert(op.dot.origin, &op.parents);
+        }
+        self.ancestry.advance(&mut self.staged.vector, op.dot);
+        for update in &append.states {
+            self.staged.totals.remove(update.before.values);
+            self.staged.totals.add(update.siblings.value_count());
+        }
+        self.kept_bytes += kept_bytes;
+        self.pending.push_back(StagedOp { position, op, source, received, totals: self.staged.totals, kept_bytes });
+    }
+
+    /// Applies the next op up to the durable position `through`. Call until it returns `None`.
+    pub(super) fn apply_next(&mut self, through: u64) -> Option<StagedOp> {
+        self.applied.position = self.applied.position.max(through);
+        let staged = self.pending.pop_front_if(|staged| staged.position <= through)?;
+        self.kept_bytes -= staged.kept_bytes;
+        self.applied.totals = staged.totals;
+        self.ancestry.advance(&mut self.applied.vector, staged.op.dot);
+        Some(staged)
+    }
+
+    /// Goes back to the applied ops for good, and returns the others.
+    pub(super) fn fail(&mut self) -> VecDeque<StagedOp> {
+        self.read_only = true;
+        self.staged = self.applied.clone();
+        self.kept_bytes = 0;
+        std::mem::take(&mut self.pending)
+    }
+
+    /// The log no longer contains the ops that `floor` includes.
+    pub(super) fn trim(&mut self, floor: &VersionVector) {
+        self.ancestry.join(&mut self.floor, floor);
+    }
+
+    /// Continues from a merged state.
+    pub(super) fn install(&mut self, checkpoint: Checkpoint, ancestry: Ancestry, floor: VersionVector) {
+        debug_assert!(self.pending.is_empty(), "a state is installed only while all staged ops are durable");
+        *self = Self { read_only: self.read_only, ..Self::new(checkpoint, ancestry, floor) };
+    }
+}
+
+impl Totals {
+    /// Adds a key with so many siblings to the counts.
+    pub fn add(&mut self, siblings: usize) {
+        self.keys += u64::from(siblings > 0);
+        self.conflicts += u64::from(siblings > 1);
+        self.siblings += siblings as u64;
+    }
+
+    pub fn remove(&mut self, siblings: usize) {
+        self.keys -= u64::from(siblings > 0);
+        self.conflicts -= u64::from(siblings > 1);
+        self.siblings -= siblings as u64;
+    }
+}

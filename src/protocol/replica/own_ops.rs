@@ -1,0 +1,98 @@
+//! Names this node's own ops: their dots, their dependencies and their clock readings.
+
+use std::collections::BTreeMap;
+
+use super::SplitMix64;
+use super::log::LogState;
+use crate::causality::{Dot, Hlc, HybridClock, NodeId, Origin, Parents, WallMs};
+use crate::types::NextOp;
+
+#[derive(Debug)]
+pub(super) struct OwnOps {
+    node: NodeId,
+    max_incarnations: usize,
+    /// The current incarnation; `None` before the first write after a start.
+    origin: Option<Origin>,
+    /// Entries of other nodes that changed since this origin's last op. They become the next op's dependencies.
+    changed: BTreeMap<Origin, u64>,
+    clock: HybridClock,
+}
+
+impl OwnOps {
+    pub(super) fn new(node: NodeId, max_incarnations: usize, last_hlc: Hlc) -> Self {
+        Self { node, max_incarnations, origin: None, changed: BTreeMap::new(), clock: HybridClock::resume(last_hlc) }
+    }
+
+    pub(super) fn last_hlc(&self) -> Hlc {
+        self.clock.last()
+    }
+
+    pub(super) fn observe(&mut self, remote: Hlc, wall: WallMs) {
+        self.clock.observe(remote, wall);
+    }
+
+    pub(super) fn tick(&mut self, wall: WallMs) -> Hlc {
+        self.clock.tick(wall)
+    }
+
+    /// Lets the next op depend on this one, if another node has made it.
+    pub(super) fn note_dependency(&mut self, dot: Dot) {
+        if dot.origin.node != self.node {
+            self.changed.insert(dot.origin, dot.counter);
+        }
+    }
+
+    /// Describes the next op, and changes nothing.
+    pub(super) fn next_op(&self, log: &LogState, wall: WallMs, cluster_time: WallMs) -> NextOp {
+        let last = self.last(log);
+        NextOp {
+            origin: last.map(|last| last.origin),
+            counter: last.map_or(1, |last| last.counter + 1),
+            hlc: self.clock.next(wall),
+            now: cluster_time,
+        }
+    }
+
+    /// Returns the last op of the current incarnation. `None`: the next write opens one, because there is none yet or
+    /// the version vector has other entries of this node.
+    fn last(&self, log: &LogState) -> Option<Dot> {
+        let mut own = log.staged().vector.entries_of(self.node);
+        match (self.origin, own.next(), own.next()) {
+            (Some(origin), Some(last), None) if last.origin == origin => Some(last),
+            _ => None,
+        }
+    }
+
+    /// Whether the next write would open an incarnation beyond the maximum.
+    pub(super) fn is_out_of_incarnations(&self, log: &LogState) -> bool {
+        let had = || log.ancestry().incarnations(&log.staged().vector, self.node);
+        self.last(log).is_none() && had() >= self.max_incarnations
+    }
+
+    /// Returns the next op's dot. If the op opens an incarnation, its parents are all entries of this node.
+    pub(super) fn next_dot(&mut self, log: &LogState, random: &mut SplitMix64) -> (Dot, Parents) {
+        match self.last(log) {
+            Some(last) => (last.origin.dot(last.counter + 1), Parents::new()),
+            None => {
+                let own: Parents = log.staged().vector.entries_of(self.node).collect();
+                let origin = Origin::new(self.node, random.incarnation());
+                self.origin = Some(origin);
+                self.changed = log.staged().vector.entries().map(|dot| (dot.origin, dot.counter)).collect();
+                (origin.dot(1), own)
+            }
+        }
+    }
+
+    /// Returns the next op's dependencies: the entries of other nodes that changed since the previous op of this
+    /// origin.
+    pub(super) fn take_deps(&mut self, log: &LogState) -> Vec<Dot> {
+        let changed = std::mem::take(&mut self.changed);
+        let others = changed.into_iter().filter(|(origin, _)| origin.node != self.node);
+        // If an entry is missing because a later incarnation implies it, the entry of that incarnation has changed,
+        // too.
+        others
+            .filter(|(origin, counter)| log.staged().vector.get(*origin) == *counter)
+            .map(|(origin, counter)| origin.dot(counter))
+            .collect()
+    }
+}

@@ -1,0 +1,43 @@
+//! Makes this node's [`Statement`]s, and knows the troubles that they tell peers of.
+
+use super::deferred::DeferredWork;
+use super::log::LogState;
+use super::message::Statement;
+use super::protocol::Protocol;
+use super::removal::DiskShortage;
+use crate::causality::{NodeId, WallMs};
+
+#[derive(Debug)]
+pub(super) struct OwnStatements {
+    node: NodeId,
+    boot: u64,
+    count: u64,
+    /// Whether stored keys are damaged, so that this node needs a peer's state.
+    pub(super) is_damaged: bool,
+    pub(super) disk_shortage: DiskShortage,
+}
+
+impl OwnStatements {
+    pub(super) fn new(node: NodeId, boot: u64) -> Self {
+        Self { node, boot, count: 0, is_damaged: false, disk_shortage: DiskShortage::Nothing }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub(super) fn next(&mut self, now: WallMs, log: &LogState, deferred: &DeferredWork) -> Statement {
+        self.count += 1;
+        let is_full = self.disk_shortage == DiskShortage::PeerOps;
+        Statement {
+            node: self.node,
+            boot: self.boot,
+            number: self.count,
+            vector: log.applied().vector.clone(),
+            protocol: Protocol::OWN,
+            wants_state: self.is_damaged || deferred.has_oversized_op() || is_full,
+            is_full,
+            clock: Some(now),
+        }
+    }
+}
