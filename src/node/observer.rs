@@ -70,12 +70,8 @@ impl Observer for NoObserver {
     fn unknown_member(&self, _: NodeId) {}
 }
 
-pub struct ObserverPair(
-    /// Called first.
-    pub Arc<dyn Observer>,
-    /// Called second.
-    pub Arc<dyn Observer>,
-);
+/// Calls the first observer, then the second.
+pub struct ObserverPair(pub Arc<dyn Observer>, pub Arc<dyn Observer>);
 
 impl Observer for ObserverPair {
     fn visible(&self, visible: &Visible) {

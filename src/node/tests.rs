@@ -15,6 +15,7 @@ mod state_transfer;
 use causeway_protocol::causality::{CausalContext, NodeId, VersionVector};
 use causeway_protocol::replica::*;
 use causeway_storage::{BatchLimit, Storage};
+use tokio::task::JoinHandle;
 
 use self::gated::GatedStorage;
 use super::*;
@@ -30,14 +31,40 @@ fn options(admission: AdmissionLimit) -> NodeOptions {
     }
 }
 
+fn start_with(options: NodeOptions, storage: Arc<GatedStorage>) -> RunningNode {
+    start(options, storage, Recovered::default(), Arc::new(NoObserver)).unwrap()
+}
+
 fn start_on(storage: Arc<GatedStorage>, admission: AdmissionLimit) -> RunningNode {
-    start(options(admission), storage, Recovered::default(), Arc::new(NoObserver)).unwrap()
+    start_with(options(admission), storage)
 }
 
 const ROOMY: AdmissionLimit = AdmissionLimit { requests: 1_000, bytes: 1 << 20, wait: Duration::from_millis(20) };
 
 fn write(key: &str, value: &str) -> Write {
     Write::new(vec![(key.into(), Some(value.into()).into())])
+}
+
+fn spawn_write(node: &NodeHandle, key: &str, value: &str) -> JoinHandle<Result<AcceptedWrite, SubmitError>> {
+    let (node, write) = (node.clone(), write(key, value));
+    tokio::spawn(async move { node.write(write).await })
+}
+
+pub(crate) fn statement(node: NodeId, boot: u64, vector: VersionVector) -> Statement {
+    Statement {
+        node,
+        boot,
+        number: 1,
+        vector,
+        protocol: Protocol::OWN,
+        wants_state: false,
+        is_full: false,
+        clock: None,
+    }
+}
+
+fn digest(sender: Statement) -> Push {
+    Push { cluster: "test".into(), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }
 }
 
 async fn wait_until(condition: impl Fn() -> bool) {
@@ -65,12 +92,7 @@ async fn writes_during_a_commit_form_the_next_group() {
     let running = start_on(storage.clone(), ROOMY);
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
-    let writes: Vec<_> = (0..20)
-        .map(|index| {
-            let handle = handle.clone();
-            tokio::spawn(async move { handle.write(write("k", &index.to_string())).await })
-        })
-        .collect();
+    let writes: Vec<_> = (0..20).map(|index| spawn_write(&handle, "k", &index.to_string())).collect();
     wait_until(|| handle.inspector().status().waiting_requests == 20).await;
     assert!(handle.snapshot().unwrap().siblings("k").unwrap().is_empty(), "nothing is readable before it is durable");
     drop(held);
@@ -132,10 +154,7 @@ async fn log_waiter_wakes_on_commit_and_on_stop() {
         let handle = handle.clone();
         async move { handle.views().advanced(0).await }
     });
-    let written = tokio::spawn({
-        let handle = handle.clone();
-        async move { handle.write(write("k", "v")).await }
-    });
+    let written = spawn_write(&handle, "k", "v");
     wait_until(|| handle.inspector().status().waiting_requests == 1).await;
     assert_eq!(handle.view().position, 0, "nothing is visible before it is durable");
     assert!(!waiting.is_finished());
@@ -170,7 +189,7 @@ async fn failed_commit_makes_the_node_read_only() {
 async fn a_read_only_node_trims_nothing() {
     let storage = Arc::new(GatedStorage::default());
     let options = NodeOptions { max_log_bytes: 0, ..options(ROOMY) };
-    let running = start(options, storage.clone(), Recovered::default(), Arc::new(NoObserver)).unwrap();
+    let running = start_with(options, storage.clone());
     let handle = running.handle.clone();
     // The hold keeps the ops in the log, so there is always something to trim.
     let _hold = handle.disk().hold_log();
@@ -190,16 +209,10 @@ async fn a_read_only_node_trims_nothing() {
 #[tokio::test]
 async fn past_its_limit_a_node_refuses_at_once_and_recovers() {
     let storage = Arc::new(GatedStorage::default());
-    let running =
-        start_on(storage.clone(), AdmissionLimit { requests: 2, bytes: 1 << 20, wait: Duration::from_millis(20) });
+    let running = start_on(storage.clone(), AdmissionLimit { requests: 2, ..ROOMY });
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
-    let waiting: Vec<_> = (0..2)
-        .map(|_| {
-            let handle = handle.clone();
-            tokio::spawn(async move { handle.write(write("k", "v")).await })
-        })
-        .collect();
+    let waiting: Vec<_> = (0..2).map(|_| spawn_write(&handle, "k", "v")).collect();
     wait_until(|| handle.inspector().status().waiting_requests == 2).await;
     assert!(matches!(handle.write(write("k", "v")).await, Err(SubmitError::Overloaded(_))));
     drop(held);
@@ -227,7 +240,7 @@ async fn a_refused_write_takes_no_disk_space_from_others() {
     let storage = Arc::new(GatedStorage::default());
     let min_free_bytes = storage.disk_space().unwrap().free - 1_000;
     let options = NodeOptions { min_free_bytes, ..options(AdmissionLimit { requests: 1, ..ROOMY }) };
-    let running = start(options, storage, Recovered::default(), Arc::new(NoObserver)).unwrap();
+    let running = start_with(options, storage);
     let large = || running.handle.write(write("k", &"v".repeat(400)));
     let only_permit = running.handle.reserve(1).unwrap();
     for _ in 0..3 {
@@ -245,23 +258,10 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
     let running = start_on(storage.clone(), AdmissionLimit { requests: 1, ..ROOMY });
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
-    let waiting = tokio::spawn({
-        let handle = handle.clone();
-        async move { handle.write(write("k", "v")).await }
-    });
+    let waiting = spawn_write(&handle, "k", "v");
     wait_until(|| handle.inspector().status().waiting_requests == 1).await;
     assert!(matches!(handle.reserve(1), Err(SubmitError::Overloaded(_))));
-    let sender = Statement {
-        node: NodeId(1),
-        boot: 1,
-        number: 1,
-        vector: VersionVector::default(),
-        protocol: Protocol::OWN,
-        wants_state: false,
-        is_full: false,
-        clock: None,
-    };
-    let digest = Push { cluster: "test".into(), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None };
+    let digest = digest(statement(NodeId(1), 1, VersionVector::new()));
     // Admission does not check whether the sender is a peer.
     let answer = tokio::time::timeout(Duration::from_secs(10), handle.push(digest)).await.unwrap();
     assert!(!matches!(answer, Err(PushError::Overloaded(_))), "{answer:?}");
@@ -273,8 +273,7 @@ async fn writes_that_wait_do_not_keep_pushes_out() {
 #[tokio::test]
 async fn abandoned_writes_hold_permits_until_committed() {
     let storage = Arc::new(GatedStorage::default());
-    let running =
-        start_on(storage.clone(), AdmissionLimit { requests: 2, bytes: 1 << 20, wait: Duration::from_millis(20) });
+    let running = start_on(storage.clone(), AdmissionLimit { requests: 2, ..ROOMY });
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
     for _ in 0..2 {
@@ -294,10 +293,7 @@ async fn stop_finishes_admitted_writes() {
     let running = start_on(storage.clone(), ROOMY);
     let handle = running.handle.clone();
     let held = storage.gate.lock().await;
-    let under_way = tokio::spawn({
-        let handle = handle.clone();
-        async move { handle.write(write("k", "v")).await }
-    });
+    let under_way = spawn_write(&handle, "k", "v");
     wait_until(|| handle.inspector().status().waiting_requests == 1).await;
     let stopping = tokio::task::spawn_blocking(|| running.stop());
     drop(held);

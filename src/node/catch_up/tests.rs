@@ -1,8 +1,8 @@
 use causeway_protocol::causality::{Incarnation, Origin, VersionVector, WallMs};
-use causeway_protocol::replica::Protocol;
 
 use super::CatchUp::{CutOff, Done, Stalled, UnderWay};
 use super::*;
+use crate::tests::statement;
 
 /// Node 0, whose links lead to the nodes 1 and 2. All ops are of one origin.
 struct TrackedNode {
@@ -31,19 +31,9 @@ impl TrackedNode {
     }
 
     fn answer(&mut self, peer: u32, boot: u64, ops: u64) -> CatchUp {
-        let (node, vector, link) = (NodeId(peer), vector(ops), peer as usize - 1);
-        let statement = Statement {
-            node,
-            boot,
-            number: 1,
-            vector,
-            protocol: Protocol::OWN,
-            wants_state: false,
-            is_full: false,
-            clock: None,
-        };
+        let link = peer as usize - 1;
         self.view.links[link].away_since = None;
-        self.tracker.answered(self.now, link, &statement);
+        self.tracker.answered(self.now, link, &statement(NodeId(peer), boot, vector(ops)));
         self.state()
     }
 

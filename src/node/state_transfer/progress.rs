@@ -53,21 +53,7 @@ pub struct Transfers {
     is_receiving_state: AtomicBool,
     /// The bytes of the incoming state that were taken, and that the disk has yet to get.
     unflushed_bytes: AtomicU64,
-    sent: TransferCounter,
-    received: TransferCounter,
-}
-
-#[derive(Debug, Default)]
-struct TransferCounter {
-    keys: AtomicU64,
-    bytes: AtomicU64,
-}
-
-impl TransferCounter {
-    fn add(&self, keys: u64, bytes: u64) {
-        self.keys.fetch_add(keys, Ordering::Relaxed);
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-    }
+    totals: Mutex<TransferTotals>,
 }
 
 impl Transfers {
@@ -103,21 +89,19 @@ impl Transfers {
 
     /// Counts a chunk of this node's state that a peer took.
     pub fn note_sent(&self, keys: u64, bytes: u64) {
-        self.sent.add(keys, bytes);
+        let mut totals = self.totals.lock();
+        totals.sent_keys += keys;
+        totals.sent_bytes += bytes;
     }
 
     pub(crate) fn note_received(&self, keys: u64, bytes: u64) {
-        self.received.add(keys, bytes);
+        let mut totals = self.totals.lock();
+        totals.received_keys += keys;
+        totals.received_bytes += bytes;
     }
 
     pub(crate) fn totals(&self) -> TransferTotals {
-        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        TransferTotals {
-            sent_keys: read(&self.sent.keys),
-            sent_bytes: read(&self.sent.bytes),
-            received_keys: read(&self.received.keys),
-            received_bytes: read(&self.received.bytes),
-        }
+        *self.totals.lock()
     }
 
     pub(crate) fn sending(&self) -> Vec<Option<TransferProgress>> {

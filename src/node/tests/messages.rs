@@ -49,7 +49,7 @@ async fn sink_gets_a_message_between_its_commit_and_its_answer() {
 async fn message_may_not_use_the_disk_reserve() {
     let storage = Arc::new(GatedStorage::default());
     let options = NodeOptions { min_free_bytes: storage.disk_space().unwrap().free, ..options(ROOMY) };
-    let running = start(options, storage, Recovered::default(), Arc::new(NoObserver)).unwrap();
+    let running = start_with(options, storage);
     let delete = || Write::new(vec![("k".into(), None.into())]);
     for refused in [Write::new(Vec::new()), delete()].map(with_message) {
         assert!(matches!(running.handle.write(refused).await, Err(SubmitError::DiskFull(_))));

@@ -22,7 +22,7 @@ impl Peer {
         let mut options = options(ROOMY);
         options.replica.node = NodeId(id);
         options.seed = Seed { boot: u64::from(id), random: u64::from(id) };
-        let running = start(options, storage.clone(), Recovered::default(), Arc::new(NoObserver)).unwrap();
+        let running = start_with(options, storage.clone());
         for (key, value) in written {
             running.handle.write(write(key, value)).await.unwrap();
         }
@@ -47,17 +47,7 @@ impl Peer {
             self.storage.snapshot().unwrap().chunk(after.map(Into::into).as_ref(), limit).unwrap();
         let decode =
             |(key, bytes): (_, bytes::Bytes)| (key, causeway_protocol::format::siblings::decode(&bytes).unwrap());
-        let statement = Statement {
-            node: self.node,
-            boot: self.boot,
-            number: 1,
-            vector: self.vector(),
-            protocol: Protocol::OWN,
-            wants_state: false,
-            is_full: false,
-            clock: None,
-        };
-        let push = Push { cluster: "test".into(), to: Some(NodeId(0)), sender: statement, ops: vec![], echo: None };
+        let push = digest(statement(self.node, self.boot, self.vector()));
         let head = after.is_none().then(|| self.head.clone());
         let after = after.map(Into::into);
         TransferChunk {
@@ -159,11 +149,7 @@ async fn write_during_installation_waits_and_survives() {
     let node = running.handle.clone();
     assert_eq!(give(&node, peer.chunk(None, 1)).await, up_to("a"));
     let held = storage.gate.lock().await;
-    let writing = |value: &'static str| {
-        let node = node.clone();
-        tokio::spawn(async move { node.write(write("a", value)).await })
-    };
-    let before = writing("before");
+    let before = spawn_write(&node, "a", "before");
     wait_until(|| node.inspector().status().waiting_requests == 1).await;
     let installing = tokio::spawn({
         let (node, chunk) = (node.clone(), peer.chunk(Some("a"), 5));
@@ -173,7 +159,7 @@ async fn write_during_installation_waits_and_survives() {
     // or just precedes it.
     wait_until(|| node.inspector().status().incoming.is_some_and(|progress| progress.keys == 2)).await;
     let other = Peer::of(2, 8, &[("c", "3")]).await;
-    let after = writing("after");
+    let after = spawn_write(&node, "a", "after");
     wait_until(|| node.inspector().status().waiting_requests == 2).await;
     assert!(node.health().is_receiving_state(), "nothing of it shows yet");
     drop(held);
