@@ -1,10 +1,11 @@
 //! The messages that the owner receives.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{
-    AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, Write, WriteError,
+    AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, RequestId, Write, WriteError,
 };
 use causeway_storage::{StateBuilder, StorageError};
 use tokio::sync::oneshot;
@@ -70,10 +71,34 @@ pub(super) struct AdmittedRequest<T> {
     pub(super) under_way: Option<OpenWrite>,
 }
 
-impl<T: Send + 'static> AdmittedRequest<T> {
-    pub(super) fn answer(self, outcome: T, batches: &mut ReplyBatches) {
-        self.permit.answered(Instant::now());
-        drop(self.under_way);
-        self.reply.give(outcome, batches);
+/// The requests of one kind that the replica has yet to answer.
+pub(super) struct OpenRequests<T> {
+    last_id: u64,
+    open: BTreeMap<RequestId, AdmittedRequest<T>>,
+}
+
+impl<T> Default for OpenRequests<T> {
+    fn default() -> Self {
+        Self { last_id: 0, open: BTreeMap::new() }
+    }
+}
+
+impl<T: Send + 'static> OpenRequests<T> {
+    pub(super) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(super) fn insert(&mut self, request: AdmittedRequest<T>) -> RequestId {
+        self.last_id += 1;
+        self.open.insert(RequestId(self.last_id), request);
+        RequestId(self.last_id)
+    }
+
+    pub(super) fn answer(&mut self, id: RequestId, outcome: T, batches: &mut ReplyBatches) {
+        debug_assert!(self.open.contains_key(&id), "the replica answers each request once");
+        let Some(AdmittedRequest { reply, permit, under_way }) = self.open.remove(&id) else { return };
+        permit.answered(Instant::now());
+        drop(under_way);
+        reply.give(outcome, batches);
     }
 }

@@ -1,21 +1,21 @@
 //! The owner: takes commands, passes them to the replica and carries out its effects. It waits for the disk only
 //! to read key states. The committer makes all changes to the store, one at a time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::{Dot, NodeId, VersionVector};
 use causeway_protocol::replica::{
-    DiskShortage, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, RequestId,
-    SendOrder, View, Visible, Write,
+    DiskShortage, Effect, Input, InstalledState, MonoMs, Now, OpRange, PushAnswer, Rejection, Replica, SendOrder, View,
+    Visible, Write,
 };
 use causeway_storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::catch_up::CatchUpTracker;
-use super::command::{AdmittedRequest, Command, WorkOutcome, WriteReply};
+use super::command::{AdmittedRequest, Command, OpenRequests, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
 use super::history::History;
@@ -28,7 +28,7 @@ use super::state_transfer::{TransferProgress, TransferReceiver};
 use super::trimming::{CHECK_INTERVAL, TrimPolicy};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
-use super::wall_now;
+use super::{views, wall_now};
 
 pub(super) struct Owner {
     pub(super) own: NodeId,
@@ -66,9 +66,8 @@ pub(super) struct OwnerState {
     damage: Damage,
     is_directory_check_due: bool,
     warnings: KeyWarnings,
-    next_request: u64,
-    writes: BTreeMap<RequestId, AdmittedRequest<WriteReply>>,
-    pushes: BTreeMap<RequestId, AdmittedRequest<Result<PushAnswer, Rejection>>>,
+    writes: OpenRequests<WriteReply>,
+    pushes: OpenRequests<Result<PushAnswer, Rejection>>,
     batches: ReplyBatches,
 }
 
@@ -145,8 +144,7 @@ impl Owner {
                 }
             }
             Command::Push(push, waiting) => {
-                let request = self.name_request();
-                self.state.pushes.insert(request, waiting);
+                let request = self.state.pushes.insert(waiting);
                 self.feed(Input::Push { request, push });
             }
             Command::Input(input) => self.feed(input),
@@ -176,8 +174,7 @@ impl Owner {
     }
 
     fn write(&mut self, now: Now, write: Write, waiting: AdmittedRequest<WriteReply>) {
-        let request = self.name_request();
-        self.state.writes.insert(request, waiting);
+        let request = self.state.writes.insert(waiting);
         self.feed_at(now, Input::Write { request, write });
     }
 
@@ -354,7 +351,7 @@ impl Owner {
             self.publish();
         }
         for effect in effects {
-            debug_assert!(self.may_carry_out(&effect), "{effect:?} is ahead of the published view");
+            debug_assert!(views::allows(&self.view.borrow(), &effect), "{effect:?} is ahead of the published view");
             self.carry_out(effect);
         }
         self.state.batches.send();
@@ -379,20 +376,6 @@ impl Owner {
         }
     }
 
-    /// Whether an effect tells only of published ops, which are durable. After a failed commit, no op may be staged.
-    fn may_carry_out(&self, effect: &Effect) -> bool {
-        let view = self.view.borrow();
-        let is_published = |dot| view.ancestry.covers(&view.vector, dot);
-        match effect {
-            Effect::Append(_) => !view.read_only,
-            Effect::Written { outcome: Ok(accepted), .. } => is_published(accepted.dot),
-            Effect::Visible(visible) => is_published(visible.op.dot),
-            Effect::Pushed { outcome: Ok(answer), .. } => answer.receiver.vector == view.vector,
-            Effect::Send(order) => order.push.sender.vector == view.vector,
-            _ => true,
-        }
-    }
-
     fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Append(append) => {
@@ -401,16 +384,8 @@ impl Owner {
                 self.waiters.changed(&append.op.entries);
                 self.state.staged.push(append);
             }
-            Effect::Written { request, outcome } => {
-                if let Some(waiting) = self.state.writes.remove(&request) {
-                    waiting.answer(outcome, &mut self.state.batches);
-                }
-            }
-            Effect::Pushed { request, outcome } => {
-                if let Some(waiting) = self.state.pushes.remove(&request) {
-                    waiting.answer(outcome, &mut self.state.batches);
-                }
-            }
+            Effect::Written { request, outcome } => self.state.writes.answer(request, outcome, &mut self.state.batches),
+            Effect::Pushed { request, outcome } => self.state.pushes.answer(request, outcome, &mut self.state.batches),
             Effect::Send(send) => {
                 // A sender that has ended needs no orders.
                 let sent = self.orders[send.link.0].try_send(send);
@@ -464,11 +439,6 @@ impl Owner {
             Some((ops, _)) if ops.origin == origin => ops.last = counter,
             staged => *staged = Some((OpRange { origin, first: counter, last: counter }, Instant::now())),
         }
-    }
-
-    fn name_request(&mut self) -> RequestId {
-        self.state.next_request += 1;
-        RequestId(self.state.next_request)
     }
 
     fn now(&self) -> Now {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, NodeId, VersionVector, WallMs};
-use causeway_protocol::replica::{BEAT_MS, Input, LinkId, LinkView, MonoMs, View};
+use causeway_protocol::replica::{BEAT_MS, Effect, Input, LinkId, LinkView, MonoMs, View};
 use tokio::sync::watch::{self, error::RecvError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -187,6 +187,19 @@ impl Views {
             Ok::<(), RecvError>(())
         };
         matches!(timeout_at(deadline, reached).await, Ok(Ok(())))
+    }
+}
+
+/// Whether an effect tells only of published ops, which are durable. After a failed commit, no op may be staged.
+pub(super) fn allows(view: &View, effect: &Effect) -> bool {
+    let is_published = |dot| view.ancestry.covers(&view.vector, dot);
+    match effect {
+        Effect::Append(_) => !view.read_only,
+        Effect::Written { outcome: Ok(accepted), .. } => is_published(accepted.dot),
+        Effect::Visible(visible) => is_published(visible.op.dot),
+        Effect::Pushed { outcome: Ok(answer), .. } => answer.receiver.vector == view.vector,
+        Effect::Send(order) => order.push.sender.vector == view.vector,
+        _ => true,
     }
 }
 
