@@ -1,39 +1,56 @@
-//! A run: its options, its directories, and its measurements so far.
+//! A run: its options, its directories, its rounds, and its measurements so far.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use causeway_testkit::build_directory;
+use clap::Args;
 use serde::Serialize;
 use tempfile::TempDir;
 
-use crate::load::{Amount, Keys, Outcome, Pace, run};
-use crate::report::Report;
+use crate::load::{Amount, Pace, Workload};
+use crate::process::output_of;
+use crate::report::{Report, Row};
 use crate::systems::Shape;
-use crate::systems::causeway::{self, Launch, Node};
+use crate::systems::causeway::{Launch, Node};
+use crate::usage::until_idle;
 
 /// The name of the other build in the tables.
 pub const BASELINE: &str = "baseline";
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Args, Serialize)]
 pub struct Options {
-    /// Whether to use tiny sizes, which only check that everything works.
+    /// Runs everything with tiny sizes: checks the answers, measures nothing useful.
+    #[arg(long)]
     pub smoke: bool,
-    /// Parts of the names of the cases in which systems are compared; empty for all.
+    /// Compares systems only in the cases whose name contains one of these texts.
+    #[arg(long, value_delimiter = ',')]
     pub cases: Vec<String>,
-    /// How often each system is measured.
+    /// How often to measure each system.
+    #[arg(long, default_value_t = 5)]
     pub rounds: usize,
     /// The length of one measurement.
+    #[arg(long, default_value_t = 3.0)]
     pub seconds: f64,
-    /// How many ops a node misses while it is away, and how many values expire.
+    /// How many ops a node misses in `catch-up`, and how many values expire in `expiry`.
+    #[arg(long, default_value_t = 1_000_000)]
     pub ops: u64,
+    /// The cluster sizes of `fan-out`.
+    #[arg(long, value_delimiter = ',', default_value = "3,5,10,25,50")]
     pub nodes: Vec<usize>,
     /// The largest number of keys in `keys`, `copy` and `commands`.
+    #[arg(long, default_value_t = 10_000_000)]
     pub keys: u64,
+    /// The server to measure.
+    #[arg(long, default_value_os_t = build_directory().join("causeway"))]
     pub binary: PathBuf,
-    /// Another build to compare with.
+    /// Another build of the server, which `reads`, `writes`, `many`, `mixed`, `values`, `redis`, `replicas`, `distance` and
+    /// `forwarding` measure in turn with it.
+    #[arg(long)]
     pub baseline: Option<PathBuf>,
 }
 
@@ -41,36 +58,24 @@ pub struct Bench {
     pub options: Options,
     pub report: Report,
     work: TempDir,
-    directories: usize,
     /// Data directories that a binary has filled with keys of a shape. They are made once and copied for each use.
-    filled: BTreeMap<(PathBuf, Shape), PathBuf>,
+    filled: RefCell<BTreeMap<(PathBuf, Shape), PathBuf>>,
 }
 
 impl Bench {
     /// Creates a run with its data below `directory`, which must be on a disk.
-    pub fn new(options: Options, directory: &Path) -> Result<Self> {
+    pub fn new(mut options: Options, directory: &Path) -> Result<Self> {
         const TMPFS: i64 = 0x0102_1994;
         let kind = rustix::fs::statfs(directory)?.f_type;
         ensure!(kind != TMPFS, "{} is not on a disk: syncs would cost nothing", directory.display());
         for binary in options.baseline.iter().chain([&options.binary]) {
             ensure!(binary.exists(), "there is no {}: cargo build --release", binary.display());
         }
+        if options.smoke {
+            options = Options { rounds: 1, seconds: 0.1, ops: 2_000, nodes: vec![3, 5], keys: 1_000, ..options };
+        }
         let work = tempfile::Builder::new().prefix("bench-").tempdir_in(directory)?;
-        Ok(Self { options, report: Report::default(), work, directories: 0, filled: BTreeMap::new() })
-    }
-
-    /// Creates a new, empty directory on the disk.
-    pub fn directory(&mut self) -> Result<PathBuf> {
-        self.directories += 1;
-        let directory = self.work.path().join(self.directories.to_string());
-        std::fs::create_dir(&directory)?;
-        Ok(directory)
-    }
-
-    /// Returns the names and binaries of the measured build and of the baseline, if there is one.
-    pub fn builds(&self) -> Vec<(&'static str, PathBuf)> {
-        let baseline = self.options.baseline.clone().map(|binary| (BASELINE, binary));
-        [("causeway", self.options.binary.clone())].into_iter().chain(baseline).collect()
+        Ok(Self { options, report: Report::default(), work, filled: RefCell::default() })
     }
 
     pub fn wants(&self, case: &str) -> bool {
@@ -87,72 +92,99 @@ impl Bench {
         if self.options.smoke { smoke } else { size }
     }
 
-    /// The number of keys for scenarios that need many: 1,000,000.
-    pub fn keys(&self) -> u64 {
-        self.size(1_000_000, 2_000)
+    /// The keys of scenarios that need many: 1,000,000.
+    pub fn shape(&self) -> Shape {
+        Shape::of(self.size(1_000_000, 2_000))
     }
 
-    /// Starts a single node that already has these keys.
-    pub fn filled_node(&mut self, shape: Shape) -> Result<Node> {
-        self.filled_node_with(shape, &[])
-    }
-
-    /// Like `filled_node`, with settings.
-    pub fn filled_node_with(&mut self, shape: Shape, settings: &[(&str, &str)]) -> Result<Node> {
-        self.start_filled(&self.options.binary.clone(), shape, settings)
-    }
-
-    /// Like `filled_node`, with the baseline if there is one.
-    pub fn filled_baseline(&mut self, shape: Shape) -> Result<Option<Node>> {
-        self.options.baseline.clone().map(|binary| self.start_filled(&binary, shape, &[])).transpose()
-    }
-
-    fn start_filled(&mut self, binary: &Path, shape: Shape, settings: &[(&str, &str)]) -> Result<Node> {
-        let filled = self.filled_directory(binary, shape)?;
-        let directory = self.directory()?;
-        copy(&filled, &directory)?;
-        Launch::alone(&directory)?.with_all(settings).start(binary)
+    /// Creates a new, empty directory on the disk.
+    pub fn directory(&self) -> Result<PathBuf> {
+        Ok(tempfile::tempdir_in(&self.work)?.keep())
     }
 
     /// Removes the data of the last scenario, except the directories that later ones may copy.
-    pub fn clear(&mut self) -> Result<()> {
-        for entry in std::fs::read_dir(self.work.path())? {
+    pub fn clear(&self) -> Result<()> {
+        for entry in std::fs::read_dir(&self.work)? {
             let directory = entry?.path();
-            if !self.filled.values().any(|filled| *filled == directory) {
+            if !self.filled.borrow().values().any(|filled| *filled == directory) {
                 std::fs::remove_dir_all(directory)?;
             }
         }
         Ok(())
     }
 
-    fn filled_directory(&mut self, binary: &Path, shape: Shape) -> Result<PathBuf> {
-        let id = (binary.to_owned(), shape);
-        if let Some(directory) = self.filled.get(&id) {
-            return Ok(directory.clone());
-        }
-        let directory = self.directory()?;
-        let node = Launch::alone(&directory)?.start(binary)?;
-        fill(&node, shape)?;
-        node.process.stop()?;
-        self.filled.insert(id, directory.clone());
-        Ok(directory)
+    /// Configures a new node of the measured build.
+    pub fn launch(&self) -> Result<Launch> {
+        Launch::alone("causeway", &self.options.binary, &self.directory()?)
     }
-}
 
-/// Writes all keys of a shape, as many in each request as fit.
-pub fn fill(node: &Node, shape: Shape) -> Result<Outcome> {
-    let keys = shape.keys_a_request();
-    let load = causeway::writes(&[node.port], shape, keys, Keys::fresh(0));
-    let outcome = run(&load, 8, Pace::Closed, Amount::Requests(shape.keys.div_ceil(keys as u64)))?;
-    ensure!(node.keys()? == shape.keys, "{} keys instead of {}", node.keys()?, shape.keys);
-    Ok(outcome)
-}
+    /// Configures a new node of the baseline, if there is one.
+    pub fn baseline(&self) -> Result<Option<Launch>> {
+        self.options.baseline.as_ref().map(|binary| Launch::alone(BASELINE, binary, &self.directory()?)).transpose()
+    }
 
-/// Copies a directory and syncs it, so that later measurements don't wait for that.
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    let copied = Command::new("cp").args(["-a", "--reflink=auto"]).arg(from.join(".")).arg(to).status()?;
-    ensure!(copied.success(), "{} can't be copied", from.display());
-    let synced = Command::new("sync").arg("-f").arg(to).status()?;
-    ensure!(synced.success(), "{} can't be synced", to.display());
-    Ok(())
+    /// Starts a system of the measured build, and one of the baseline if there is one.
+    pub fn start_builds<T>(&self, start: impl FnMut(Launch) -> Result<T>) -> Result<Vec<T>> {
+        [self.launch()?].into_iter().chain(self.baseline()?).map(start).collect()
+    }
+
+    /// Starts a node on the data of an earlier process, which has written these keys.
+    pub fn restarted_node(&self, launch: Launch, shape: Shape) -> Result<Node> {
+        let mut filled = self.filled.borrow_mut();
+        let id = (launch.binary.clone(), shape);
+        if !filled.contains_key(&id) {
+            let earlier = Launch::alone(launch.name, &launch.binary, &self.directory()?)?;
+            earlier.start_filled(shape)?.process.stop()?;
+            filled.insert(id.clone(), earlier.directory);
+        }
+        output_of(Command::new("cp").args(["-a", "--reflink=auto"]).arg(filled[&id].join(".")).arg(&launch.directory))?;
+        // Otherwise, later measurements would wait for the copy to reach the disk.
+        output_of(Command::new("sync").arg("-f").arg(&launch.directory))?;
+        launch.start()
+    }
+
+    /// Measures the named systems one after the other, round after round. Returns a row for each.
+    pub fn in_turns<T>(
+        &self,
+        systems: impl IntoIterator<Item = (impl AsRef<str>, T)>,
+        mut measure: impl FnMut(&mut T, &mut Row) -> Result<()>,
+    ) -> Result<Vec<Row>> {
+        let mut turns = Vec::from_iter(systems.into_iter().map(|(name, system)| (system, Row::new(name.as_ref()))));
+        for _ in 0..self.options.rounds {
+            for (system, row) in &mut turns {
+                measure(system, row).with_context(|| row.system.clone())?;
+            }
+        }
+        Ok(turns.into_iter().map(|(_, row)| row).collect())
+    }
+
+    /// If the case is wanted, measures the systems [in turns](Self::in_turns), and compares the others with the first.
+    pub fn compare<T>(
+        &self,
+        case: &str,
+        systems: impl IntoIterator<Item = (impl AsRef<str>, T)>,
+        measure: impl FnMut(&mut T, &mut Row) -> Result<()>,
+    ) -> Result<()> {
+        if self.wants(case) {
+            self.report.compare(case, self.in_turns(systems, measure).with_context(|| case.to_owned())?);
+        }
+        Ok(())
+    }
+
+    /// Compares closed loops, each after a warm-up. Returns how many requests each load has had answered in total.
+    pub fn side_by_side(&self, case: &str, clients: usize, loads: &[Workload]) -> Result<Vec<u64>> {
+        let mut answered = vec![0; loads.len()];
+        let systems = loads.iter().zip(&mut answered).map(|(load, answered)| (&load.name, (load, answered)));
+        self.compare(case, systems, |(load, answered), row| {
+            **answered += load.run_for(clients, self.slice() / 10)?.requests;
+            **answered += load.measure(clients, Pace::Closed, Amount::Time(self.slice()), row)?.requests;
+            self.settle(&load.processes)
+        })?;
+        Ok(answered)
+    }
+
+    /// Waits for a system's background work, which would slow down the next system.
+    pub fn settle(&self, processes: &[u32]) -> Result<()> {
+        if self.options.smoke { Ok(()) } else { until_idle(processes) }
+    }
 }

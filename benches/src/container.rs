@@ -5,9 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use rustix::process::getuid;
 
+use crate::process::output_of;
 use crate::systems::causeway::Launch;
 
 /// Becomes the node, and stops it when the input ends, as it does with the driver.
@@ -31,22 +32,22 @@ impl CappedContainer {
         Ok(Self { name, bytes })
     }
 
-    /// Returns a launch that starts the node in the container.
-    pub fn around(&self, launch: Launch, binary: &Path) -> Result<Launch> {
+    /// Returns the command that runs a node in the container.
+    pub fn command(&self, launch: &Launch) -> Vec<String> {
         let Self { name, bytes } = self;
         let run = format!(
             "docker run --rm --interactive --pull never --name {name} --network host --memory {bytes} \
-             --memory-swap {bytes} --user {} --env CAUSEWAY_DATA_DIR",
+             --memory-swap {bytes} --user {}",
             getuid().as_raw()
         );
         let mut under = Vec::from_iter(run.split(' ').map(str::to_owned));
-        under.extend(launch.environment.iter().map(|(variable, _)| format!("--env={variable}")));
-        let binary = fs::canonicalize(binary)?;
-        let borrowed = ["/bin", "/lib", "/lib64", "/usr", "/etc/hosts"].map(Path::new).into_iter().chain([&*binary]);
+        under.extend(launch.environment().iter().map(|(variable, _)| format!("--env={variable}")));
+        let borrowed =
+            ["/bin", "/lib", "/lib64", "/usr", "/etc/hosts"].map(Path::new).into_iter().chain([&*launch.binary]);
         under.extend(borrowed.filter(|path| path.exists()).map(|path| format!("--volume={0}:{0}:ro", path.display())));
         under.push(format!("--volume={0}:{0}", launch.directory.display()));
         under.extend([name, "/bin/sh", "-c", ENTRY_POINT, "sh"].map(str::to_owned));
-        Ok(Launch { under, ..launch })
+        under
     }
 
     /// Returns the process id of the running node.
@@ -64,7 +65,5 @@ impl Drop for CappedContainer {
 }
 
 fn docker(arguments: &[&str]) -> Result<String> {
-    let output = Command::new("docker").args(arguments).output().context("Docker can't be started")?;
-    ensure!(output.status.success(), "docker {}: {}", arguments[0], String::from_utf8_lossy(&output.stderr).trim());
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    output_of(Command::new("docker").args(arguments))
 }

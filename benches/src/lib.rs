@@ -8,7 +8,6 @@
 
 pub mod bench;
 pub mod client;
-pub mod comparison;
 pub mod container;
 pub mod core;
 pub mod delay;
@@ -23,3 +22,4 @@ pub mod resp_client;
 pub mod scenarios;
 pub mod systems;
 pub mod usage;
+pub mod waiting;

@@ -9,10 +9,10 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::process::Process;
+use crate::process::{Process, output_of};
 
 pub const SITES: usize = 3;
 const OWN_NAMESPACE: &str = "/proc/thread-self/ns/net";
@@ -31,8 +31,7 @@ impl Network {
     /// Whether this process has the tools and the rights to make a network. If not, says that it is skipped.
     pub fn is_possible() -> bool {
         let trial = "ip link add type bridge && ip link add type veth";
-        let output = Command::new("unshare").args(["--net", "sh", "-c", trial]).output();
-        let is_possible = output.is_ok_and(|output| output.status.success());
+        let is_possible = output_of(Command::new("unshare").args(["--net", "sh", "-c", trial])).is_ok();
         if !is_possible {
             eprintln!("skipped: network namespaces need root, util-linux's unshare and iproute2");
         }
@@ -101,8 +100,6 @@ impl Namespace {
     }
 
     fn ip(&self, arguments: &str) -> Result<()> {
-        let output = self.enter(|| Ok(Command::new("ip").args(arguments.split(' ')).output()?))?;
-        ensure!(output.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(())
+        self.enter(|| output_of(Command::new("ip").args(arguments.split(' '))).map(drop))
     }
 }

@@ -1,11 +1,13 @@
 //! The measurements: printed as Markdown tables during the run, and written as JSON.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
+use hdrhistogram::Histogram;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// The metrics for which other systems are compared with the first.
 const COMPARED: [&str; 2] = ["ops/s", "CPU µs/op"];
@@ -32,10 +34,10 @@ impl Row {
         }
     }
 
-    pub fn add_all(&mut self, row: &Self) {
-        for (metric, values) in &row.metrics {
-            values.iter().for_each(|value| self.add(metric, *value));
-        }
+    /// Adds the median and the 99th percentile of a latency. The names of both begin with `prefix`.
+    pub fn add_quantiles(&mut self, prefix: &str, latency: &Histogram<u64>) {
+        self.add(&format!("{prefix}p50 ms"), quantile_ms(latency, 0.5));
+        self.add(&format!("{prefix}p99 ms"), quantile_ms(latency, 0.99));
     }
 
     /// Like `add`, for rows that are built in one expression.
@@ -47,11 +49,19 @@ impl Row {
     fn values(&self, metric: &str) -> Option<&[f64]> {
         self.metrics.iter().find(|(name, _)| name == metric).map(|(_, values)| values.as_slice())
     }
+}
 
-    /// The median over all rounds.
-    pub fn median(&self, metric: &str) -> Option<f64> {
-        self.values(metric).map(|values| Spread::of(values).median)
-    }
+/// Returns a quantile of nanoseconds, in milliseconds.
+pub fn quantile_ms(latency: &Histogram<u64>, quantile: f64) -> f64 {
+    latency.value_at_quantile(quantile) as f64 / 1e6
+}
+
+pub fn mib(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
+}
+
+pub fn mb(bytes: u64) -> f64 {
+    bytes as f64 / 1e6
 }
 
 /// Metric → system → the first system's value divided by that system's, for each round.
@@ -68,17 +78,17 @@ struct Case {
 #[derive(Debug, Default)]
 pub struct Report {
     pub scenario: String,
-    cases: Vec<Case>,
+    cases: RefCell<Vec<Case>>,
 }
 
 impl Report {
     /// Prints and keeps the rows of a case.
-    pub fn add(&mut self, case: &str, rows: Vec<Row>) {
+    pub fn add(&self, case: &str, rows: Vec<Row>) {
         self.keep(case, rows, BTreeMap::new());
     }
 
     /// Like `add`, for systems that were measured in turn. Also prints the ratio of the first to each of the others.
-    pub fn compare(&mut self, case: &str, rows: Vec<Row>) {
+    pub fn compare(&self, case: &str, rows: Vec<Row>) {
         let mut ratios = Ratios::new();
         for metric in COMPARED {
             let Some(ours) = rows.first().and_then(|row| row.values(metric)) else { continue };
@@ -91,14 +101,14 @@ impl Report {
         self.keep(case, rows, ratios);
     }
 
-    fn keep(&mut self, case: &str, rows: Vec<Row>, ratios: Ratios) {
+    fn keep(&self, case: &str, rows: Vec<Row>, ratios: Ratios) {
         let case = Case { scenario: self.scenario.clone(), case: case.to_owned(), rows, ratios };
         println!("{}", case.markdown());
-        self.cases.push(case);
+        self.cases.borrow_mut().push(case);
     }
 
     /// Writes all results, with a description of the machine.
-    pub fn write(&self, file: &Path, options: Value) -> Result<()> {
+    pub fn write(&self, file: &Path, options: &impl Serialize) -> Result<()> {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let model = read("/proc/cpuinfo");
         let model = model.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or_default();
@@ -131,7 +141,7 @@ impl Case {
         lines.push(line("system", head));
         lines.push(line("---", (0..metrics.len() + self.ratios.len()).map(|_| "---:".to_owned())));
         for row in &self.rows {
-            let values = metrics.iter().map(|metric| row.values(metric).map_or(String::new(), show));
+            let values = metrics.iter().map(|metric| show(row.values(metric).unwrap_or_default()));
             let ratios =
                 self.ratios.values().map(|systems| systems.get(&row.system).map_or(String::new(), |r| show(r)));
             lines.push(line(&row.system, values.chain(ratios)));
@@ -145,33 +155,19 @@ fn line(first: &str, cells: impl Iterator<Item = String>) -> String {
     format!("| {first} |{cells}")
 }
 
-struct Spread {
-    median: f64,
-    least: f64,
-    most: f64,
-}
-
-impl Spread {
-    fn of(values: &[f64]) -> Self {
-        let mut sorted = values.to_vec();
-        sorted.sort_by(f64::total_cmp);
-        let middle = sorted.len() / 2;
-        let median = if sorted.len() % 2 == 1 { sorted[middle] } else { (sorted[middle - 1] + sorted[middle]) / 2.0 };
-        Self { median, least: sorted[0], most: sorted[sorted.len() - 1] }
-    }
-}
-
 /// Returns `None` if there are no values.
 pub fn median(values: &[f64]) -> Option<f64> {
-    (!values.is_empty()).then(|| Spread::of(values).median)
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let upper = sorted.get(sorted.len() / 2)?;
+    Some(sorted[(sorted.len() - 1) / 2].midpoint(*upper))
 }
 
+/// Formats the median, and the range if there are several values.
 fn show(values: &[f64]) -> String {
-    let Spread { median, least, most } = Spread::of(values);
-    match values.len() {
-        1 => figure(median),
-        _ => format!("{} ({}–{})", figure(median), figure(least), figure(most)),
-    }
+    let (least, most) = (values.iter().copied().reduce(f64::min), values.iter().copied().reduce(f64::max));
+    let [median, least, most] = [median(values), least, most].map(|value| value.map_or(String::new(), figure));
+    if values.len() > 1 { format!("{median} ({least}–{most})") } else { median }
 }
 
 /// Formats a number with about three significant digits.
@@ -210,10 +206,10 @@ mod tests {
             ours.add("ops/s", a);
             other.add("ops/s", b);
         }
-        let mut report = Report::default();
+        let report = Report::default();
         report.compare("case", vec![ours, other]);
-        assert_eq!(report.cases[0].ratios["ops/s"]["other"], [0.9, 0.9, 1.2]);
-        assert!(report.cases[0].markdown().contains("| other | 100 (50.0–150) | 0.90 (0.90–1.20) |"));
+        assert_eq!(report.cases.borrow()[0].ratios["ops/s"]["other"], [0.9, 0.9, 1.2]);
+        assert!(report.cases.borrow()[0].markdown().contains("| other | 100 (50.0–150) | 0.90 (0.90–1.20) |"));
     }
 
     #[test]

@@ -7,7 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::systems::redis::encode;
+/// Spaces separate the words of the command.
+pub fn encode(command: &str) -> String {
+    let words: Vec<String> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    format!("*{}\r\n{}", words.len(), words.concat())
+}
 
 /// A connection. After an error, it must not be used again.
 pub struct RespClient(BufReader<TcpStream>);
@@ -20,6 +24,11 @@ impl RespClient {
         stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         Ok(Self(BufReader::new(stream)))
+    }
+
+    /// Returns the socket, for a caller that has read all replies.
+    pub fn into_stream(self) -> TcpStream {
+        self.0.into_inner()
     }
 
     /// Sends a command, whose words are separated by spaces. An error reply is an error.

@@ -20,17 +20,10 @@ const ANSWER: &[u8] = &[7; 300];
 
 /// The encoded push of one op whose value has this size.
 fn push_of(bytes: usize) -> Vec<u8> {
-    let mut push: Push = pushes(FILLING_PUSHES + 1).pop().expect("there is one");
-    push.ops.truncate(1);
-    encode(&with_value(push, bytes))
-}
-
-fn with_value(mut push: Push, bytes: usize) -> Push {
-    for op in &mut push.ops {
-        let entry = Entry::new("key".into(), Some("v".repeat(bytes).into()), Vec::new());
-        *op = Arc::new(Op { entries: vec![entry], ..(**op).clone() });
-    }
-    push
+    let push = pushes(FILLING_PUSHES + 1).pop().expect("there is one");
+    let entry = Entry::new("key".into(), Some("v".repeat(bytes).into()), Vec::new());
+    let op = Op { entries: vec![entry], ..(*push.ops[0]).clone() };
+    encode(&Push { ops: vec![Arc::new(op)], ..push })
 }
 
 fn encode(push: &Push) -> Vec<u8> {

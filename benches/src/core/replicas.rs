@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
+use std::sync::Arc;
 
-use causeway_protocol::causality::{Dot, NodeId, WallMs};
+use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
     Effect, Input, LinkId, MonoMs, Now, Op, Protocol, Push, PushAnswer, Recovered, Replica, ReplicaOptions, RequestId,
     Seed, Statement, Write,
@@ -35,14 +36,15 @@ impl KeyStates for States {
 }
 
 /// A replica with a store that commits at once.
-pub(super) struct Node {
+struct Node {
+    id: u32,
     replica: Replica,
     states: States,
     requests: u64,
 }
 
 impl Node {
-    pub(super) fn new(id: u32) -> Self {
+    fn new(id: u32) -> Self {
         Self::of(id, 2)
     }
 
@@ -52,15 +54,14 @@ impl Node {
         let options = ReplicaOptions::new("bench", NodeId(id), peers);
         let seed = Seed { boot: id.into(), random: id.into() };
         let replica = Replica::new(options, seed, Recovered::default());
-        Self { replica, states: States::default(), requests: 0 }
+        Self { id, replica, states: States::default(), requests: 0 }
     }
 
     /// A replica that has a value for each key.
     fn filled(id: u32) -> Self {
         let mut node = Self::new(id);
         for number in 0..KEYS {
-            let effects = node.stage(write_of(number));
-            node.commit(effects);
+            node.write(number);
         }
         node
     }
@@ -89,11 +90,25 @@ impl Node {
         answer.expect("a push is answered")
     }
 
-    /// Processes a peer's answer to a push.
-    fn hear(&mut self, link: LinkId, carried: Vec<Dot>, answer: PushAnswer) -> Vec<Effect> {
-        let effects = self.feed(Input::Answered { link, carried, answer });
-        black_box(self.replica.view());
-        effects
+    /// Returns this node's push with this number. Each node's boot is its id.
+    fn push(&self, to: u32, number: usize, ops: Vec<Arc<Op>>) -> Push {
+        let sender = Statement {
+            node: NodeId(self.id),
+            boot: self.id.into(),
+            number: number as u64,
+            vector: self.replica.view().vector,
+            protocol: Protocol::OWN,
+            wants_state: false,
+            is_full: false,
+            clock: None,
+        };
+        Push { cluster: "bench".into(), to: Some(NodeId(to)), sender, ops, echo: None }
+    }
+
+    /// Stages and commits the write with this number, and returns its ops.
+    fn write(&mut self, number: u64) -> Vec<Arc<Op>> {
+        let effects = self.stage(write_of(number));
+        self.commit(effects)
     }
 
     fn stage(&mut self, write: Write) -> Vec<Effect> {
@@ -101,7 +116,7 @@ impl Node {
     }
 
     /// Commits the appended ops and returns them.
-    fn commit(&mut self, effects: Vec<Effect>) -> Vec<std::sync::Arc<Op>> {
+    fn commit(&mut self, effects: Vec<Effect>) -> Vec<Arc<Op>> {
         let mut through = 0;
         let mut ops = Vec::with_capacity(effects.len());
         for effect in effects {
@@ -151,23 +166,8 @@ pub(super) fn pushes(times: usize) -> Vec<Push> {
     let mut node = Node::new(0);
     let push = |index: usize| {
         let first = (index * OPS_A_PUSH) as u64;
-        let mut ops = Vec::with_capacity(OPS_A_PUSH);
-        for number in first..first + OPS_A_PUSH as u64 {
-            let effects = node.stage(write_of(number));
-            ops.extend(node.commit(effects));
-        }
-        let vector = node.replica.view().vector;
-        let sender = Statement {
-            node: NodeId(0),
-            boot: 0,
-            number: index as u64 + 1,
-            vector,
-            protocol: Protocol::OWN,
-            wants_state: false,
-            is_full: false,
-            clock: None,
-        };
-        Push { cluster: "bench".into(), to: Some(NodeId(1)), sender, ops, echo: None }
+        let ops = (first..first + OPS_A_PUSH as u64).flat_map(|number| node.write(number)).collect();
+        node.push(1, index + 1, ops)
     };
     (0..times).map(push).collect()
 }
@@ -192,21 +192,9 @@ const MANY: u32 = 50;
 fn two_of_many() -> [Node; 2] {
     let mut nodes: Vec<Node> = (0..MANY).map(|id| Node::of(id, MANY)).collect();
     for from in 0..MANY {
-        let effects = nodes[from as usize].stage(write_of(from.into()));
-        let ops = nodes[from as usize].commit(effects);
-        let vector = nodes[from as usize].replica.view().vector;
+        let ops = nodes[from as usize].write(from.into());
         for to in (0..2).filter(|to| *to != from) {
-            let sender = Statement {
-                node: NodeId(from),
-                boot: from.into(),
-                number: 1,
-                vector: vector.clone(),
-                protocol: Protocol::OWN,
-                wants_state: false,
-                is_full: false,
-                clock: None,
-            };
-            let push = Push { cluster: "bench".into(), to: Some(NodeId(to)), sender, ops: ops.clone(), echo: None };
+            let push = nodes[from as usize].push(to, 1, ops.clone());
             nodes[to as usize].take(push);
         }
     }
@@ -214,34 +202,13 @@ fn two_of_many() -> [Node; 2] {
     nodes.try_into().unwrap_or_else(|_| unreachable!("two are left"))
 }
 
-/// Sends a push from one node to the other, and processes the answer.
-fn exchange([own, other]: &mut [Node; 2], push: Push) {
-    let carried = push.ops.last().map(|op| op.dot);
-    let answer = other.take(push);
-    black_box(own.hear(LinkId(0), carried.into_iter().collect(), answer));
-}
-
 /// A node sends a digest to another, whose answer shows nothing new.
 pub(super) fn digest(times: usize) -> Box<dyn FnMut()> {
-    let mut nodes = two_of_many();
-    let vector = nodes[0].replica.view().vector;
-    let sender = |number| Statement {
-        node: NodeId(0),
-        boot: 0,
-        number,
-        vector: vector.clone(),
-        protocol: Protocol::OWN,
-        wants_state: false,
-        is_full: false,
-        clock: None,
-    };
-    let digest = |number| Push {
-        cluster: "bench".into(),
-        to: Some(NodeId(1)),
-        sender: sender(number as u64 + 2),
-        ops: Vec::new(),
-        echo: None,
-    };
-    let mut digests: Vec<Push> = (0..times).map(digest).rev().collect();
-    Box::new(move || exchange(&mut nodes, digests.pop().expect("as many as were prepared")))
+    let [mut own, mut other] = two_of_many();
+    let mut digests: Vec<Push> = (0..times).map(|index| own.push(1, index + 2, Vec::new())).rev().collect();
+    Box::new(move || {
+        let answer = other.take(digests.pop().expect("as many as were prepared"));
+        black_box(own.feed(Input::Answered { link: LinkId(0), carried: Vec::new(), answer }));
+        black_box(own.replica.view());
+    })
 }

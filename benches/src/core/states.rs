@@ -6,7 +6,7 @@ use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Orig
 use causeway_protocol::replica::StateMerge;
 use causeway_protocol::types::{Entry, Sibling, Siblings};
 
-pub(super) fn origin(node: u32) -> Origin {
+fn origin(node: u32) -> Origin {
     Origin::new(NodeId(node), Incarnation(0x9e37_79b9_7f4a_7c15 ^ u64::from(node)))
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::systems::redis::encode;
+use crate::resp_client::encode;
 
 /// Large enough for the headers and most bodies. Longer bodies are read in pieces and dropped.
 const BUFFER_BYTES: usize = 128 * 1024;

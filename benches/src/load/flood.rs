@@ -3,33 +3,36 @@
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail};
 use fastrand::Rng;
 use hdrhistogram::Histogram;
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::JoinSet;
 
-use super::{Answer, Connection, Keys, Pace, Protocol, Template, histogram};
+use super::{Answer, Connection, Pace, Protocol, Request, block_on, histogram};
 
 /// Accepted requests are counted in steps of this length.
 pub const STEP: Duration = Duration::from_millis(100);
 
 /// Clients that request more than the system can do.
+#[derive(Clone)]
 pub struct Flood {
     pub port: u16,
-    pub request: Template,
-    pub keys: Keys,
+    /// It counts as accepted if its answer has the expected status.
+    pub request: Request,
     /// Whether to send the headers first, and the body when the server asks for it. The request must contain `Expect:
     /// 100-continue`.
     pub asks_first: bool,
     /// How many clients, each with one connection. They ignore `Retry-After`.
     pub clients: usize,
     pub pace: Pace,
-    pub time: Duration,
 }
 
 /// The result of a flood. Latencies are in nanoseconds, from when a request was sent.
+#[derive(Clone)]
 pub struct Flooded {
     /// The latencies of accepted requests.
     pub accepted: Histogram<u64>,
@@ -44,15 +47,6 @@ pub struct Flooded {
 }
 
 impl Flooded {
-    fn new() -> Self {
-        Self { accepted: histogram(), refused: histogram(), lost: 0, seconds: 0.0, steps: Vec::new() }
-    }
-
-    /// A quantile of a latency, in milliseconds.
-    pub fn ms(latency: &Histogram<u64>, quantile: f64) -> f64 {
-        latency.value_at_quantile(quantile) as f64 / 1e6
-    }
-
     pub fn accepted_per_second(&self) -> f64 {
         self.accepted.len() as f64 / self.seconds
     }
@@ -62,11 +56,11 @@ impl Flooded {
         (self.accepted.len() + self.refused.len() + self.lost) as f64 / self.seconds
     }
 
-    fn note(&mut self, began: Instant, sent: Instant, answer: io::Result<Answer>) -> Result<()> {
+    fn note(&mut self, began: Instant, sent: Instant, answer: io::Result<Answer>, expected: u16) -> Result<()> {
         let now = Instant::now();
         let took = (now - sent).as_nanos() as u64;
         match answer {
-            Ok(Answer { status: 200, .. }) => {
+            Ok(answer) if answer.status == expected => {
                 self.accepted.saturating_record(took);
                 let step = ((now - began).as_nanos() / STEP.as_nanos()) as usize;
                 self.steps.resize(self.steps.len().max(step + 1), 0);
@@ -74,7 +68,7 @@ impl Flooded {
             }
             // 408 means that the client sent the body too late.
             Ok(Answer { status: 408 | 429 | 503, .. }) => self.refused.saturating_record(took),
-            Ok(wrong) => ensure!(false, "a wrong answer: {wrong:?}"),
+            Ok(wrong) => bail!("a wrong answer: {wrong:?}"),
             Err(_) => self.lost += 1,
         }
         Ok(())
@@ -83,63 +77,62 @@ impl Flooded {
 
 impl Flood {
     /// Plays the flood on this thread. An answer that is neither correct nor a refusal ends it.
-    pub fn run(&self) -> Result<Flooded> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        LocalSet::new().block_on(&runtime, self.play())
+    pub fn run_for(&self, time: Duration) -> Result<Flooded> {
+        block_on(self.play(move |due| due >= time))
     }
 
-    async fn play(&self) -> Result<Flooded> {
-        let flooded = Rc::new(RefCell::new(Flooded::new()));
+    /// Like `run_for`, until the flag is set.
+    pub fn run_until(&self, is_done: Arc<AtomicBool>) -> Result<Flooded> {
+        block_on(self.play(move |_| is_done.load(Ordering::Relaxed)))
+    }
+
+    /// `is_over` gets the time from the flood's beginning until a client's next request.
+    async fn play(&self, is_over: impl Fn(Duration) -> bool + Clone + 'static) -> Result<Flooded> {
+        let flooded = Flooded { accepted: histogram(), refused: histogram(), lost: 0, seconds: 0.0, steps: Vec::new() };
+        let flooded = Rc::new(RefCell::new(flooded));
         let mut clients = Vec::new();
         for index in 0..self.clients {
-            clients.push(Client {
-                port: self.port,
-                connection: Some(Connection::open(self.port, Protocol::Http).await?),
-                request: self.request.clone(),
-                keys: self.keys.clone(),
-                random: Rng::with_seed(index as u64),
-                asks_first: self.asks_first,
-                flooded: flooded.clone(),
-            });
+            let connection = Some(Connection::open(self.port, Protocol::Http).await?);
+            let random = Rng::with_seed(index as u64);
+            clients.push(Client { flood: self.clone(), connection, random, flooded: flooded.clone() });
         }
+        let every = match self.pace {
+            Pace::Closed => Duration::ZERO,
+            Pace::Open(rate) => Duration::from_secs_f64(self.clients as f64 / rate),
+        };
         let (began, mut playing) = (Instant::now(), JoinSet::new());
         for (index, client) in clients.into_iter().enumerate() {
-            let (every, first) = match self.pace {
-                Pace::Closed => (Duration::ZERO, Duration::ZERO),
-                // Each client begins at its own time, so that all requests together are evenly spaced.
-                Pace::Open(rate) => {
-                    let every = Duration::from_secs_f64(self.clients as f64 / rate);
-                    (every, every.mul_f64(index as f64 / self.clients as f64))
-                }
-            };
-            playing.spawn_local(client.play(began, began + first, every, began + self.time));
+            // Each client begins at its own time, so that all requests together are evenly spaced.
+            let first = began + every.mul_f64(index as f64 / self.clients as f64);
+            playing.spawn_local(client.play(began, first, every, is_over.clone()));
         }
         while let Some(ended) = playing.join_next().await {
             ended??;
         }
-        let seconds = began.elapsed().as_secs_f64();
-        let flooded = Rc::into_inner(flooded).map(RefCell::into_inner);
-        Ok(Flooded { seconds, ..flooded.unwrap_or_else(Flooded::new) })
+        Ok(Flooded { seconds: began.elapsed().as_secs_f64(), ..flooded.borrow().clone() })
     }
 }
 
 struct Client {
-    port: u16,
+    flood: Flood,
     connection: Option<Connection>,
-    request: Template,
-    keys: Keys,
     random: Rng,
-    asks_first: bool,
     flooded: Rc<RefCell<Flooded>>,
 }
 
 impl Client {
     /// Sends requests when they are due. A request that became due while the client waited for an answer is sent at
     /// once.
-    async fn play(mut self, began: Instant, mut due: Instant, every: Duration, end: Instant) -> Result<()> {
+    async fn play(
+        mut self,
+        began: Instant,
+        mut due: Instant,
+        every: Duration,
+        is_over: impl Fn(Duration) -> bool,
+    ) -> Result<()> {
         loop {
             let now = Instant::now();
-            if now >= end || due >= end {
+            if is_over(now.max(due) - began) {
                 return Ok(());
             }
             if due > now {
@@ -147,7 +140,7 @@ impl Client {
             }
             let sent = Instant::now();
             let answer = self.exchange().await;
-            self.flooded.borrow_mut().note(began, sent, answer)?;
+            self.flooded.borrow_mut().note(began, sent, answer, self.flood.request.right.status)?;
             // At most one missed request is sent later: one connection can't catch up with more.
             due = (due + every).max(Instant::now().checked_sub(every).unwrap_or(due));
         }
@@ -156,11 +149,10 @@ impl Client {
     async fn exchange(&mut self) -> io::Result<Answer> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => Connection::open(self.port, Protocol::Http).await?,
+            None => Connection::open(self.flood.port, Protocol::Http).await?,
         };
-        let numbers = self.keys.choose(self.request.keys(), &mut self.random);
-        let request = self.request.with(numbers);
-        let answer = match self.asks_first {
+        let request = self.flood.request.next(&mut self.random);
+        let answer = match self.flood.asks_first {
             true => connection.exchange_asking(request).await?,
             false => connection.exchange(request).await?,
         };

@@ -13,12 +13,16 @@ mod keys;
 mod run;
 mod template;
 
-pub use connection::{Answer, Connection, Protocol};
-pub use flood::{Flood, Flooded, STEP};
-pub use keys::Keys;
-pub(crate) use run::histogram;
-pub use run::{Amount, Outcome, Pace, run};
-pub use template::{KEY, Template};
+use anyhow::Result;
+use fastrand::Rng;
+use hdrhistogram::Histogram;
+use tokio::task::LocalSet;
+
+pub use self::connection::{Answer, Connection, Protocol};
+pub use self::flood::{Flood, Flooded, STEP};
+pub use self::keys::Keys;
+pub use self::run::{Amount, Outcome, Pace, Workload};
+pub use self::template::{KEY, Template};
 
 /// A kind of request. Cheap to clone: every connection has its own.
 #[derive(Clone)]
@@ -39,12 +43,32 @@ pub struct Right {
     pub body: Option<usize>,
 }
 
-/// A load for one system.
-#[derive(Clone)]
-pub struct Workload {
-    pub protocol: Protocol,
-    /// The load generator distributes its connections over these ports.
-    pub ports: Vec<u16>,
-    /// The kinds of requests, mixed by their shares.
-    pub requests: Vec<Request>,
+impl Request {
+    /// A request that must succeed. Every [`KEY`] in its text is the number of a key.
+    pub fn new(text: &str, keys: Keys) -> Self {
+        Self { share: 1, template: Template::new(text), keys, right: Right { status: 200, body: None } }
+    }
+
+    pub fn expecting(self, status: u16, body_bytes: usize) -> Self {
+        Self { right: Right { status, body: Some(body_bytes) }, ..self }
+    }
+
+    pub fn with_share(self, share: u32) -> Self {
+        Self { share, ..self }
+    }
+
+    /// Chooses keys, and returns the bytes to send.
+    fn next(&mut self, random: &mut Rng) -> &[u8] {
+        self.template.with(self.keys.choose(self.template.keys(), random))
+    }
+}
+
+/// A histogram for nanoseconds up to a minute.
+pub fn histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, 60_000_000_000, 3).expect("the bounds are right")
+}
+
+/// Runs a future, and the tasks that it spawns, on this thread.
+pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+    LocalSet::new().block_on(&tokio::runtime::Builder::new_current_thread().enable_all().build()?, future)
 }

@@ -10,9 +10,11 @@ use anyhow::{Result, ensure};
 use fastrand::Rng;
 use hdrhistogram::Histogram;
 use tokio::sync::{Mutex, mpsc};
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::JoinSet;
 
-use super::{Connection, Request, Right, Workload};
+use super::{Connection, Protocol, Request, Right, block_on, histogram};
+use crate::report::Row;
+use crate::usage::Usage;
 
 /// With the same seeds, each round would ask for the keys of the round before, and find them in a cache.
 static NEXT_SEED: AtomicU64 = AtomicU64::new(0);
@@ -50,22 +52,61 @@ impl Outcome {
     pub fn per_second(&self) -> f64 {
         self.requests as f64 / self.seconds
     }
+}
 
-    /// A quantile of the latency, in milliseconds.
-    pub fn latency_ms(&self, quantile: f64) -> f64 {
-        self.latency.value_at_quantile(quantile) as f64 / 1e6
+/// A load for one system.
+#[derive(Clone)]
+pub struct Workload {
+    /// The name in the tables.
+    pub name: String,
+    /// The processes whose CPU time is measured.
+    pub processes: Vec<u32>,
+    pub protocol: Protocol,
+    /// The load generator distributes its connections over these ports.
+    pub ports: Vec<u16>,
+    /// The kinds of requests, mixed by their shares.
+    pub requests: Vec<Request>,
+}
+
+impl Workload {
+    pub fn new(
+        name: &str,
+        processes: Vec<u32>,
+        protocol: Protocol,
+        ports: Vec<u16>,
+        requests: impl Into<Vec<Request>>,
+    ) -> Self {
+        Self { name: name.to_owned(), processes, protocol, ports, requests: requests.into() }
     }
-}
 
-/// A histogram for nanoseconds up to a minute.
-pub(crate) fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, 60_000_000_000, 3).expect("the bounds are right")
-}
+    pub fn named(self, name: &str) -> Self {
+        Self { name: name.to_owned(), ..self }
+    }
 
-/// Plays a load on this thread. The first wrong answer ends it.
-pub fn run(load: &Workload, connections: usize, pace: Pace, amount: Amount) -> Result<Outcome> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    LocalSet::new().block_on(&runtime, play(load, connections, pace, amount))
+    /// Plays the load on this thread. The first wrong answer ends it.
+    pub fn run(&self, connections: usize, pace: Pace, amount: Amount) -> Result<Outcome> {
+        block_on(play(self, connections, pace, amount))
+    }
+
+    /// Plays a closed loop for a time.
+    pub fn run_for(&self, connections: usize, time: Duration) -> Result<Outcome> {
+        self.run(connections, Pace::Closed, Amount::Time(time))
+    }
+
+    /// Plays a closed loop of so many requests.
+    pub fn run_times(&self, connections: usize, requests: u64) -> Result<Outcome> {
+        self.run(connections, Pace::Closed, Amount::Requests(requests))
+    }
+
+    /// Like `run`, and adds the results to a row.
+    pub fn measure(&self, connections: usize, pace: Pace, amount: Amount, row: &mut Row) -> Result<Outcome> {
+        let before = Usage::of(&self.processes)?;
+        let outcome = self.run(connections, pace, amount)?;
+        row.add("ops/s", outcome.per_second());
+        row.add_quantiles("", &outcome.latency);
+        before.report_growth(outcome.requests, row)?;
+        Ok(outcome)
+    }
 }
 
 async fn play(load: &Workload, connections: usize, pace: Pace, amount: Amount) -> Result<Outcome> {
@@ -188,7 +229,7 @@ impl Requests {
             index += 1;
         }
         let kind = &mut self.kinds[index];
-        let numbers = kind.keys.choose(kind.template.keys(), &mut self.random);
-        (kind.template.with(numbers), kind.right)
+        let right = kind.right;
+        (kind.next(&mut self.random), right)
     }
 }

@@ -16,20 +16,6 @@ impl Template {
         Self { bytes: text.as_bytes().to_vec(), keys: text.match_indices(KEY).map(|(at, _)| at).collect() }
     }
 
-    /// An HTTP request. An empty `body` means none.
-    pub fn http(method: &str, path: &str, body: &str) -> Self {
-        Self::http_with(method, path, "", body)
-    }
-
-    /// Like `http`, with additional header lines, each with its line end.
-    pub fn http_with(method: &str, path: &str, headers: &str, body: &str) -> Self {
-        let head = match body {
-            "" => String::new(),
-            _ => format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len()),
-        };
-        Self::new(&format!("{method} {path} HTTP/1.1\r\nHost: bench\r\n{headers}{head}\r\n{body}"))
-    }
-
     pub fn keys(&self) -> usize {
         self.keys.len()
     }
@@ -62,7 +48,7 @@ mod tests {
 
     #[test]
     fn lengths_count_the_body() {
-        let mut template = Template::http("PATCH", "/set", "{}");
+        let mut template = Template::new(&crate::client::request("PATCH", "/set", "", "{}"));
         let text = String::from_utf8(template.with(std::iter::empty()).to_vec()).unwrap();
         assert!(text.ends_with("Content-Length: 2\r\n\r\n{}"), "{text}");
     }

@@ -5,7 +5,8 @@
 pub mod collector;
 mod durable;
 
-use std::path::PathBuf;
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -13,49 +14,49 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use axum::response::IntoResponse;
-use axum::routing::get;
+use axum::routing::{get, patch};
 use axum::serve::ListenerExt;
+use causeway_testkit::free_port;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
-/// A fixed answer.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Canned {
-    pub status: u16,
-    /// Without the headers that every server adds.
-    pub headers: Vec<(String, String)>,
-    pub body: String,
-}
-
-/// The configuration of a reference server.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Plan {
-    pub port: u16,
-    pub read: Canned,
-    pub write: Canned,
-    pub effort: Effort,
-}
+use self::durable::Committer;
+use crate::client::Answer;
+use crate::load::Protocol;
+use crate::systems::System;
 
 /// What a reference server does with a write.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub enum Effort {
     /// Nothing: it takes no writes.
     Bare,
-    /// Parses the JSON.
-    Parse,
-    /// Parses the JSON, appends it to this file, and syncs the file.
-    Durable(PathBuf),
+    /// Parses the JSON, and gives this answer.
+    Parse(Answer),
+    /// Also appends the JSON to a file, and syncs the file.
+    Durable(Answer),
 }
 
-impl Effort {
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Bare => "bare",
-            Self::Parse => "parse",
-            Self::Durable(_) => "durable",
-        }
-    }
+/// The configuration of a reference server.
+#[derive(Serialize, Deserialize)]
+struct Plan {
+    port: u16,
+    read: Answer,
+    effort: Effort,
+}
+
+/// Starts a process that gives this answer to every read.
+pub fn start(directory: &Path, read: Answer, effort: Effort) -> Result<System> {
+    let name = match effort {
+        Effort::Bare => "bare",
+        Effort::Parse(_) => "parse",
+        Effort::Durable(_) => "durable",
+    };
+    let plan = Plan { port: free_port(), read, effort };
+    // The plan is in a file, because it may be too long for an argument.
+    let file = directory.join(format!("{name}.json"));
+    std::fs::write(&file, serde_json::to_vec(&plan)?)?;
+    let mut command = Command::new(std::env::current_exe()?);
+    System::start(name, directory, command.arg("serve").arg(file), Protocol::Http, plan.port)
 }
 
 #[derive(Deserialize)]
@@ -64,45 +65,37 @@ struct Body {
 }
 
 /// An answer that is ready to be sent many times.
-struct Ready {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Bytes,
+type Response = (StatusCode, HeaderMap, Bytes);
+
+fn response(answer: Answer) -> Result<Response> {
+    // Every server adds these headers itself.
+    let own = ["content-length", "date", "connection"];
+    let mut headers = HeaderMap::new();
+    for (name, value) in answer.headers.into_iter().filter(|(name, _)| !own.contains(&name.as_str())) {
+        headers.insert(HeaderName::try_from(name)?, HeaderValue::try_from(value)?);
+    }
+    Ok((StatusCode::from_u16(answer.status)?, headers, answer.body.into()))
 }
 
-impl Ready {
-    fn new(canned: Canned) -> Result<Self> {
-        let mut headers = HeaderMap::new();
-        for (name, value) in canned.headers {
-            headers.insert(HeaderName::try_from(name)?, HeaderValue::try_from(value)?);
-        }
-        Ok(Self { status: StatusCode::from_u16(canned.status)?, headers, body: canned.body.into() })
-    }
-
-    fn answer(&self) -> (StatusCode, HeaderMap, Bytes) {
-        (self.status, self.headers.clone(), self.body.clone())
-    }
-}
-
+#[derive(Default)]
 struct App {
-    read: Ready,
-    write: Ready,
-    committer: Option<durable::Committer>,
+    read: Response,
+    write: Response,
+    committer: Option<Committer>,
 }
 
-/// `bench serve-…`: serves until it is killed.
-pub fn serve(plan: Plan) -> Result<()> {
-    let committer = match &plan.effort {
-        Effort::Durable(file) => Some(durable::Committer::start(file)?),
-        _ => None,
-    };
-    let app = App { read: Ready::new(plan.read)?, write: Ready::new(plan.write)?, committer };
-    let router = Router::new().route("/read", get(async |State(app): State<Arc<App>>| app.read.answer()));
-    let router = match plan.effort {
-        Effort::Bare => router,
-        _ => router.route("/set", axum::routing::patch(write)),
-    };
-    let router = router.with_state(Arc::new(app));
+/// `bench serve`: serves until it is killed.
+pub fn serve(file: &Path) -> Result<()> {
+    let plan: Plan = serde_json::from_slice(&std::fs::read(file)?)?;
+    let mut app = App { read: response(plan.read)?, ..App::default() };
+    let mut router = Router::new().route("/read", get(async |State(app): State<Arc<App>>| app.read.clone()));
+    if let Effort::Durable(_) = plan.effort {
+        app.committer = Some(Committer::start(&file.with_extension("data"))?);
+    }
+    if let Effort::Parse(answer) | Effort::Durable(answer) = plan.effort {
+        app.write = response(answer)?;
+        router = router.route("/set", patch(write));
+    }
     tokio::runtime::Runtime::new()?.block_on(async {
         let listener = TcpListener::bind(("127.0.0.1", plan.port)).await?;
         let listener = listener.tap_io(|stream| {
@@ -110,11 +103,11 @@ pub fn serve(plan: Plan) -> Result<()> {
             // that.
             let _ = stream.set_nodelay(true);
         });
-        Ok(axum::serve(listener, router).await?)
+        Ok(axum::serve(listener, router.with_state(Arc::new(app))).await?)
     })
 }
 
-async fn write(State(app): State<Arc<App>>, body: Bytes) -> Result<impl IntoResponse, StatusCode> {
+async fn write(State(app): State<Arc<App>>, body: Bytes) -> Result<Response, StatusCode> {
     let parsed: Body = serde_json::from_slice(&body).map_err(|_| StatusCode::BAD_REQUEST)?;
     if parsed.values.is_empty() {
         return Err(StatusCode::UNPROCESSABLE_ENTITY);
@@ -122,5 +115,5 @@ async fn write(State(app): State<Arc<App>>, body: Bytes) -> Result<impl IntoResp
     if let Some(committer) = &app.committer {
         committer.commit(body).await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
     }
-    Ok(app.write.answer())
+    Ok(app.write.clone())
 }

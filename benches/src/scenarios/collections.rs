@@ -1,21 +1,17 @@
 //! A hash and a set of a million elements: what a write of one element costs, and what their removal does to a node.
 
-use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
 use crate::bench::Bench;
-use crate::comparison::{Contender, settle, side_by_side};
-use crate::load::{Amount, KEY, Keys, Pace, Workload, run};
-use crate::process::memory;
-use crate::report::Row;
-use crate::systems::causeway::{DiskUsage, Launch, Node};
+use crate::load::{Amount, KEY, Keys, Pace, Workload};
+use crate::report::{Row, mb, mib, quantile_ms};
+use crate::systems::causeway::Node;
 use crate::systems::{Shape, redis};
 
 const SMALL: u64 = 10;
-const MIB: f64 = 1024.0 * 1024.0;
 
 /// During a removal, so many other clients write once in each sample interval, one after the other.
 const OTHER_CLIENTS: usize = 25;
@@ -51,13 +47,11 @@ impl TypeCommands {
 /// A node with a large and a small collection of each type.
 struct FilledNode {
     node: Node,
-    redis_port: u16,
-    data: PathBuf,
     /// The number of elements of a large collection.
     large: u64,
 }
 
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
     let first = FilledNode::start(bench)?;
     for commands in &TYPES {
         first.compare_writes(bench, commands)?;
@@ -75,41 +69,34 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
 }
 
 impl FilledNode {
-    fn start(bench: &mut Bench) -> Result<Self> {
-        let (launch, redis_port) = Launch::alone(&bench.directory()?)?.with_redis_port()?;
-        let node = launch.start(&bench.options.binary)?;
+    fn start(bench: &Bench) -> Result<Self> {
+        let node = bench.launch()?.with_redis().start()?;
         // Even the small size is more than one op names.
         let large = bench.size(1_000_000, 12_000);
         for commands in &TYPES {
             for size in [SMALL, large] {
-                redis::fill(redis_port, &commands.write(size, size.min(100)), size)?;
-                redis::expect_number(redis_port, &format!("{} {}", commands.count, commands.key(size)), size)?;
+                redis::fill(node.redis_port, &commands.write(size, size.min(100)), size)?;
+                redis::expect_number(node.redis_port, &format!("{} {}", commands.count, commands.key(size)), size)?;
             }
         }
-        settle(bench, &[node.process.id()])?;
-        Ok(Self { node, redis_port, data: launch.data(), large })
-    }
-
-    fn load(&self, command: &str, keys: Keys) -> Workload {
-        redis::workload(self.redis_port, vec![redis::request(command, keys)])
+        bench.settle(&[node.process.id()])?;
+        Ok(Self { node, large })
     }
 
     /// Writes existing elements, so that the collections keep their sizes.
-    fn compare_writes(&self, bench: &mut Bench, commands: &TypeCommands) -> Result<()> {
-        let contenders = [self.large, SMALL].map(|size| {
-            let load = self.load(&commands.write(size, 1), Keys::Uniform(size));
-            Contender::new(&format!("{size} elements"), vec![self.node.process.id()], load)
+    fn compare_writes(&self, bench: &Bench, commands: &TypeCommands) -> Result<()> {
+        let loads = [self.large, SMALL].map(|size| {
+            let request = redis::request(&commands.write(size, 1), Keys::Uniform(size));
+            self.node.resp([request]).named(&format!("{size} elements"))
         });
         let case = format!("{} of one element: the log", commands.write);
         if bench.wants(&case) {
-            let row = |contender: &Contender| -> Result<Row> {
-                Ok(Row::new(&contender.name).with("bytes logged", self.logged_bytes(&contender.workload)?))
-            };
-            bench.report.add(&case, contenders.iter().map(row).collect::<Result<_>>()?);
+            let row = |load: &Workload| Ok(Row::new(&load.name).with("bytes logged", self.logged_bytes(load)?));
+            bench.report.add(&case, loads.iter().map(row).collect::<Result<_>>()?);
         }
         for clients in [1, 64] {
             let (case, before) = (format!("{} of one element by {clients} clients", commands.write), self.node.ops()?);
-            let answered: u64 = side_by_side(bench, &case, clients, &contenders)?.iter().sum();
+            let answered: u64 = bench.side_by_side(&case, clients, &loads)?.iter().sum();
             let written = self.node.ops()? - before;
             ensure!(written == answered, "{written} ops for {answered} requests");
         }
@@ -120,15 +107,15 @@ impl FilledNode {
     fn logged_bytes(&self, load: &Workload) -> Result<f64> {
         (0..20).try_fold(0.0, |most: f64, _| {
             let before = self.node.metric("causeway_log_bytes")?;
-            run(load, 1, Pace::Closed, Amount::Requests(1))?;
+            load.run_times(1, 1)?;
             Ok(most.max(self.node.metric("causeway_log_bytes")? - before))
         })
     }
 
     /// Sends the commands that end the large collections, and observes the node while it removes their elements.
     fn remove(&self, commands: &[String], is_smoke: bool) -> Result<Row> {
-        let (process, port) = (self.node.process.id(), self.redis_port);
-        let (memory_before, disk_before) = (memory(process)?, DiskUsage::of(&self.data)?.keys);
+        let port = self.node.redis_port;
+        let (memory_before, disk_before) = (self.node.memory()?, self.node.disk()?.keys);
         let (progress, answered) = thread::scope(|scope| {
             let sending = scope.spawn(|| {
                 let began = Instant::now();
@@ -136,13 +123,13 @@ impl FilledNode {
             });
             let mut progress = RemovalProgress::new(disk_before);
             while !sending.is_finished() {
-                progress.observe(self)?;
+                progress.observe(&self.node)?;
             }
             let answered = sending.join().ok().context("the client panicked")??;
-            progress.observe(self)?;
+            progress.observe(&self.node)?;
             // An expired collection stays for a minute: too long for a smoke test.
             while !is_smoke && progress.space_back.is_none() {
-                progress.observe(self)?;
+                progress.observe(&self.node)?;
             }
             anyhow::Ok((progress, answered))
         })?;
@@ -153,10 +140,10 @@ impl FilledNode {
         let mut row = Row::new("causeway")
             .with("answered ms", answered.as_secs_f64() * 1e3)
             .with("others' longest wait ms", progress.longest_wait_ms)
-            .with("peak MiB before", memory_before.peak as f64 / MIB)
-            .with("peak MiB after", memory(process)?.peak as f64 / MIB)
-            .with("keys MB before", disk_before as f64 / 1e6)
-            .with("keys MB after", DiskUsage::of(&self.data)?.keys as f64 / 1e6);
+            .with("peak MiB before", mib(memory_before.peak))
+            .with("peak MiB after", mib(self.node.memory()?.peak))
+            .with("keys MB before", mb(disk_before))
+            .with("keys MB after", mb(self.node.disk()?.keys));
         if let Some(time) = progress.space_back {
             row.add("space back s", time.as_secs_f64());
         }
@@ -179,13 +166,13 @@ impl RemovalProgress {
     }
 
     /// Writes as the other clients for a moment, and then takes a sample.
-    fn observe(&mut self, filled: &FilledNode) -> Result<()> {
+    fn observe(&mut self, node: &Node) -> Result<()> {
         ensure!(self.began.elapsed() < MAX_REMOVAL, "the removal does not end");
-        let load = filled.load(&format!("SET other {}", Shape::of(1).value()), Keys::One(0));
+        let load = node.resp([redis::request(&format!("SET other {}", Shape::of(1).value()), Keys::One(0))]);
         let pace = Pace::Open(OTHER_CLIENTS as f64 / SAMPLE_INTERVAL.as_secs_f64());
-        let outcome = run(&load, OTHER_CLIENTS, pace, Amount::Time(SAMPLE_INTERVAL))?;
-        self.longest_wait_ms = self.longest_wait_ms.max(outcome.latency_ms(1.0));
-        if self.space_back.is_none() && DiskUsage::of(&filled.data)?.keys <= self.disk_before / 10 {
+        let outcome = load.run(OTHER_CLIENTS, pace, Amount::Time(SAMPLE_INTERVAL))?;
+        self.longest_wait_ms = self.longest_wait_ms.max(quantile_ms(&outcome.latency, 1.0));
+        if self.space_back.is_none() && node.disk()?.keys <= self.disk_before / 10 {
             self.space_back = Some(self.began.elapsed());
         }
         Ok(())

@@ -1,22 +1,19 @@
 //! `causeway copy` moves keys of all types from Valkey or Redis to a node, and from there to a second server. Both servers
 //! must then hold the same.
 
-use std::net::Ipv4Addr;
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
 use crate::bench::Bench;
-use crate::comparison::settle;
-use crate::process::{PATIENCE, Process, free_ports, memory};
-use crate::report::Row;
-use crate::resp_client::RespClient;
-use crate::systems::causeway::Launch;
+use crate::process::Process;
+use crate::report::{Row, mib};
 use crate::systems::installed;
+use crate::systems::redis::{connect, start_with};
 
-const MIB: f64 = 1024.0 * 1024.0;
+/// For a server that keeps its keys only in memory, and allows `DEBUG`.
+const SETTINGS: [&str; 4] = ["--save", "", "--enable-debug-command", "yes"];
 const MAX_COPY: Duration = Duration::from_secs(1800);
 /// The number of keys in a pipeline. A database has whole batches.
 const BATCH: u64 = 200;
@@ -24,53 +21,32 @@ const SMALL_ELEMENTS: u64 = 5;
 /// The collections among the first keys are large: one of each type.
 const LARGE_KEYS: u64 = 10;
 
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
     let Some(program) = installed("valkey-server").or_else(|| installed("redis-server")) else { return Ok(()) };
-    let keys = bench.keys().min(bench.options.keys).next_multiple_of(BATCH);
+    let keys = bench.shape().keys.min(bench.options.keys).next_multiple_of(BATCH);
     let large_elements = bench.size(100_000, 1_500);
-    let source = MemoryServer::start(&program, &bench.directory()?)?;
-    let mut client = connect(source.port)?;
+    let source = start_with("server", &program, &bench.directory()?, &SETTINGS)?;
+    let mut client = connect(source.ports[0])?;
     for first in (0..keys).step_by(BATCH as usize) {
         client.pipeline(&batch(first, |number| writes(number, large_elements)))?;
     }
     let mut rows = [Row::new("to the node"), Row::new("from the node")];
     for _ in 0..bench.options.rounds {
-        let (launch, redis_port) = Launch::alone(&bench.directory()?)?.with_redis_port()?;
-        let node = launch.start(&bench.options.binary)?;
-        let target = MemoryServer::start(&program, &bench.directory()?)?;
-        for (row, (from, to)) in rows.iter_mut().zip([(source.port, redis_port), (redis_port, target.port)]) {
+        let node = bench.launch()?.with_redis().start()?;
+        let target = start_with("server", &program, &bench.directory()?, &SETTINGS)?;
+        let directions = [(source.ports[0], node.redis_port), (node.redis_port, target.ports[0])];
+        for (row, (from, to)) in rows.iter_mut().zip(directions) {
             let began = Instant::now();
             let peak = copy(bench, from, to)?;
             row.add("keys/s", keys as f64 / began.elapsed().as_secs_f64());
-            row.add("command's peak MiB", peak as f64 / MIB);
-            settle(bench, &[node.process.id()])?;
-            row.add("node's peak MiB so far", memory(node.process.id())?.peak as f64 / MIB);
+            row.add("command's peak MiB", mib(peak));
+            bench.settle(&[node.process.id()])?;
+            row.add("node's peak MiB so far", mib(node.memory()?.peak));
         }
-        compare(source.port, target.port, keys)?;
+        compare(source.ports[0], target.ports[0], keys)?;
     }
     bench.report.add(&format!("{keys} keys of all types, four of them with {large_elements} elements"), rows.into());
     Ok(())
-}
-
-/// A server that keeps its keys only in memory, and allows `DEBUG`.
-struct MemoryServer {
-    _process: Process,
-    port: u16,
-}
-
-impl MemoryServer {
-    fn start(program: &Path, directory: &Path) -> Result<Self> {
-        let port = free_ports(1)?[0];
-        let mut command = Command::new(program);
-        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
-        let mut process = Process::start("server", directory, command.args(["--enable-debug-command", "yes"]))?;
-        process.until("ready", || connect(port).is_ok())?;
-        Ok(Self { _process: process, port })
-    }
-}
-
-fn connect(port: u16) -> Result<RespClient> {
-    RespClient::connect((Ipv4Addr::LOCALHOST, port).into(), PATIENCE)
 }
 
 fn key(number: u64) -> String {
@@ -100,7 +76,7 @@ fn writes(number: u64, large_elements: u64) -> Vec<String> {
 }
 
 /// Runs `causeway copy` between two ports, and returns its peak of memory in bytes.
-fn copy(bench: &mut Bench, from: u16, to: u16) -> Result<u64> {
+fn copy(bench: &Bench, from: u16, to: u16) -> Result<u64> {
     let mut command = Command::new(std::fs::canonicalize(&bench.options.binary)?);
     command.arg("copy").args([from, to].map(|port| format!("redis://127.0.0.1:{port}")));
     Process::start("copy", &bench.directory()?, &command)?.finish(MAX_COPY)

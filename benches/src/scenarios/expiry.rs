@@ -4,21 +4,20 @@
 //! period, the last is removed within ten minutes of the first write. The expiring keys sort before the permanent ones, so
 //! a listing must pass all that remains of them.
 
-use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::bench::{Bench, fill};
+use crate::bench::Bench;
 use crate::client;
-use crate::comparison::{Contender, measure};
-use crate::load::{Amount, KEY, Keys, Pace, Request, Right, Template};
-use crate::process::{PATIENCE, memory, until_idle};
-use crate::report::Row;
+use crate::load::{Amount, KEY, Keys, Pace, Request};
+use crate::report::{Row, mb};
 use crate::systems::Shape;
-use crate::systems::causeway::{DiskUsage, Launch, Node, workload};
+use crate::systems::causeway::Node;
+use crate::usage::until_idle;
+use crate::waiting::WAIT_TIMEOUT;
 
 const WRITES_A_SECOND: f64 = 2_000.0;
 const CLIENTS: usize = 64;
@@ -27,22 +26,21 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const ROW_INTERVAL_SECONDS: u64 = 50;
 const COLUMNS: [&str; 4] = ["stored keys", "RssAnon MB", "disk: keys MB", "disk: log MB"];
 
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
     let permanent = Shape::of(bench.size(100_000, 1_000));
-    let launch = Launch::alone(&bench.directory()?)?;
-    let node = launch.start(&bench.options.binary)?;
-    fill(&node, permanent)?;
+    let node = bench.launch()?.start_filled(permanent)?;
     until_idle(&[node.process.id()])?;
-    let mut monitor =
-        Monitor { node: &node, data: launch.data(), began: Instant::now(), peak: [0.0; 4], timeline: Vec::new() };
+    let mut monitor = Monitor { node: &node, began: Instant::now(), peak: [0.0; 4], timeline: Vec::new() };
     let mut stages = vec![monitor.stage("before")?];
 
     let ttl = Duration::from_millis(bench.size(30_000, 100));
-    let (load, values) = (load(&node, permanent, ttl), bench.options.ops);
+    let body = json!({"values": {format!("{PREFIX}{KEY}"): permanent.value()}, "ttl": ttl.as_secs_f64()});
+    let load = node.http([Request::new(&client::request("PATCH", "/set", "", &body.to_string()), Keys::fresh(0))]);
+    let values = bench.options.ops;
     let mut writes = Row::new("writes");
     thread::scope(|scope| {
         let writing =
-            scope.spawn(|| measure(&load, CLIENTS, Pace::Open(WRITES_A_SECOND), Amount::Requests(values), &mut writes));
+            scope.spawn(|| load.measure(CLIENTS, Pace::Open(WRITES_A_SECOND), Amount::Requests(values), &mut writes));
         monitor.until(|| Ok(writing.is_finished()))?;
         writing.join().ok().context("the load generator panicked")?
     })?;
@@ -53,7 +51,7 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     // The grace period is at least a minute: too long for a smoke test.
     if !bench.options.smoke {
         monitor.until(|| {
-            ensure!(all_hidden.elapsed() < PATIENCE, "removal is too slow: {} keys are stored", node.keys()?);
+            ensure!(all_hidden.elapsed() < WAIT_TIMEOUT, "removal is too slow: {} keys are stored", node.keys()?);
             Ok(node.keys()? == permanent.keys)
         })?;
         until_idle(&[node.process.id()])?;
@@ -66,17 +64,9 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
     Ok(())
 }
 
-fn load(node: &Node, shape: Shape, ttl: Duration) -> Contender {
-    let body = json!({"values": {format!("{PREFIX}{KEY}"): shape.value()}, "ttl": ttl.as_secs_f64()});
-    let template = Template::http("PATCH", "/set", &body.to_string());
-    let request = Request { share: 1, template, keys: Keys::fresh(0), right: Right { status: 200, body: None } };
-    Contender::new("", vec![node.process.id()], workload(&[node.port], vec![request]))
-}
-
 /// Samples the [`COLUMNS`] of a node.
 struct Monitor<'a> {
     node: &'a Node,
-    data: PathBuf,
     began: Instant,
     peak: [f64; 4],
     timeline: Vec<Row>,
@@ -84,9 +74,8 @@ struct Monitor<'a> {
 
 impl Monitor<'_> {
     fn sample(&mut self) -> Result<[f64; 4]> {
-        let DiskUsage { keys, log } = DiskUsage::of(&self.data)?;
-        let memory = memory(self.node.process.id())?.anonymous;
-        let sample = [self.node.keys()? as f64, memory as f64 / 1e6, keys as f64 / 1e6, log as f64 / 1e6];
+        let disk = self.node.disk()?;
+        let sample = [self.node.keys()? as f64, mb(self.node.memory()?.anonymous), mb(disk.keys), mb(disk.log)];
         self.peak = std::array::from_fn(|column| self.peak[column].max(sample[column]));
         Ok(sample)
     }

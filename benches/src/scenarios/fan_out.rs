@@ -5,29 +5,24 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 
 use crate::bench::Bench;
-use crate::load::{Amount, Keys, Pace, run};
-use crate::process::cpu_seconds;
+use crate::load::Keys;
 use crate::report::Row;
-use crate::systems::Shape;
-use crate::systems::causeway::writes;
+use crate::systems::causeway::write;
 use crate::systems::cluster::Cluster;
+use crate::usage::cpu_seconds;
 
 /// Enough that a commit, and with it a push, has at least 64 ops.
 const CLIENTS: usize = 128;
 
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
-    let mut rows = Vec::new();
-    for nodes in bench.options.nodes.clone() {
-        eprintln!("{nodes} nodes");
-        rows.push(one(bench, nodes)?);
-    }
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
+    let rows = bench.options.nodes.iter().map(|nodes| measure(bench, *nodes)).collect::<Result<_>>()?;
     bench.report.add("writes on one node, until all have them", rows);
     Ok(())
 }
 
-fn one(bench: &mut Bench, nodes: usize) -> Result<Row> {
-    let directory = bench.directory()?;
-    let cluster = Cluster::start(&directory, nodes, &bench.options.binary)?;
+fn measure(bench: &Bench, nodes: usize) -> Result<Row> {
+    eprintln!("{nodes} nodes");
+    let cluster = Cluster::start(bench.launch()?, nodes)?;
     let ids = cluster.ids();
     let mut row = Row::new(&format!("{nodes} nodes"));
 
@@ -39,9 +34,9 @@ fn one(bench: &mut Bench, nodes: usize) -> Result<Row> {
 
     let ops = bench.size(20_000, 500);
     let (before, received) = (cluster.nodes[0].ops()?, cluster.received()?);
-    let load = writes(&cluster.ports()[..1], Shape::of(bench.keys()), 1, Keys::fresh(0));
+    let load = cluster.http(1, write(bench.shape(), 1, Keys::fresh(0)));
     let (cpu, bytes, began) = (cpu_seconds(&ids)?, loopback_bytes()?, Instant::now());
-    let outcome = run(&load, CLIENTS, Pace::Closed, Amount::Requests(ops))?;
+    let outcome = load.run_times(CLIENTS, ops)?;
     cluster.settle()?;
     let seconds = began.elapsed().as_secs_f64();
     let (cpu, bytes) = (cpu_seconds(&ids)? - cpu, loopback_bytes()? - bytes);

@@ -2,28 +2,27 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::nodes::NODES;
-use super::resp::start_node;
 use crate::bench::Bench;
-use crate::comparison::settle;
 use crate::load::histogram;
-use crate::process::{free_ports, own_cpu_seconds};
 use crate::report::Row;
-use crate::systems::causeway::Launch;
-use crate::systems::cluster::Cluster;
-use crate::systems::redis::{self, connect, encode};
-use crate::systems::{Shape, System};
+use crate::resp_client::encode;
+use crate::systems::cluster::{Cluster, NODES};
+use crate::systems::{System, redis};
 use crate::usage::Usage;
 
 const PAYLOAD_BYTES: usize = 64;
 /// The pause between two measurements of the delay.
 const PAUSE: Duration = Duration::from_millis(2);
+
+/// Each channel has another name, because a server may still count the subscribers of the last one.
+static NEXT_CHANNEL: AtomicU64 = AtomicU64::new(0);
 
 /// Publishers and subscribers of one channel. Each publisher sends one message in each *wave*.
 struct Channel {
@@ -37,17 +36,18 @@ struct Channel {
 }
 
 impl Channel {
-    /// Takes a port and a number of connections for each side. Each call needs another name.
-    fn open(name: &str, (from, publishers): (u16, usize), (to, subscribers): (u16, usize)) -> Result<Self> {
+    /// Takes a port and a number of connections for each side.
+    fn open((from, publishers): (u16, usize), (to, subscribers): (u16, usize)) -> Result<Self> {
+        let name = format!("news:{}", NEXT_CHANNEL.fetch_add(1, Ordering::Relaxed));
         let subscribe = |_| {
-            let mut stream = connect(to)?;
+            let mut stream = redis::connect(to)?.into_stream();
             stream.write_all(encode(&format!("SUBSCRIBE {name}")).as_bytes())?;
             expect(&mut stream, &format!("*3\r\n$9\r\nsubscribe\r\n${}\r\n{name}\r\n:1\r\n", name.len()))?;
             Ok(stream)
         };
         let payload = "m".repeat(PAYLOAD_BYTES);
         Ok(Self {
-            publishers: (0..publishers).map(|_| connect(from)).collect::<Result<_>>()?,
+            publishers: (0..publishers).map(|_| Ok(redis::connect(from)?.into_stream())).collect::<Result<_>>()?,
             subscribers: (0..subscribers).map(subscribe).collect::<Result<_>>()?,
             command: encode(&format!("PUBLISH {name} {payload}")),
             reply: format!(":{}\r\n", if from == to { subscribers } else { 0 }),
@@ -75,39 +75,32 @@ fn expect(stream: &mut TcpStream, expected: &str) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     compare_deliveries(bench)?;
     measure_delays(bench)
 }
 
-fn compare_deliveries(bench: &mut Bench) -> Result<()> {
-    let mut systems = vec![start_node("causeway", &bench.directory()?, &bench.options.binary)?];
-    systems.extend(redis::start_all(&bench.directory()?, Shape::of(100))?);
+fn compare_deliveries(bench: &Bench) -> Result<()> {
+    let mut systems = vec![bench.launch()?.with_redis().start()?.into_redis()];
+    systems.extend(redis::start_all(&["redis", "valkey"], &bench.directory()?)?);
     let subscribers = bench.size(1_000, 20) as usize;
     for publishers in [1, 64] {
         let case = format!("deliveries to {subscribers} subscribers from {publishers} publishers");
-        if !bench.wants(&case) {
-            continue;
-        }
-        let mut rows: Vec<_> = systems.iter().map(|system| Row::new(system.name)).collect();
-        for round in 0..bench.options.rounds {
-            for (system, row) in systems.iter().zip(&mut rows) {
-                let (name, port) = (format!("news:{publishers}:{round}"), system.ports[0]);
-                let channel = Channel::open(&name, (port, publishers), (port, subscribers))?;
-                deliver(system, channel, bench.slice(), row).with_context(|| format!("{} in {case}", system.name))?;
-                settle(bench, &system.ids())?;
-            }
-        }
-        bench.report.compare(&case, rows);
+        bench.compare(&case, systems.iter().map(|system| (system.name, system)), |system, row| {
+            let channel = Channel::open((system.ports[0], publishers), (system.ports[0], subscribers))?;
+            deliver(system, channel, bench.slice(), row)?;
+            bench.settle(&system.ids())
+        })?;
     }
     Ok(())
 }
 
 /// Adds one round to a row. The server works on the next wave while the subscribers read, so none falls far behind.
 fn deliver(system: &System, mut channel: Channel, time: Duration, row: &mut Row) -> Result<()> {
-    let (before, own, began) = (Usage::of(&system.ids())?, own_cpu_seconds()?, Instant::now());
+    let before = Usage::of(&system.ids())?;
+    let began = Instant::now();
     let (mut deliveries, mut is_last) = (0, false);
     channel.publish()?;
     while !is_last {
@@ -120,33 +113,20 @@ fn deliver(system: &System, mut channel: Channel, time: Duration, row: &mut Row)
         deliveries += channel.publishers.len() * channel.subscribers.len();
     }
     row.add("ops/s", deliveries as f64 / began.elapsed().as_secs_f64());
-    Usage::of(&system.ids())?.report(&before, deliveries as u64, row);
-    row.add("load's CPU µs/op", (own_cpu_seconds()? - own) * 1e6 / deliveries as f64);
-    Ok(())
+    before.report_growth(deliveries as u64, row)
 }
 
-fn measure_delays(bench: &mut Bench) -> Result<()> {
+fn measure_delays(bench: &Bench) -> Result<()> {
     let case = format!("delay from PUBLISH to a subscriber, in a cluster of {NODES}");
     if !bench.wants(&case) {
         return Ok(());
     }
-    // The nodes may choose some of these for HTTP.
-    let free = free_ports(2 * NODES)?;
-    let port_of =
-        |launch: &Launch| Vec::from_iter(free.iter().copied().filter(|port| !launch.ports.contains(port)))[launch.id];
-    let cluster = Cluster::start_with(&bench.directory()?, NODES, &bench.options.binary, |launch| {
-        let address = format!("127.0.0.1:{}", port_of(&launch));
-        launch.with("CAUSEWAY_REDIS_LISTEN", &address)
+    let cluster = Cluster::start(bench.launch()?.with_redis(), NODES)?;
+    let rows = bench.in_turns([("at the same node", 0), ("at another node", 1)], |id, row| {
+        let channel = Channel::open((cluster.nodes[0].redis_port, 1), (cluster.nodes[*id].redis_port, 1))?;
+        probe(channel, bench.slice(), row)?;
+        cluster.settle()
     })?;
-    let mut rows = vec![Row::new("at the same node"), Row::new("at another node")];
-    for round in 0..bench.options.rounds {
-        for (launch, row) in cluster.launches.iter().zip(&mut rows) {
-            let name = format!("news:{}:{round}", launch.id);
-            let channel = Channel::open(&name, (port_of(&cluster.launches[0]), 1), (port_of(launch), 1))?;
-            probe(channel, bench.slice(), row)?;
-            cluster.settle()?;
-        }
-    }
     bench.report.add(&case, rows);
     Ok(())
 }
@@ -162,9 +142,7 @@ fn probe(mut channel: Channel, time: Duration, row: &mut Row) -> Result<()> {
         channel.read_replies()?;
         thread::sleep(PAUSE);
     }
-    for (metric, quantile) in [("p50 ms", 0.5), ("p99 ms", 0.99)] {
-        row.add(metric, delays.value_at_quantile(quantile) as f64 / 1e6);
-    }
+    row.add_quantiles("", &delays);
     row.add("messages", delays.len() as f64);
     Ok(())
 }

@@ -2,75 +2,68 @@
 
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
 use crate::bench::Bench;
-use crate::load::{Amount, Keys, Pace, Workload, run};
-use crate::process::{PATIENCE, cpu_seconds};
+use crate::load::Workload;
 use crate::report::Row;
-use crate::systems::causeway::writes;
-use crate::systems::cluster::Cluster;
-use crate::systems::{Shape, System, etcd};
+use crate::systems::cluster::{Cluster, NODES};
+use crate::systems::{causeway, etcd};
+use crate::usage::cpu_seconds;
 
-pub(super) const NODES: usize = 3;
-
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
-    let shape = Shape::of(bench.keys());
-    let directory = bench.directory()?;
-    let cluster = Cluster::start(&directory, NODES, &bench.options.binary)?;
-    let etcd = etcd::start(&directory, NODES)?;
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
+    let shape = bench.shape();
+    let cluster = Cluster::start(bench.launch()?, NODES)?;
+    let etcd = etcd::start(&bench.directory()?, NODES)?;
     for clients in [64, 256] {
-        for writing in [1, NODES] {
-            let mut rows = vec![Row::new("causeway")];
-            rows.extend(etcd.iter().map(|_| Row::new("etcd")));
-            for _ in 0..bench.options.rounds {
-                let ports = &cluster.ports()[..writing];
-                let before = cluster.nodes[0].ops()?;
-                let load = writes(ports, shape, 1, Keys::Uniform(shape.keys));
-                let ops = one(bench, &load, clients, &cluster.ids(), &mut rows[0], || cluster.settle())?;
-                cluster.check(before, ops)?;
-                if let Some(etcd) = &etcd {
-                    let load = etcd::writes(&etcd.ports[..writing], shape, 1, Keys::Uniform(shape.keys));
-                    one(bench, &load, clients, &etcd.ids(), &mut rows[1], || settle_etcd(etcd))?;
+        for (writing, place) in [(1, "one node"), (NODES, "all nodes")] {
+            let systems = [(cluster.name, None)].into_iter().chain(etcd.iter().map(|etcd| (etcd.name, Some(etcd))));
+            bench.compare(&format!("{clients} clients write on {place}"), systems, |etcd, row| match etcd {
+                None => {
+                    let load = cluster.http(writing, causeway::write(shape, 1, shape.uniform()));
+                    write_to_cluster(bench, &cluster, &load, clients, row)
                 }
-            }
-            let where_to = if writing == 1 { "on one node" } else { "on all nodes" };
-            bench.report.compare(&format!("{clients} clients write {where_to}"), rows);
+                Some(etcd) => {
+                    let mut load = etcd.load([etcd::write(shape, 1, shape.uniform())]);
+                    load.ports.truncate(writing);
+                    measure(bench, &load, clients, row, || etcd::settle(etcd)).map(drop)
+                }
+            })?;
         }
     }
     Ok(())
 }
 
-/// Writes for a while, and then waits until all nodes have all writes.
-pub(super) fn one(
+/// Adds one round to a row, and checks that all nodes have an op for each write.
+pub(super) fn write_to_cluster(
+    bench: &Bench,
+    cluster: &Cluster,
+    load: &Workload,
+    clients: usize,
+    row: &mut Row,
+) -> Result<()> {
+    let before = cluster.nodes[0].ops()?;
+    let ops = measure(bench, load, clients, row, || cluster.settle())?;
+    cluster.check(before, ops)
+}
+
+/// Writes for a while, and then waits until all nodes have all writes. Returns their number.
+fn measure(
     bench: &Bench,
     load: &Workload,
     clients: usize,
-    processes: &[u32],
     row: &mut Row,
     settle: impl Fn() -> Result<()>,
 ) -> Result<u64> {
-    let cpu = cpu_seconds(processes)?;
+    let cpu = cpu_seconds(&load.processes)?;
     let began = Instant::now();
-    let outcome = run(load, clients, Pace::Closed, Amount::Time(bench.slice()))?;
+    let outcome = load.run_for(clients, bench.slice())?;
     settle()?;
     let seconds = began.elapsed().as_secs_f64();
     row.add("ops/s", outcome.requests as f64 / seconds);
     row.add("acknowledged ops/s", outcome.per_second());
     row.add("the last everywhere after ms", (seconds - outcome.seconds) * 1e3);
-    row.add("p50 ms", outcome.latency_ms(0.5));
-    row.add("p99 ms", outcome.latency_ms(0.99));
-    row.add("CPU µs/op", (cpu_seconds(processes)? - cpu) * 1e6 / outcome.requests as f64);
+    row.add_quantiles("", &outcome.latency);
+    row.add("CPU µs/op", (cpu_seconds(&load.processes)? - cpu) * 1e6 / outcome.requests as f64);
     Ok(outcome.requests)
-}
-
-fn settle_etcd(etcd: &System) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        let revisions = etcd.ports.iter().map(|port| etcd::revision(*port)).collect::<Result<Vec<_>>>()?;
-        if revisions.iter().all(|revision| *revision == revisions[0]) {
-            return Ok(());
-        }
-        ensure!(began.elapsed() < PATIENCE, "the members of etcd differ: {revisions:?}");
-    }
 }

@@ -1,18 +1,15 @@
-//! Whether size and age slow down the ranked types: a sorted set of a million members beside a small one, and a queue through
-//! which ten million jobs have passed beside a new one.
-
-use std::path::PathBuf;
+//! Whether size and age slow down the ranked types: a sorted set of a million members beside a small one, a queue through
+//! which ten million jobs have passed beside a new one, and scores after many restarts.
 
 use anyhow::Result;
 
 use crate::bench::Bench;
-use crate::comparison::{Contender, settle, side_by_side};
-use crate::load::{Amount, KEY, Keys, Pace, run};
-use crate::process::memory;
-use crate::report::Row;
-use crate::systems::causeway::{DiskUsage, Launch, Node};
+use crate::load::{KEY, Keys, Workload};
+use crate::report::{Row, mb, mib};
+use crate::systems::causeway::Node;
 use crate::systems::redis;
 
+/// The members of a small sorted set.
 const SMALL: u64 = 100;
 /// The jobs that wait in a queue. Random pushes and pops never take them all.
 const BACKLOG: u64 = 20_000;
@@ -20,86 +17,105 @@ const BACKLOG: u64 = 20_000;
 const BATCH: u64 = 100;
 const SAMPLES: u64 = 10;
 
-struct RedisNode {
-    node: Node,
-    port: u16,
-    data: PathBuf,
+/// A load that mixes these commands.
+fn load(node: &Node, commands: &[String], keys: u64) -> Workload {
+    node.resp(Vec::from_iter(commands.iter().map(|command| redis::request(command, Keys::Uniform(keys)))))
 }
 
-impl RedisNode {
-    fn start(bench: &mut Bench) -> Result<Self> {
-        let (launch, port) = Launch::alone(&bench.directory()?)?.with_redis_port()?;
-        Ok(Self { node: launch.start(&bench.options.binary)?, port, data: launch.data() })
-    }
-
-    /// A load that mixes these commands.
-    fn contender(&self, name: &str, commands: &[String], keys: u64) -> Contender {
-        let requests = commands.iter().map(|command| redis::request(command, Keys::Uniform(keys))).collect();
-        Contender::new(name, vec![self.node.process.id()], redis::workload(self.port, requests))
-    }
-}
-
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
     if bench.wants("sorted set") {
         sorted_sets(bench)?;
     }
     if bench.wants("queue") { queues(bench) } else { Ok(()) }
 }
 
-fn sorted_sets(bench: &mut Bench) -> Result<()> {
-    let (node, large) = (RedisNode::start(bench)?, bench.size(1_000_000, 1_000));
-    for size in [large, SMALL] {
-        redis::fill(node.port, &format!("ZADD {size}{}", format!(" 0 000{KEY}").repeat(100)), size)?;
-        redis::expect_number(node.port, &format!("ZCARD {size}"), size)?;
+fn sorted_sets(bench: &Bench) -> Result<()> {
+    let node = bench.launch()?.with_redis().start()?;
+    let sizes = [bench.size(1_000_000, 1_000), SMALL];
+    let check_size = |size| redis::expect_number(node.redis_port, &format!("ZCARD {size}"), size);
+    for size in sizes {
+        redis::fill(node.redis_port, &format!("ZADD {size}{}", format!(" 0 000{KEY}").repeat(100)), size)?;
+        check_size(size)?;
     }
-    settle(bench, &[node.node.process.id()])?;
+    bench.settle(&[node.process.id()])?;
     let commands = [
         ("ZADD", format!("ZADD @ {KEY} 000{KEY}")),
         ("ZSCORE", format!("ZSCORE @ 000{KEY}")),
         ("the top ten", "ZREVRANGE @ 0 9 WITHSCORES".to_owned()),
     ];
     for (name, command) in commands {
-        let contenders = [large, SMALL]
-            .map(|size| node.contender(&format!("{size} members"), &[command.replace('@', &size.to_string())], size));
+        let loads = sizes.map(|size| {
+            load(&node, &[command.replace('@', &size.to_string())], size).named(&format!("{size} members"))
+        });
         for clients in [1, 64] {
-            side_by_side(bench, &format!("{name} of a sorted set by {clients} clients"), clients, &contenders)?;
+            bench.side_by_side(&format!("{name} of a sorted set by {clients} clients"), clients, &loads)?;
         }
     }
     // All commands must have named existing members.
-    [large, SMALL].into_iter().try_for_each(|size| redis::expect_number(node.port, &format!("ZCARD {size}"), size))
+    sizes.into_iter().try_for_each(check_size)
 }
 
-fn push(jobs: u64) -> String {
-    format!("LPUSH queue{}", format!(" {}{KEY}", "v".repeat(32 - KEY.len())).repeat(jobs as usize))
+/// Returns an `LPUSH` of jobs of 32 bytes.
+pub(super) fn push(key: &str, jobs: u64) -> String {
+    format!("LPUSH {key}{}", format!(" {}{KEY}", "v".repeat(32 - KEY.len())).repeat(jobs as usize))
 }
 
-fn queues(bench: &mut Bench) -> Result<()> {
-    let ([old, new], jobs) = ([RedisNode::start(bench)?, RedisNode::start(bench)?], bench.size(10_000_000, 10_000));
-    [&old, &new].into_iter().try_for_each(|node| redis::fill(node.port, &push(BATCH), BACKLOG))?;
+fn queues(bench: &Bench) -> Result<()> {
+    let old = bench.launch()?.named("old").with_redis().start()?;
+    let new = bench.launch()?.named("new").with_redis().start()?;
+    [&old, &new].into_iter().try_for_each(|node| redis::fill(node.redis_port, &push("queue", BATCH), BACKLOG))?;
+    let jobs = bench.size(10_000_000, 10_000);
     let mut rows = Vec::new();
     for sample in 1..=SAMPLES {
         pass(&old, jobs / SAMPLES)?;
-        let DiskUsage { keys, log } = DiskUsage::of(&old.data)?;
-        let row = Row::new(&format!("{} jobs", sample * jobs / SAMPLES))
-            .with("peak MiB", memory(old.node.process.id())?.peak as f64 / f64::from(1 << 20));
-        rows.push(row.with("keys MB", keys as f64 / 1e6).with("log MB", log as f64 / 1e6));
+        let disk = old.disk()?;
+        let row = Row::new(&format!("{} jobs", sample * jobs / SAMPLES)).with("peak MiB", mib(old.memory()?.peak));
+        rows.push(row.with("keys MB", mb(disk.keys)).with("log MB", mb(disk.log)));
     }
-    redis::expect_number(old.port, "LLEN queue", BACKLOG)?;
+    redis::expect_number(old.redis_port, "LLEN queue", BACKLOG)?;
     bench.report.add("a queue while jobs pass through it", rows);
-    let commands = [push(1), "RPOP queue".to_owned()];
-    let contenders = [(&old, "old"), (&new, "new")].map(|(node, name)| node.contender(name, &commands, 1_000));
+    let loads = [&old, &new].map(|node| load(node, &[push("queue", 1), "RPOP queue".to_owned()], 1_000));
     for clients in [1, 64] {
-        side_by_side(bench, &format!("LPUSH and RPOP of a queue by {clients} clients"), clients, &contenders)?;
+        bench.side_by_side(&format!("LPUSH and RPOP of a queue by {clients} clients"), clients, &loads)?;
     }
     Ok(())
 }
 
 /// Pushes and pops so many jobs.
-fn pass(node: &RedisNode, jobs: u64) -> Result<()> {
+fn pass(node: &Node, jobs: u64) -> Result<()> {
     let turn = jobs.min(BACKLOG);
-    let loads = [push(BATCH), format!("RPOP queue {BATCH}")].map(|command| node.contender("", &[command], 1_000));
+    let loads = [push("queue", BATCH), format!("RPOP queue {BATCH}")].map(|command| load(node, &[command], 1_000));
     for load in loads.iter().cycle().take(2 * (jobs / turn) as usize) {
-        run(&load.workload, 4, Pace::Closed, Amount::Requests(turn / BATCH))?;
+        load.run_times(4, turn / BATCH)?;
     }
     Ok(())
+}
+
+/// Each process that adds to a counter or a score leaves a part in its record.
+pub(super) fn restarts(bench: &Bench) -> Result<()> {
+    let launch = bench.launch()?.with_redis();
+    let port = launch.redis_port;
+    let add = |age: &str| {
+        redis::fill(port, &format!("ZINCRBY {age}-board 1 {KEY}"), SMALL)?;
+        redis::call(port, &format!("INCR {age}-counter"))
+    };
+    let restarts = bench.size(300, 3);
+    for _ in 0..restarts {
+        let node = launch.start()?;
+        add("old")?;
+        node.process.stop()?;
+    }
+    let node = launch.start()?;
+    add("new")?;
+    redis::expect_number(port, &format!("ZCOUNT old-board {restarts} {restarts}"), SMALL)?;
+    let commands = [
+        ("the top 100", "ZREVRANGE @-board 0 99 WITHSCORES".to_owned()),
+        ("ZINCRBY", format!("ZINCRBY @-board 1 {KEY}")),
+        ("INCR", "INCR @-counter".to_owned()),
+    ];
+    for (name, command) in commands {
+        let loads = ["old", "new"].map(|age| load(&node, &[command.replace('@', age)], SMALL).named(age));
+        bench.side_by_side(&format!("{name} after {restarts} restarts"), 64, &loads)?;
+    }
+    redis::expect_number(port, "ZCARD old-board", SMALL)
 }

@@ -1,4 +1,4 @@
-//! Causeway itself: the release binary, started as an operator would start it.
+//! Causeway itself: the release binary, started as an operator would start it, and its HTTP requests.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,90 +6,132 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use causeway_testkit::free_port;
+use causeway_testkit::usage::{Memory, memory};
+use serde_json::json;
 
-use super::Shape;
-use crate::client;
-use crate::load::{Keys, Protocol, Request, Right, Template, Workload};
-use crate::process::{Process, disk_bytes, free_ports};
-use crate::references::Canned;
+use super::{Shape, System};
+use crate::client::{self, Answer};
+use crate::load::{Keys, Outcome, Protocol, Request, Workload};
+use crate::process::{Process, output_of};
+use crate::usage::disk_bytes;
 
-/// A version vector from `/status`: origin → counter.
-pub type Vector = BTreeMap<String, u64>;
+/// The secret of all clusters that use one.
+const SECRET: &str = "not a secret: every bench has it, and so has who reads this";
 
 /// The configuration of a node, which can be started several times.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Launch {
+    /// The name in the tables.
+    pub name: &'static str,
+    pub binary: PathBuf,
     pub id: usize,
-    /// The ports of all nodes.
+    /// The HTTP ports of all nodes, as this one reaches them.
     pub ports: Vec<u16>,
+    pub redis_port: u16,
+    has_redis: bool,
     /// The node's own directory.
     pub directory: PathBuf,
-    /// The settings, as environment variables.
-    pub environment: Vec<(String, String)>,
+    settings: Vec<(&'static str, String)>,
     /// A command that runs the node, such as valgrind; may be empty.
     pub under: Vec<String>,
 }
 
 impl Launch {
     /// A cluster of one node.
-    pub fn alone(directory: &Path) -> Result<Self> {
-        let mut nodes = Self::cluster(directory, 1)?;
-        nodes[0].directory = directory.to_owned();
-        Ok(nodes.remove(0))
+    pub fn alone(name: &'static str, binary: &Path, directory: &Path) -> Result<Self> {
+        Ok(Self {
+            name,
+            binary: fs::canonicalize(binary)?,
+            id: 0,
+            ports: vec![free_port()],
+            redis_port: free_port(),
+            has_redis: false,
+            directory: directory.to_owned(),
+            settings: Vec::new(),
+            under: Vec::new(),
+        })
     }
 
-    /// All nodes of a cluster, each with its own directory below this one.
-    pub fn cluster(directory: &Path, nodes: usize) -> Result<Vec<Self>> {
-        let ports = free_ports(nodes)?;
+    /// All nodes of a cluster with these settings, each with its own directory below this one.
+    pub fn cluster(&self, nodes: usize) -> Vec<Self> {
+        let ports = Vec::from_iter((0..nodes).map(|_| free_port()));
         let launch = |id| {
-            let directory = directory.join(format!("node{id}"));
-            Self { id, ports: ports.clone(), directory, environment: Vec::new(), under: Vec::new() }
+            let directory = self.directory.join(format!("node{id}"));
+            Self { id, ports: ports.clone(), redis_port: free_port(), directory, ..self.clone() }
         };
-        Ok((0..nodes).map(launch).collect())
+        (0..nodes).map(launch).collect()
+    }
+
+    pub fn named(self, name: &'static str) -> Self {
+        Self { name, ..self }
     }
 
     /// Adds a setting.
-    pub fn with(mut self, name: &str, value: &str) -> Self {
-        self.environment.push((name.to_owned(), value.to_owned()));
+    pub fn with(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.settings.push((name, value.to_string()));
         self
     }
 
-    /// Adds settings.
-    pub fn with_all(self, settings: &[(&str, &str)]) -> Self {
-        settings.iter().fold(self, |launch, (name, value)| launch.with(name, value))
+    /// Turns the Redis protocol on.
+    pub fn with_redis(self) -> Self {
+        Self { has_redis: true, ..self }
     }
 
-    /// Turns the Redis protocol on, and also returns its port.
-    pub fn with_redis_port(self) -> Result<(Self, u16)> {
-        // The node's other ports are still free, too.
-        let ports = free_ports(self.ports.len() + 1)?;
-        let port = ports.into_iter().find(|port| !self.ports.contains(port)).context("no free port")?;
-        Ok((self.with("CAUSEWAY_REDIS_LISTEN", &format!("127.0.0.1:{port}")), port))
+    /// Sends traces of this share of all requests to a port.
+    pub fn with_traces(self, port: u16, share: f64) -> Self {
+        self.with("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://127.0.0.1:{port}"))
+            .with("OTEL_TRACES_SAMPLER", "parentbased_traceidratio")
+            .with("OTEL_TRACES_SAMPLER_ARG", share)
     }
 
-    pub fn data(&self) -> PathBuf {
+    pub fn with_secret(self) -> Result<Self> {
+        self.with_file("CAUSEWAY_SECRET_FILE", SECRET)
+    }
+
+    /// Requires tokens from clients. Also returns a header line with a token for all keys, with its line end.
+    pub fn with_token(self) -> Result<(Self, String)> {
+        let printed = output_of(Command::new(&self.binary).args(["token", "bench", "--scope", "read,write,status"]))?;
+        let (token, line) = printed.split_once('\n').context("a token and its line")?;
+        Ok((self.with_file("CAUSEWAY_TOKENS_FILE", line)?, format!("Authorization: Bearer {token}\r\n")))
+    }
+
+    /// Adds a setting that names a file with this text.
+    fn with_file(self, name: &'static str, text: &str) -> Result<Self> {
+        let file = self.directory.join(name);
+        fs::write(&file, text)?;
+        Ok(self.with(name, file.display()))
+    }
+
+    fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
 
+    /// Returns all settings, as environment variables.
+    pub fn environment(&self) -> Vec<(&'static str, String)> {
+        let mut all = self.settings.clone();
+        all.push(("CAUSEWAY_DATA_DIR", self.data().display().to_string()));
+        all.extend(self.has_redis.then(|| ("CAUSEWAY_REDIS_LISTEN", format!("127.0.0.1:{}", self.redis_port))));
+        all
+    }
+
     /// Starts the node and waits until it takes requests.
-    pub fn start(&self, binary: &Path) -> Result<Node> {
+    pub fn start(&self) -> Result<Node> {
         let port = self.ports[self.id];
-        let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
-        let binary = fs::canonicalize(binary)?;
-        let mut command = match self.under.split_first() {
-            None => Command::new(binary),
-            Some((program, arguments)) => {
-                let mut command = Command::new(program);
-                command.args(arguments).arg(binary);
-                command
-            }
-        };
-        command.args([self.id.to_string(), port.to_string(), ports.join(",")]);
-        command.env("CAUSEWAY_DATA_DIR", self.data()).envs(self.environment.iter().cloned());
-        let mut process = Process::start("causeway", &self.directory, &command)?;
-        process.until("ready", || client::get(port, "/readyz").is_ok_and(|answer| answer.status == 200))?;
-        Ok(Node { process, port })
+        let ports = Vec::from_iter(self.ports.iter().map(u16::to_string));
+        let words = Vec::from_iter(self.under.iter().map(Path::new).chain([&*self.binary]));
+        let mut command = Command::new(words[0]);
+        command.args(&words[1..]).args([self.id.to_string(), port.to_string(), ports.join(",")]);
+        let mut process = Process::start("causeway", &self.directory, command.envs(self.environment()))?;
+        process.until("ready", || client::get(port, "/readyz").and_then(Answer::ok).is_ok())?;
+        Ok(Node { process, port, redis_port: self.redis_port, launch: self.clone() })
+    }
+
+    /// Starts the node, and writes all keys of a shape.
+    pub fn start_filled(&self, shape: Shape) -> Result<Node> {
+        let node = self.start()?;
+        node.fill(shape)?;
+        Ok(node)
     }
 }
 
@@ -98,24 +140,44 @@ pub struct DiskUsage {
     /// Everything but the log.
     pub keys: u64,
     pub log: u64,
-}
-
-impl DiskUsage {
-    pub fn of(data: &Path) -> Result<Self> {
-        let log = disk_bytes(&data.join("store/log"))?;
-        Ok(Self { keys: disk_bytes(data)?.saturating_sub(log), log })
-    }
+    pub all: u64,
 }
 
 pub struct Node {
     pub process: Process,
     pub port: u16,
+    pub redis_port: u16,
+    pub launch: Launch,
 }
 
 impl Node {
-    pub fn vector(&self) -> Result<Vector> {
-        let status = client::json(self.port, "/status")?;
-        Ok(serde_json::from_value(status["vector"].clone())?)
+    pub fn http(&self, requests: impl Into<Vec<Request>>) -> Workload {
+        Workload::new(self.launch.name, vec![self.process.id()], Protocol::Http, vec![self.port], requests)
+    }
+
+    pub fn resp(&self, requests: impl Into<Vec<Request>>) -> Workload {
+        Workload::new(self.launch.name, vec![self.process.id()], Protocol::Resp, vec![self.redis_port], requests)
+    }
+
+    /// Returns the node as one of several servers of the Redis protocol.
+    pub fn into_redis(self) -> System {
+        let ports = vec![self.redis_port];
+        System { name: self.launch.name, processes: vec![self.process], protocol: Protocol::Resp, ports }
+    }
+
+    pub fn memory(&self) -> Result<Memory> {
+        Ok(memory(self.process.id())?)
+    }
+
+    pub fn disk(&self) -> Result<DiskUsage> {
+        let log = disk_bytes(&self.launch.data().join("store/log"))?;
+        let all = disk_bytes(&self.launch.data())?;
+        Ok(DiskUsage { keys: all.saturating_sub(log), log, all })
+    }
+
+    /// Returns the version vector: origin → counter.
+    pub fn vector(&self) -> Result<BTreeMap<String, u64>> {
+        Ok(serde_json::from_value(client::json(self.port, "/status")?["vector"].take())?)
     }
 
     /// How many ops are visible on the node. Correct only if no node was ever restarted.
@@ -123,63 +185,60 @@ impl Node {
         Ok(self.vector()?.values().sum())
     }
 
-    /// How many ops it has received from other nodes, and in how many pushes.
-    pub fn received(&self) -> Result<(u64, u64)> {
-        let received = client::json(self.port, "/status")?["received_ops"].take();
-        let count = |name: &str| received[name].as_u64().context("a status without what was received");
-        Ok((count("total")?, count("pushes")?))
+    /// Returns the number in `/status` that a JSON pointer names.
+    pub fn status(&self, pointer: &str) -> Result<u64> {
+        let number = client::json(self.port, "/status")?.pointer(pointer).and_then(|value| value.as_u64());
+        number.with_context(|| format!("a status without {pointer}"))
     }
 
     /// How many keys it holds.
     pub fn keys(&self) -> Result<u64> {
-        client::json(self.port, "/status")?["keys"].as_u64().context("a status without keys")
+        self.status("/keys")
+    }
+
+    /// Returns the series of a metric: the text of their labels, and their values.
+    pub fn series(&self, name: &str) -> Result<Vec<(String, f64)>> {
+        let parse = |line: &str| {
+            let (labels, value) = line.strip_prefix(name)?.rsplit_once(' ')?;
+            (labels.is_empty() || labels.starts_with('{')).then_some((labels.to_owned(), value.parse().ok()?))
+        };
+        Ok(client::get(self.port, "/metrics")?.body.lines().filter_map(parse).collect())
     }
 
     /// The value of a metric without labels.
     pub fn metric(&self, name: &str) -> Result<f64> {
-        let metrics = String::from_utf8(client::get(self.port, "/metrics")?.body)?;
-        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        Ok(value.with_context(|| format!("there is no metric {name}"))?.parse()?)
+        Ok(self.series(name)?.first().with_context(|| format!("there is no metric {name}"))?.1)
     }
 
-    /// Sends a write and returns the answer.
-    pub fn write(&self, key: &str, value: &str, headers: &[(&str, &str)]) -> Result<client::Answer> {
-        let body = serde_json::json!({ "values": { key: value } }).to_string();
-        let headers = [&[("Content-Type", "application/json")], headers].concat();
-        let answer = client::send(self.port, "PATCH", "/set", &headers, &body)?;
-        ensure!(answer.status == 200, "a write is answered {}: {:?}", answer.status, String::from_utf8(answer.body));
-        Ok(answer)
+    /// Returns the context of all that the node has.
+    pub fn context(&self) -> Result<String> {
+        let answer = client::get(self.port, "/read?key=nothing")?;
+        Ok(answer.header("causal-context").context("a read without a context")?.to_owned())
+    }
+
+    /// Sends a write and returns the answer. Each line of `headers` has its line end.
+    pub fn write(&self, key: &str, value: &str, headers: &str) -> Result<Answer> {
+        client::send(self.port, "PATCH", "/set", headers, &json!({ "values": { key: value } }).to_string())?.ok()
+    }
+
+    /// Writes all keys of a shape, as many in each request as fit.
+    pub fn fill(&self, shape: Shape) -> Result<Outcome> {
+        let keys = shape.keys_a_request();
+        let outcome = self.http([write(shape, keys, Keys::fresh(0))]).run_times(8, shape.keys.div_ceil(keys as u64))?;
+        ensure!(self.keys()? == shape.keys, "{} keys instead of {}", self.keys()?, shape.keys);
+        Ok(outcome)
     }
 }
 
-/// Converts an answer to one that a reference server can give.
-pub fn canned(answer: client::Answer) -> Result<Canned> {
-    // Every server adds these headers itself.
-    let own = ["content-length", "date", "connection"];
-    let headers = answer.headers.into_iter().filter(|(name, _)| !own.contains(&name.as_str())).collect();
-    Ok(Canned { status: answer.status, headers, body: String::from_utf8(answer.body)? })
+/// A read of an existing key.
+pub fn read(shape: Shape, keys: Keys) -> Request {
+    read_with("", shape, keys)
 }
 
-/// Reads existing keys.
-pub fn reads(ports: &[u16], shape: Shape, keys: Keys) -> Workload {
-    workload(ports, vec![read_with("", shape, keys)])
-}
-
-/// Reads existing keys, with additional header lines, each with its line end.
+/// Like `read`, with additional header lines, each with its line end.
 pub fn read_with(headers: &str, shape: Shape, keys: Keys) -> Request {
-    let right = Right { status: 200, body: Some(shape.value_bytes) };
-    let template = Template::http_with("GET", &format!("/read?key={}", shape.key()), headers, "");
-    Request { share: 1, template, keys, right }
-}
-
-/// Reads one path.
-pub fn read(path: &str, keys: Keys, right: Right) -> Request {
-    Request { share: 1, template: Template::http("GET", path, ""), keys, right }
-}
-
-/// Writes this many keys in each request.
-pub fn writes(ports: &[u16], shape: Shape, keys: usize, choice: Keys) -> Workload {
-    workload(ports, vec![write(shape, keys, choice)])
+    let text = client::request("GET", &format!("/read?key={}", shape.key()), headers, "");
+    Request::new(&text, keys).expecting(200, shape.value_bytes)
 }
 
 /// A write of this many keys.
@@ -189,17 +248,6 @@ pub fn write(shape: Shape, keys: usize, choice: Keys) -> Request {
 
 /// Like `write`, with additional header lines, each with its line end.
 pub fn write_with(headers: &str, shape: Shape, keys: usize, choice: Keys) -> Request {
-    let template = Template::http_with("PATCH", "/set", headers, &body(shape, keys));
-    Request { share: 1, template, keys: choice, right: Right { status: 200, body: None } }
-}
-
-/// A load of one or several kinds of requests.
-pub fn workload(ports: &[u16], requests: Vec<Request>) -> Workload {
-    Workload { protocol: Protocol::Http, ports: ports.to_vec(), requests }
-}
-
-fn body(shape: Shape, keys: usize) -> String {
-    let value = Value::from(shape.value());
-    let entries: Vec<String> = (0..keys).map(|_| format!("\"{}\":{value}", shape.key())).collect();
-    format!("{{\"values\":{{{}}}}}", entries.join(","))
+    let entries = vec![format!(r#""{}":"{}""#, shape.key(), shape.value()); keys].join(",");
+    Request::new(&client::request("PATCH", "/set", headers, &format!(r#"{{"values":{{{entries}}}}}"#)), choice)
 }

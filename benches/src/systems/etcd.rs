@@ -2,19 +2,22 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result};
-use serde_json::json;
+use anyhow::{Context, Result, ensure};
+use causeway_testkit::free_port;
+use serde_json::{Value, json};
 
 use super::{Shape, System, installed};
 use crate::client;
-use crate::load::{Keys, Protocol, Request, Right, Template, Workload};
-use crate::process::{Process, free_ports};
+use crate::load::{Keys, Protocol, Request};
+use crate::process::Process;
+use crate::waiting::until;
 
 /// Starts an empty cluster of this many members, if etcd is installed.
 pub fn start(directory: &Path, members: usize) -> Result<Option<System>> {
     let Some(program) = installed("etcd") else { return Ok(None) };
-    let ports = free_ports(2 * members)?;
+    let ports = Vec::from_iter((0..2 * members).map(|_| free_port()));
     let (clients, peers) = ports.split_at(members);
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let list: Vec<String> = (0..members).map(|id| format!("m{id}={}", url(peers[id]))).collect();
@@ -30,27 +33,31 @@ pub fn start(directory: &Path, members: usize) -> Result<Option<System>> {
     for (process, port) in processes.iter_mut().zip(clients) {
         process.until("ready", || client::json(*port, "/health").is_ok_and(|health| health["health"] == "true"))?;
     }
-    Ok(Some(System { name: "etcd", processes, ports: clients.to_vec() }))
+    Ok(Some(System { name: "etcd", processes, protocol: Protocol::Http, ports: clients.to_vec() }))
 }
 
-/// Writes this many keys in each request: with `put`, or with a transaction of several.
-pub fn writes(ports: &[u16], shape: Shape, keys: usize, choice: Keys) -> Workload {
+/// A write of this many keys: with `put`, or with a transaction of several.
+pub fn write(shape: Shape, keys: usize, choice: Keys) -> Request {
     // etcd expects keys in base64. A key of digits and letters is valid base64, and each number gives a different key.
     let put = json!({ "key": shape.key(), "value": shape.value() });
-    let template = if keys == 1 {
-        Template::http("POST", "/v3/kv/put", &put.to_string())
-    } else {
-        let puts: Vec<_> = (0..keys).map(|_| json!({ "requestPut": put })).collect();
-        Template::http("POST", "/v3/kv/txn", &json!({ "success": puts }).to_string())
+    let (path, body) = match keys {
+        1 => ("/v3/kv/put", put),
+        _ => ("/v3/kv/txn", json!({ "success": vec![json!({ "requestPut": put }); keys] })),
     };
-    let request = Request { share: 1, template, keys: choice, right: Right { status: 200, body: None } };
-    Workload { protocol: Protocol::Http, ports: ports.to_vec(), requests: vec![request] }
+    Request::new(&client::request("POST", path, "", &body.to_string()), choice)
+}
+
+/// Waits until all members have applied the same writes.
+pub fn settle(etcd: &System) -> Result<()> {
+    until("the members of etcd agree", Duration::ZERO, || {
+        let revisions = etcd.ports.iter().map(|port| revision(*port)).collect::<Result<Vec<_>>>()?;
+        ensure!(revisions.iter().all(|revision| *revision == revisions[0]), "they are at {revisions:?}");
+        Ok(())
+    })
 }
 
 /// How many writes a member has applied.
-pub fn revision(port: u16) -> Result<u64> {
-    let answer = client::send(port, "POST", "/v3/maintenance/status", &[], "{}")?;
-    let status: serde_json::Value = serde_json::from_slice(&answer.body)?;
-    let revision = status["header"]["revision"].as_str().context("a status without a revision")?;
-    Ok(revision.parse()?)
+fn revision(port: u16) -> Result<u64> {
+    let status: Value = serde_json::from_str(&client::send(port, "POST", "/v3/maintenance/status", "", "{}")?.body)?;
+    Ok(status["header"]["revision"].as_str().context("a status without a revision")?.parse()?)
 }

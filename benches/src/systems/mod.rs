@@ -2,15 +2,16 @@
 
 pub mod causeway;
 pub mod cluster;
-pub mod credentials;
 pub mod etcd;
 pub mod redis;
-pub mod reference;
-pub mod sites;
 
-use std::path::PathBuf;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use crate::load::KEY;
+use anyhow::Result;
+
+use crate::load::{KEY, Keys, Protocol, Request, Workload};
 use crate::process::Process;
 
 /// The number and size of keys and values.
@@ -33,6 +34,15 @@ impl Shape {
         format!("{}{KEY}", "k".repeat(self.key_bytes - KEY.len()))
     }
 
+    pub fn first_key(self) -> String {
+        self.key().replace('#', "0")
+    }
+
+    /// Chooses each key with the same probability.
+    pub fn uniform(self) -> Keys {
+        Keys::Uniform(self.keys)
+    }
+
     /// How many keys a write has when a node is filled: 100, or 1 if the values are large.
     pub fn keys_a_request(self) -> usize {
         if self.value_bytes > 10_000 { 1 } else { 100 }
@@ -43,15 +53,33 @@ impl Shape {
     }
 }
 
-/// A running system other than Causeway.
+/// A running system, of which the driver uses only one protocol.
 pub struct System {
     pub name: &'static str,
     pub processes: Vec<Process>,
-    /// The port of each process.
+    pub protocol: Protocol,
+    /// The ports for clients.
     pub ports: Vec<u16>,
 }
 
 impl System {
+    /// Starts one process, and waits until it listens on this port.
+    pub fn start(
+        name: &'static str,
+        directory: &Path,
+        command: &Command,
+        protocol: Protocol,
+        port: u16,
+    ) -> Result<Self> {
+        let mut process = Process::start(name, directory, command)?;
+        process.until("ready", || TcpStream::connect(("127.0.0.1", port)).is_ok())?;
+        Ok(Self { name, processes: vec![process], protocol, ports: vec![port] })
+    }
+
+    pub fn load(&self, requests: impl Into<Vec<Request>>) -> Workload {
+        Workload::new(self.name, self.ids(), self.protocol, self.ports.clone(), requests)
+    }
+
     /// The ids of its processes.
     pub fn ids(&self) -> Vec<u32> {
         self.processes.iter().map(Process::id).collect()

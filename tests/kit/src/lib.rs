@@ -2,7 +2,7 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | nodes and commands of the real binary | [`process`], [`cluster`], [`command`] |
+//! | nodes and commands of the real binary | [`process`], [`cluster`], [`command`], [`usage`] |
 //! | clients | [`api`], [`sse`], [`redis`] |
 //! | faults | [`link`], [`clocks`], [`namespace`] |
 //! | credentials | [`authority`], [`tokens`] |
@@ -28,6 +28,7 @@ pub mod random;
 pub mod redis;
 pub mod sse;
 pub mod tokens;
+pub mod usage;
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::api::Api;
-use crate::{build_directory, until};
+use crate::{build_directory, until, usage};
 
 /// How to start a node; can be used repeatedly.
 #[derive(Clone, Debug)]
@@ -197,17 +197,12 @@ impl Process {
 
     /// Returns the peak memory use in bytes.
     pub fn most_memory(&self) -> usize {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
+        usage::memory(self.id()).unwrap().peak as usize
     }
 
     /// Returns the CPU time of all threads so far, in steps of 10 ms.
     pub fn cpu_time(&self) -> Duration {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.id())).unwrap();
-        let (_, after_name) = stat.rsplit_once(") ").unwrap();
-        let user_and_system = after_name.split(' ').skip(11).take(2);
-        user_and_system.map(|ticks| Duration::from_millis(10) * ticks.parse::<u32>().unwrap()).sum()
+        usage::cpu_time(self.id()).unwrap()
     }
 
     pub fn kill(mut self) {

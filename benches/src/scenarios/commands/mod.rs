@@ -12,19 +12,20 @@ mod summary;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use causeway_testkit::usage::memory;
 
 use self::cases::{AnswerCheck, CommandCase};
 use self::sample::{Bystanders, CommandSample};
 use self::servers::ComparedServers;
 use self::summary::CaseResult;
 use crate::bench::Bench;
-use crate::process::{memory, reset_peak};
 use crate::systems::redis;
+use crate::usage::reset_peak;
 
 /// A case that has run for so long is not repeated, and may leave work in the background.
 const LONG_CASE: Duration = Duration::from_millis(200);
 
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
     let all = CommandCase::all()?;
     let cases = Vec::from_iter(all.iter().filter(|case| bench.wants(case.name)));
     if cases.is_empty() {
@@ -45,7 +46,7 @@ pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
         anyhow::Ok(())
     });
     // A node that ran out of memory must not cost the results so far.
-    summary::report(&mut bench.report, &cases, sizes, &results, is_capped);
+    summary::report(&bench.report, &cases, sizes, &results, is_capped);
     outcome?;
     let wrong = Vec::from_iter(results.iter().flatten().filter_map(|result| result.difference.as_deref()));
     ensure!(wrong.is_empty(), "the answers differ:\n{}", wrong.join("\n"));

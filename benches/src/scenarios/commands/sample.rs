@@ -11,7 +11,6 @@ use super::cases::{AnswerCheck, CaseCommands};
 use super::servers::RespServer;
 use crate::client;
 use crate::resp_client::RespClient;
-use crate::systems::redis;
 use crate::usage::Usage;
 
 /// A bystander pauses for so long before each request. So it adds nothing to the CPU time of a shorter command.
@@ -115,9 +114,7 @@ impl Bystanders {
             client.call("SELECT 9")?;
             all.push(Bystander::new(role, move || client.call(command).map(drop)));
         }
-        all.push(Bystander::new(prober, move || {
-            client::exchange(&mut redis::connect(http_port)?, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        }));
+        all.push(Bystander::new(prober, move || client::get(http_port, "/livez")?.ok().map(drop)));
         Ok(Self(all))
     }
 

@@ -1,6 +1,6 @@
 //! The measured node, its peer, and Valkey.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 use crate::bench::Bench;
 use crate::client;
 use crate::container::CappedContainer;
-use crate::process::{PATIENCE, free_ports, until_idle};
 use crate::resp_client::RespClient;
 use crate::systems::causeway::Launch;
 use crate::systems::cluster::Cluster;
-use crate::systems::{System, installed, redis};
+use crate::systems::{System, redis};
+use crate::usage::until_idle;
+use crate::waiting::until;
 
 const MEMORY_BYTES: u64 = 1 << 30;
 
@@ -26,7 +27,7 @@ pub(super) struct RespServer {
 impl RespServer {
     /// Returns a connection that the server has accepted.
     pub(super) fn connect(self) -> Result<RespClient> {
-        let mut client = RespClient::connect(([127, 0, 0, 1], self.port).into(), PATIENCE)?;
+        let mut client = redis::connect(self.port)?;
         client.call("PING")?;
         Ok(client)
     }
@@ -34,7 +35,6 @@ impl RespServer {
 
 pub(super) struct ComparedServers {
     pub(super) node: RespServer,
-    peer: RespServer,
     container: Option<CappedContainer>,
     cluster: Cluster,
     valkey: Option<System>,
@@ -44,31 +44,26 @@ pub(super) struct ComparedServers {
 }
 
 impl ComparedServers {
-    pub(super) fn start(bench: &mut Bench) -> Result<Self> {
+    pub(super) fn start(bench: &Bench) -> Result<Self> {
         let directory = bench.directory()?;
-        let binary = &bench.options.binary;
-        let mut launches = Launch::cluster(&directory, 2)?;
-        let mut ports = free_ports(4)?;
-        ports.retain(|port| !launches[0].ports.contains(port));
-        for (launch, port) in launches.iter_mut().zip(&ports) {
-            let settings = ["CAUSEWAY_REDIS_LISTEN", "CAUSEWAY_REDIS_ADVERTISE"];
-            launch.environment.extend(settings.map(|name| (name.to_owned(), format!("127.0.0.1:{port}"))));
-        }
+        let advertised = |launch: Launch| {
+            let address = format!("127.0.0.1:{}", launch.redis_port);
+            launch.with("CAUSEWAY_REDIS_ADVERTISE", address)
+        };
+        let mut launches = Vec::from_iter(bench.launch()?.with_redis().cluster(2).into_iter().map(advertised));
         let container = CappedContainer::prepare(&directory, MEMORY_BYTES)
             .inspect_err(|error| eprintln!("skipped: the cap on memory: {error:#}"))
             .ok();
         if let Some(container) = &container {
-            launches[0] = container.around(launches[0].clone(), binary)?;
+            launches[0].under = container.command(&launches[0]);
         }
-        let nodes = launches.iter().map(|launch| launch.start(binary)).collect::<Result<Vec<_>>>()?;
-        let process = container.as_ref().map_or(Ok(nodes[0].process.id()), CappedContainer::process)?;
-        let valkey = installed("valkey-server").map(|program| redis::start_empty("valkey", &program, &directory));
+        let cluster = Cluster::start_empty(&launches)?;
+        let process = container.as_ref().map_or(Ok(cluster.nodes[0].process.id()), CappedContainer::process)?;
         let mut servers = Self {
-            node: RespServer { port: ports[0], process },
-            peer: RespServer { port: ports[1], process: nodes[1].process.id() },
+            node: RespServer { port: launches[0].redis_port, process },
             container,
-            cluster: Cluster { launches, nodes },
-            valkey: valkey.transpose()?,
+            cluster,
+            valkey: redis::start("valkey", &directory)?,
             term: Value::Null,
             random: fastrand::Rng::with_seed(0),
         };
@@ -96,7 +91,7 @@ impl ComparedServers {
     /// Waits until the peer has all writes, and both nodes have finished their background work.
     pub(super) fn settle(&self) -> Result<()> {
         self.cluster.settle()?;
-        until_idle(&[self.node.process, self.peer.process])
+        until_idle(&[self.node.process, self.cluster.nodes[1].process.id()])
     }
 
     /// Returns whether the primary has moved since the last call. If so, gives the role back to the node.
@@ -105,21 +100,15 @@ impl ComparedServers {
             return Ok(false);
         }
         self.drain_peer(true)?;
-        let began = Instant::now();
-        self.term = loop {
-            match self.term_of_node() {
-                Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(Duration::from_millis(50)),
-                term => break term?,
-            }
-        };
+        self.term = until("the node is the primary", Duration::from_millis(50), || self.term_of_node())?;
         self.drain_peer(false)?;
         Ok(true)
     }
 
     /// Returns the term of the primary. Fails unless both nodes name the measured one.
     fn term_of_node(&self) -> Result<Value> {
-        let [own, of_peer] = [self.node, self.peer].map(|asked| {
-            let reply = redis::call(asked.port, "SENTINEL MASTER primary")?;
+        let [own, of_peer] = [0, 1].map(|asked| {
+            let reply = redis::call(self.cluster.nodes[asked].redis_port, "SENTINEL MASTER primary")?;
             let field = |name| Some(&reply.as_array()?.chunks(2).find(|pair| pair[0] == name)?[1]);
             ensure!(field("port") == Some(&self.node.port.to_string().into()), "the peer is the primary");
             field("config-epoch").cloned().context("the primary has no term")
@@ -131,9 +120,6 @@ impl ComparedServers {
 
     fn drain_peer(&self, is_draining: bool) -> Result<()> {
         let body = json!({ "draining": is_draining }).to_string();
-        let headers = [("Content-Type", "application/json")];
-        let answer = client::send(self.cluster.nodes[1].port, "PUT", "/draining", &headers, &body)?;
-        ensure!(answer.status == 200, "/draining is answered {}", answer.status);
-        Ok(())
+        client::send(self.cluster.nodes[1].port, "PUT", "/draining", "", &body)?.ok().map(drop)
     }
 }

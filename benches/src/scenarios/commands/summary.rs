@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::cases::CommandCase;
 use super::sample::BYSTANDER_ROLES;
-use crate::report::{Report, Row, median};
+use crate::report::{Report, Row, median, mib};
 
 const MAX_RATIO: f64 = 20.0;
 const MAX_WAIT: Duration = Duration::from_millis(100);
@@ -73,14 +73,14 @@ impl CaseSummary<'_> {
         for (role, wait) in BYSTANDER_ROLES.iter().zip(large.waits).filter(|(_, wait)| !wait.is_zero()) {
             row.add(&format!("{role} ms"), wait.as_secs_f64() * 1e3);
         }
-        row.with("peak MiB", large.peak_bytes as f64 / f64::from(1 << 20))
+        row.with("peak MiB", mib(large.peak_bytes))
             .with("refused", large.refusal.is_some().into())
             .with("primary moved", large.moved_primary.into())
     }
 }
 
 pub(super) fn report(
-    report: &mut Report,
+    report: &Report,
     cases: &[&CommandCase],
     sizes: [u64; 2],
     results: &[Vec<CaseResult>; 2],

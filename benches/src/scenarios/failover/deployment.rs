@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -11,14 +11,15 @@ use serde_json::Value;
 use super::writer::{Acknowledgement, Sentinels, VALUE};
 use crate::client;
 use crate::network::{Network, SITES, site_address};
-use crate::process::{PATIENCE, Process};
+use crate::process::Process;
 use crate::resp_client::RespClient;
+use crate::waiting::{WAIT_TIMEOUT, until};
 
 const REDIS_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 const HTTP_PORT: u16 = 8000;
 const PEER_PORT: u16 = 7000;
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// With its default delay, a primary would wait 5 s before it sends its data to a replica.
 const VALKEY_SETTINGS: &str = "protected-mode no
@@ -67,7 +68,7 @@ impl Deployment {
         }
         if let Setup::Valkey { .. } = setup {
             // A Sentinel asks the primary for its replicas at once, and then only every 10 s.
-            until("the replicas connect", || deployment.check_replicas(0))?;
+            until("the replicas connect", POLL_INTERVAL, || deployment.check_replicas(0))?;
             for site in 0..SITES {
                 deployment.start_sentinel(site)?;
             }
@@ -170,7 +171,7 @@ impl Deployment {
 
     /// Waits until all servers have their roles and the same writes. No client may be writing.
     pub(super) fn until_converged(&self) -> Result<()> {
-        until("the servers converge", || {
+        until("the servers converge", POLL_INTERVAL, || {
             self.check_roles()?;
             let positions = (0..SITES).map(|site| self.position(site)).collect::<Result<Vec<_>>>()?;
             ensure!(positions.iter().all(|position| *position == positions[0]), "they are at {positions:?}");
@@ -214,7 +215,7 @@ impl Deployment {
 
     /// Connects from within the site, so a partition has no effect.
     fn connect(&self, site: usize, port: u16) -> Result<RespClient> {
-        self.network.at(site, || RespClient::connect((site_address(site), port).into(), PATIENCE))
+        self.network.at(site, || RespClient::connect((site_address(site), port).into(), WAIT_TIMEOUT))
     }
 }
 
@@ -226,15 +227,4 @@ fn configuration(directory: &Path, text: &str) -> Result<PathBuf> {
         fs::write(&file, text)?;
     }
     Ok(file)
-}
-
-/// Waits until a check passes. If it doesn't in time, returns its last error.
-pub(super) fn until(what: &str, check: impl Fn() -> Result<()>) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        match check() {
-            Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(POLL_INTERVAL),
-            result => return result.with_context(|| format!("waited in vain until {what}")),
-        }
-    }
 }

@@ -14,12 +14,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use self::deployment::{Deployment, Setup, until};
+use self::deployment::{Deployment, POLL_INTERVAL, Setup};
 use self::writer::{Acknowledgement, write_until};
 use crate::bench::Bench;
 use crate::network::{Network, SITES};
 use crate::report::Row;
 use crate::systems::installed;
+use crate::waiting::until;
 
 /// How long the clients write before a phase, and after the servers have their roles again.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -73,7 +74,7 @@ struct Timeline {
     end: Instant,
 }
 
-pub(super) fn run_all(bench: &mut Bench) -> Result<()> {
+pub(super) fn run_all(bench: &Bench) -> Result<()> {
     if !Network::is_possible() {
         return Ok(());
     }
@@ -151,7 +152,7 @@ impl Timeline {
         if phase == Phase::Healthy {
             return Ok(Self { phase, victim, period: began..Instant::now(), end: Instant::now() });
         }
-        until("the other sites fail over", || {
+        until("the other sites fail over", POLL_INTERVAL, || {
             other_sites(victim).try_for_each(|site| {
                 ensure!(deployment.primary_for(site)? != victim, "site {site} names the old primary");
                 Ok(())
@@ -163,7 +164,7 @@ impl Timeline {
         } else {
             deployment.network.heal(victim)?
         }
-        until("the servers have their roles again", || deployment.check_roles())?;
+        until("the servers have their roles again", POLL_INTERVAL, || deployment.check_roles())?;
         thread::sleep(MARGIN);
         Ok(Self { phase, victim, period, end: Instant::now() })
     }
