@@ -125,9 +125,8 @@ impl Machine {
     pub fn start(&mut self, index: usize, settings: &Settings, now: Micros) {
         self.boots += 1;
         let boot = (index as u64 + 1) << 32 | self.boots;
-        let peers: Vec<_> = peers(self.node, settings.nodes).map(|peer| Some(NodeId(peer as u32))).collect();
-        let (tries, outgoing) = (vec![VecDeque::new(); peers.len()], peers.iter().map(|_| None).collect());
-        let mut options = ReplicaOptions::new("simulated", self.node, peers);
+        let mut options = replica_options(self.node, settings.nodes);
+        let (tries, outgoing) = options.peers.iter().map(|_| (VecDeque::new(), None)).unzip();
         options.max_waiting_ops = settings.waiting_ops;
         options.max_siblings = settings.siblings;
         options.digests_per_interval = settings.digests_per_interval;
@@ -190,6 +189,11 @@ impl Process {
         self.requests += 1;
         RequestId(self.requests)
     }
+}
+
+/// Returns the default options for one of so many nodes.
+pub fn replica_options(node: NodeId, nodes: usize) -> ReplicaOptions {
+    ReplicaOptions::new("simulated", node, peers(node, nodes).map(|peer| Some(NodeId(peer as u32))).collect())
 }
 
 /// The addresses that a node pushes to, in the order of its links.

@@ -116,38 +116,27 @@ fn play_all(suite: Suite, first: u64, schedules: u64, threads: usize) -> Totals 
 }
 
 fn play_some(suite: Suite, next: &AtomicU64, end: u64, totals: &Mutex<Totals>) {
-    let mut own = Totals::default();
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= end {
             break;
         }
         let (record, report) = suite.play(seed, None, false);
-        own.coverage.add(&record.coverage);
+        let mut totals = totals.lock().expect("no thread panicked");
+        totals.coverage.add(&record.coverage);
         for (property, count) in &report.checked {
-            *own.checked.entry(property).or_default() += count;
+            *totals.checked.entry(property).or_default() += count;
         }
-        own.events += record.events;
-        own.requests += record.requests;
-        own.faults += record.faults;
-        own.simulated_micros += record.length;
+        totals.events += record.events;
+        totals.requests += record.requests;
+        totals.faults += record.faults;
+        totals.simulated_micros += record.length;
         if !report.violations.is_empty() {
-            own.failing = Some(seed);
-            // Other threads stop before their next seed.
+            totals.failing = Some(totals.failing.map_or(seed, |other| other.min(seed)));
+            // All threads stop before their next seed.
             next.store(end, Ordering::Relaxed);
-            break;
         }
     }
-    let mut all = totals.lock().expect("no thread panicked");
-    all.coverage.add(&own.coverage);
-    for (property, count) in own.checked {
-        *all.checked.entry(property).or_default() += count;
-    }
-    all.events += own.events;
-    all.requests += own.requests;
-    all.faults += own.faults;
-    all.simulated_micros += own.simulated_micros;
-    all.failing = [all.failing, own.failing].into_iter().flatten().min();
 }
 
 /// Prints the totals. The run fails if a kind of fault never occurred.

@@ -54,18 +54,8 @@ pub(super) fn op() -> Op {
 
 /// An op without optional fields.
 pub(super) fn plain_op() -> Op {
-    Op {
-        dot: dot(2, 0x5555_6666_7777_8888, 2),
-        parents: vec![],
-        deps: vec![],
-        hlc: Hlc(0x0197_1234_5678_0000),
-        entries: vec![Entry::new("k".into(), Some("".into()), vec![])],
-        trace: None,
-        idempotency_key: None,
-        request: None,
-        publication: None,
-        is_ordered: false,
-    }
+    let entries = vec![Entry::new("k".into(), Some("".into()), vec![])];
+    Op::new(dot(2, 0x5555_6666_7777_8888, 2), Hlc(0x0197_1234_5678_0000), entries)
 }
 
 pub(super) fn vector() -> VersionVector {

@@ -1,14 +1,16 @@
-//! Golden bytes. `fixtures/v1` has each format as version 1 writes it (messages: version 1 of the protocol),
-//! `fixtures/protocol2` the messages that version 2 extends, `fixtures/directory5` the records that are new in
-//! directory format 5, `fixtures/protocol3` to `protocol5` what these versions add. Released fixtures never change. A new version gets its
-//! own directory, and the old ones must still be readable.
+//! Golden bytes, in `src/protocol/format`. `fixtures/v1` has each format as version 1 writes it (messages: version 1 of the
+//! protocol), `fixtures/protocol2` the messages that version 2 extends, `fixtures/directory5` the records that are new in
+//! directory format 5, `fixtures/protocol3` to `protocol5` what these versions add. Released fixtures never change. A new
+//! version gets its own directory, and the old ones must still be readable.
 
 use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::message::{decode_answer, encode_answer};
 use causeway_protocol::format::removal::Sweep;
+use causeway_protocol::format::report::{decode_report, decode_request, encode_report, encode_request};
 use causeway_protocol::format::siblings::KeyRecord;
 use causeway_protocol::format::{
-    FormatError, ancestry, base, checkpoint, context, file_usage, forwarding, identity, message, op, report, role,
-    siblings, state_transfer,
+    FormatError, ancestry, base, checkpoint, context, file_usage, forwarding, identity, message, op, role, siblings,
+    state_transfer,
 };
 use causeway_protocol::replica::{Protocol, Push, PushAnswer, Statement};
 use causeway_protocol::types::{Siblings, Value};
@@ -64,17 +66,11 @@ golden!(
     identity::encode,
     identity::decode
 );
-golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), message::encode_answer, message::decode_answer);
+golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), encode_answer, decode_answer);
 golden!(bundle, "protocol5", bundles::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
 golden!(bundle_answer, "protocol5", bundles::answer(), forwarding::encode_answer, forwarding::decode_answer);
 golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
-golden!(
-    report_with_two_primaries,
-    "protocol5",
-    examples::report_with_two_primaries(),
-    report::encode_report,
-    report::decode_report
-);
+golden!(report_with_two_primaries, "protocol5", examples::report_with_two_primaries(), encode_report, decode_report);
 golden!(op_with_float_part, "protocol5", floats::op_with_float_part(), op::encode, op::decode);
 golden!(
     tombstone_with_decimal_reset,
@@ -99,15 +95,9 @@ golden!(chunk_with_elements, "protocol4", new::chunk_with_elements(), write_chun
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
 golden!(base, examples::base(), base::encode, base::decode);
 golden!(identity, examples::identity(), identity::encode, identity::decode);
-golden!(report_request, examples::report_request(), report::encode_request, report::decode_request);
-golden!(node_report, examples::node_report(), report::encode_report, report::decode_report);
-golden!(
-    report_with_transfers,
-    "protocol2",
-    examples::report_with_transfers(),
-    report::encode_report,
-    report::decode_report
-);
+golden!(report_request, examples::report_request(), encode_request, decode_request);
+golden!(node_report, examples::node_report(), encode_report, decode_report);
+golden!(report_with_transfers, "protocol2", examples::report_with_transfers(), encode_report, decode_report);
 golden!(state_chunk, "protocol2", examples::chunk(), write_chunk, state_transfer::decode_chunk);
 golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
     read_backup(bytes, 64)
@@ -116,31 +106,13 @@ golden!(
     report_request_with_sender,
     "protocol2",
     examples::report_request_with_sender(),
-    report::encode_request,
-    report::decode_request
+    encode_request,
+    decode_request
 );
-golden!(
-    report_with_members,
-    "protocol2",
-    examples::report_with_members(),
-    report::encode_report,
-    report::decode_report
-);
-golden!(
-    report_with_duplicate_ids,
-    "protocol2",
-    examples::report_with_duplicate_ids(),
-    report::encode_report,
-    report::decode_report
-);
-golden!(report_with_damage, "protocol2", examples::report_with_damage(), report::encode_report, report::decode_report);
-golden!(
-    answer_with_duplicate_id,
-    "protocol2",
-    examples::answer_with_duplicate_id(),
-    message::encode_answer,
-    message::decode_answer
-);
+golden!(report_with_members, "protocol2", examples::report_with_members(), encode_report, decode_report);
+golden!(report_with_duplicate_ids, "protocol2", examples::report_with_duplicate_ids(), encode_report, decode_report);
+golden!(report_with_damage, "protocol2", examples::report_with_damage(), encode_report, decode_report);
+golden!(answer_with_duplicate_id, "protocol2", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
 golden!(
     push_with_echo,
     "protocol2",
@@ -148,7 +120,7 @@ golden!(
     |push: &_| message::encode_push(push, &[] as &[&[u8]]),
     message::decode_push
 );
-golden!(answer, "protocol2", examples::answer(), message::encode_answer, message::decode_answer);
+golden!(answer, "protocol2", examples::answer(), encode_answer, decode_answer);
 golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
     examples::op().dot.origin,
     bytes
@@ -168,7 +140,7 @@ fn of_version_1(statement: Statement) -> Statement {
 
 #[test]
 fn messages_of_version_1_are_read() {
-    let answer = message::decode_answer(&unhex(fixture!("v1/answer.hex").trim())).unwrap();
+    let answer = decode_answer(&unhex(fixture!("v1/answer.hex").trim())).unwrap();
     let expected = examples::answer();
     assert_eq!(answer, PushAnswer { receiver: of_version_1(expected.receiver.clone()), ..expected });
     let push = message::decode_push(&unhex(fixture!("v1/push.hex").trim())).unwrap();

@@ -162,7 +162,7 @@ fn consuming_and_removing_entries_count_as_removals() {
 #[test]
 fn records_have_their_golden_bytes() {
     let [_, mut node] = pair();
-    node.run_as(|op| op.id = 10, |keys| start(keys));
+    node.run_as(|op| op.id = 10, start);
     for ms in [1, 2] {
         node.run_as(|op| (op.id, op.process) = (10 + ms, 20 + ms), |keys| add(keys, ms));
     }

@@ -3,13 +3,13 @@
 use causeway_checker::data_types::{Millis, OpMask, Release};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
-    Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder,
+    Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, Seed, SendOrder,
 };
 use causeway_protocol::types::{KeyStates, Keyspace, MinProtocol, NamingBudget};
 
 use super::ports::LIMITS;
 use super::scenario::Layout;
-use crate::machine::peers;
+use crate::machine::replica_options;
 use crate::volume::{Commit, StateBuilder, Volume};
 
 /// The protocol of the forms that upgraded nodes write.
@@ -135,8 +135,7 @@ impl SimulatedMember {
 }
 
 fn replica(id: NodeId, layout: Layout, seed: Seed, recovered: Recovered) -> Replica {
-    let peers = peers(id, layout.nodes).map(|peer| Some(NodeId(peer as u32))).collect();
-    let mut options = ReplicaOptions::new("simulated", id, peers);
+    let mut options = replica_options(id, layout.nodes);
     let limit = layout.size_limit;
     options.removal_budgets.small = NamingBudget { elements: limit as u64, bytes: 100 * limit };
     options.max_trimmed_elements = limit as u64 - 1;

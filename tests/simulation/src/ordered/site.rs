@@ -11,7 +11,7 @@ use causeway_protocol::types::{Keyspace, MinProtocol};
 use super::calls::PeerCall;
 use super::commands::LIMITS;
 use super::shell::{BundleTask, ClientTask};
-use crate::machine::peers;
+use crate::machine::replica_options;
 use crate::volume::Volume;
 
 const EPOCH_MS: Millis = 1_800_000_000_000;
@@ -76,8 +76,7 @@ pub(super) struct SiteProcess {
 
 impl SiteProcess {
     pub(super) fn new(id: NodeId, nodes: usize, site: &SimulatedSite, boot: u64, now: Millis) -> Self {
-        let peers = peers(id, nodes).map(|peer| Some(NodeId(peer as u32))).collect();
-        let options = ReplicaOptions { dot_cache_bytes: 0, ..ReplicaOptions::new("simulated", id, peers) };
+        let options = ReplicaOptions { dot_cache_bytes: 0, ..replica_options(id, nodes) };
         let mut replica = Replica::new(options, Seed { boot, random: !boot }, site.volume.recover());
         replica.set_writable(MinProtocol::V5);
         Self {

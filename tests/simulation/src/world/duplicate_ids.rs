@@ -21,9 +21,7 @@ impl World {
         let until = self.duplicate_until.get(&node).copied();
         let may_be = self.live(node) > 1 || until.is_some_and(|until| self.now < until + LATE);
         assert!(may_be, "node{machine} says that two processes have the id {node}, and they have not");
-        if self.machines[machine].node == node {
-            self.record.coverage.count("duplicate id detected");
-        }
+        self.record.coverage.count_if(self.machines[machine].node == node, "duplicate id detected");
     }
 
     /// Must be called before a process ends: if its id is a duplicate, notes the time.

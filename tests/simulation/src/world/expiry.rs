@@ -5,7 +5,7 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{Input, Write};
 use causeway_protocol::types::{Change, Key};
 
-use super::{World, WorldEvent};
+use super::{ProcessEvent, World, WorldEvent};
 use crate::Micros;
 use crate::machine::{Machine, peers};
 use crate::network::Packet;
@@ -65,20 +65,24 @@ impl World {
         (2 * self.wrong_clocks.len() < self.settings.nodes).then_some(MINORITY_ERROR_MS)
     }
 
-    pub(super) fn find_expired(&mut self, machine: usize, boot: u64) {
-        self.after(REMOVAL_INTERVAL, WorldEvent::FindExpired(machine, boot));
+    pub(super) fn find_expired(&mut self, machine: usize) {
+        self.wake_after(REMOVAL_INTERVAL, machine, ProcessEvent::FindExpired);
         let Machine { process, volume, node, rng, .. } = &mut self.machines[machine];
         let keys = volume.due_removals(&process.as_ref().expect("it runs").replica.view(), *node);
         if !keys.is_empty() {
             let takes = rng.u64(0..SEARCH);
-            self.after(takes, WorldEvent::RemoveExpired(machine, boot, keys));
+            self.wake_after(takes, machine, ProcessEvent::RemoveExpired(keys));
         }
     }
 
-    pub(super) fn remove_expired(&mut self, machine: usize, boot: u64, entries: Vec<(Key, Change)>) {
+    pub(super) fn remove_expired(&mut self, machine: usize, entries: Vec<(Key, Change)>) {
         let process = self.machines[machine].process.as_mut().expect("it runs");
         if process.installation.is_some() {
-            process.held_back.push_back(WorldEvent::RemoveExpired(machine, boot, entries));
+            process.held_back.push_back(WorldEvent::Process(
+                machine,
+                process.boot,
+                ProcessEvent::RemoveExpired(entries),
+            ));
             return;
         }
         let write = Write::new(entries);

@@ -37,31 +37,38 @@ use crate::volume::Commit;
 /// How much longer a commit of a slow disk can take.
 const SLOW_COMMIT: Micros = 400_000;
 
-/// A future event. The numbers in most variants are a machine, and the run of its process for which the event is meant.
+/// An event that only one run of a process waits for.
+#[derive(Clone, Debug)]
+pub enum ProcessEvent {
+    Tick,
+    /// A push is due between two regular ticks.
+    ExtraTick,
+    /// The disk has finished a commit.
+    Synced,
+    /// The process learns the result of the commit.
+    Committed(Result<u64, ()>),
+    /// The process learns the new floor of its log, which was trimmed.
+    Trimmed(VersionVector),
+    /// The disk has written a chunk of a state transfer. The replica has already answered the push in it.
+    ChunkWritten(Packet, Rc<TransferChunk>, Box<PushAnswer>),
+    /// The disk has replaced the state with the merged one.
+    Switched,
+    /// The process learns whether that succeeded.
+    Installed(Result<Box<InstalledState>, ()>),
+    /// The node looks for values that are due for removal.
+    FindExpired,
+    /// The keys that it found reach the replica.
+    RemoveExpired(Vec<(Key, Change)>),
+}
+
+/// A future event.
 #[derive(Clone, Debug)]
 pub enum WorldEvent {
     Step(usize),
-    Tick(usize, u64),
-    /// A push is due between two regular ticks.
-    ExtraTick(usize, u64),
-    /// The disk has finished a commit.
-    Synced(usize, u64),
-    /// The process learns the result of the commit.
-    Committed(usize, u64, Result<u64, ()>),
-    /// The process learns the new floor of its log, which was trimmed.
-    Trimmed(usize, u64, VersionVector),
+    /// The machine, and the run of its process for which the event is meant.
+    Process(usize, u64, ProcessEvent),
     /// A push, or a chunk of a state transfer, reaches a machine.
     Push(usize, Packet),
-    /// The disk has written a chunk of a state transfer. The replica has already answered the push in it.
-    ChunkWritten(usize, u64, Packet, Rc<TransferChunk>, PushAnswer),
-    /// The disk has replaced the state with the merged one.
-    Switched(usize, u64),
-    /// The process learns whether that succeeded.
-    Installed(usize, u64, Result<Box<InstalledState>, ()>),
-    /// The node looks for values that are due for removal.
-    FindExpired(usize, u64),
-    /// The keys that it found reach the replica.
-    RemoveExpired(usize, u64, Vec<(Key, Change)>),
     /// A fault begins or ends that is not a step of the schedule.
     Fault(Fault),
     /// The sender of a push gets the answer, or learns that the connection was refused (`None`).
@@ -188,6 +195,12 @@ impl World {
         self.at(self.now + wait, event);
     }
 
+    /// Plans an event for the process that runs on a machine.
+    fn wake_after(&mut self, wait: Micros, machine: usize, event: ProcessEvent) {
+        let Some(process) = &self.machines[machine].process else { return };
+        self.after(wait, WorldEvent::Process(machine, process.boot, event));
+    }
+
     /// Whether this run of the process has not ended.
     fn runs(&self, machine: usize, boot: u64) -> bool {
         self.machines[machine].process.as_ref().is_some_and(|process| process.boot == boot)
@@ -202,27 +215,8 @@ impl World {
         }
         match event {
             WorldEvent::Step(_) => unreachable!("taken by `run`, which has the schedule"),
-            WorldEvent::Tick(machine, boot) if self.runs(machine, boot) => self.tick(machine, boot),
-            WorldEvent::ExtraTick(machine, boot) if self.runs(machine, boot) => self.feed(machine, Input::Tick),
-            WorldEvent::Synced(machine, boot) if self.runs(machine, boot) => self.synced(machine, boot),
-            WorldEvent::Committed(machine, boot, outcome) if self.runs(machine, boot) => {
-                self.committed(machine, outcome);
-            }
-            WorldEvent::Trimmed(machine, boot, floor) if self.runs(machine, boot) => self.trimmed(machine, floor),
-            WorldEvent::ChunkWritten(machine, boot, packet, chunk, answer) if self.runs(machine, boot) => {
-                self.chunk_written(machine, packet, &chunk, answer);
-            }
-            WorldEvent::Switched(machine, boot) if self.runs(machine, boot) => self.switched(machine, boot),
-            WorldEvent::Installed(machine, boot, outcome) if self.runs(machine, boot) => {
-                self.installed(machine, outcome)
-            }
-            WorldEvent::FindExpired(machine, boot) if self.runs(machine, boot) => self.find_expired(machine, boot),
-            WorldEvent::RemoveExpired(machine, boot, keys) if self.runs(machine, boot) => {
-                self.remove_expired(machine, boot, keys);
-            }
-            WorldEvent::ExtraTick(..) | WorldEvent::FindExpired(..) | WorldEvent::RemoveExpired(..) => {}
-            WorldEvent::Tick(..) | WorldEvent::Synced(..) | WorldEvent::Committed(..) | WorldEvent::Trimmed(..) => {}
-            WorldEvent::ChunkWritten(..) | WorldEvent::Switched(..) | WorldEvent::Installed(..) => {}
+            WorldEvent::Process(machine, boot, event) if self.runs(machine, boot) => self.wake(machine, event),
+            WorldEvent::Process(..) => {}
             WorldEvent::Fault(fault) => self.fault(&fault),
             WorldEvent::Push(machine, packet) => self.push_arrives(machine, packet),
             WorldEvent::Pushed(packet, answer) => self.answer_arrives(&packet, answer),
@@ -237,20 +231,25 @@ impl World {
         }
     }
 
+    fn wake(&mut self, machine: usize, event: ProcessEvent) {
+        match event {
+            ProcessEvent::Tick => self.tick(machine),
+            ProcessEvent::ExtraTick => self.feed(machine, Input::Tick),
+            ProcessEvent::Synced => self.synced(machine),
+            ProcessEvent::Committed(outcome) => self.committed(machine, outcome),
+            ProcessEvent::Trimmed(floor) => self.trimmed(machine, floor),
+            ProcessEvent::ChunkWritten(packet, chunk, answer) => self.chunk_written(machine, packet, &chunk, *answer),
+            ProcessEvent::Switched => self.switched(machine),
+            ProcessEvent::Installed(outcome) => self.installed(machine, outcome),
+            ProcessEvent::FindExpired => self.find_expired(machine),
+            ProcessEvent::RemoveExpired(keys) => self.remove_expired(machine, keys),
+        }
+    }
+
     /// The machine that must not be paused when the event happens.
     fn concerned(&self, event: &WorldEvent) -> Option<usize> {
         match event {
-            WorldEvent::Tick(machine, _)
-            | WorldEvent::ExtraTick(machine, _)
-            | WorldEvent::Synced(machine, _)
-            | WorldEvent::Committed(machine, ..)
-            | WorldEvent::Trimmed(machine, ..)
-            | WorldEvent::ChunkWritten(machine, ..)
-            | WorldEvent::Switched(machine, ..)
-            | WorldEvent::Installed(machine, ..)
-            | WorldEvent::FindExpired(machine, _)
-            | WorldEvent::RemoveExpired(machine, ..)
-            | WorldEvent::Push(machine, _) => Some(*machine),
+            WorldEvent::Process(machine, ..) | WorldEvent::Push(machine, _) => Some(*machine),
             WorldEvent::Pushed(packet, _) | WorldEvent::GiveUp(packet) => Some(packet.sender.0),
             WorldEvent::Asked(request) | WorldEvent::ContextDeadline(request) => {
                 Some(self.requests[*request].step.machine)
@@ -262,24 +261,21 @@ impl World {
     fn start(&mut self, machine: usize, volume: VolumeOf) {
         let (now, settings) = (self.now, self.settings.clone());
         self.machines[machine].start(machine, &settings, now);
-        if self.machines[machine].volume.is_trimmed() {
-            self.record.coverage.count("start with a trimmed log");
-        }
+        self.record.coverage.count_if(self.machines[machine].volume.is_trimmed(), "start with a trimmed log");
         self.record.up(now, machine, volume);
         let vector = self.machines[machine].volume.vector();
         self.record.say(now, || format!("node{machine} starts on {}", short_dots(vector.entries())));
-        let boot = self.machines[machine].process.as_ref().expect("it was just started").boot;
-        self.after(machine as Micros * 1_000, WorldEvent::Tick(machine, boot));
+        self.wake_after(machine as Micros * 1_000, machine, ProcessEvent::Tick);
         self.journal_volume(machine);
         self.journal_listener(machine, Fact::Started);
         if settings.is_extended {
-            self.after(expiry::REMOVAL_INTERVAL, WorldEvent::FindExpired(machine, boot));
+            self.wake_after(expiry::REMOVAL_INTERVAL, machine, ProcessEvent::FindExpired);
         }
     }
 
-    fn tick(&mut self, machine: usize, boot: u64) {
+    fn tick(&mut self, machine: usize) {
         self.feed(machine, Input::Tick);
-        self.after(TICK_MS * 1_000, WorldEvent::Tick(machine, boot));
+        self.wake_after(TICK_MS * 1_000, machine, ProcessEvent::Tick);
     }
 
     /// Gives an input to the replica on a machine, and carries out the effects.
@@ -359,8 +355,7 @@ impl World {
         let commit = Commit::new(std::mem::take(&mut process.staged), process.replica.checkpoint());
         process.committing = Some(commit);
         process.is_committing = true;
-        let boot = process.boot;
-        self.after(takes, WorldEvent::Synced(machine, boot));
+        self.wake_after(takes, machine, ProcessEvent::Synced);
     }
 
     fn trimmed(&mut self, machine: usize, floor: VersionVector) {
@@ -370,7 +365,7 @@ impl World {
     }
 
     /// The disk has finished a commit: readers see it, and the process will learn the result.
-    fn synced(&mut self, machine: usize, boot: u64) {
+    fn synced(&mut self, machine: usize) {
         let now = self.now;
         let Machine { process, volume, disk_fault, unsure, .. } = &mut self.machines[machine];
         let Some(process) = process.as_mut() else { return };
@@ -390,7 +385,7 @@ impl World {
                 Err(())
             }
         };
-        self.after(20, WorldEvent::Committed(machine, boot, outcome));
+        self.wake_after(20, machine, ProcessEvent::Committed(outcome));
     }
 
     fn committed(&mut self, machine: usize, outcome: Result<u64, ()>) {

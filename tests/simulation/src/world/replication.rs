@@ -11,7 +11,7 @@ use causeway_protocol::replica::{
 };
 
 use super::state_transfer::PendingPush;
-use super::{World, WorldEvent};
+use super::{ProcessEvent, World, WorldEvent};
 use crate::Micros;
 use crate::network::{Kind, OpenAttempt, Packet};
 use crate::recorder::{short_dots, short_ranges};
@@ -33,9 +33,7 @@ impl World {
         for (dot, _) in &stored {
             carried.insert(dot.origin, dot.counter);
         }
-        if carried.keys().any(|origin| origin.node != own) {
-            self.record.coverage.count("ops forwarded");
-        }
+        self.record.coverage.count_if(carried.keys().any(|origin| origin.node != own), "ops forwarded");
         if !probe && !state {
             self.check_order(machine, link, &ops);
         }
@@ -67,8 +65,7 @@ impl World {
         let Some(process) = self.machines[machine].process.as_mut() else { return };
         let Some(due) = process.replica.due() else { return };
         if due.since(now) < TICK_MS && !due.0.is_multiple_of(TICK_MS) && process.extra_tick.replace(due) != Some(due) {
-            let boot = process.boot;
-            self.after(due.since(now) * 1_000, WorldEvent::ExtraTick(machine, boot));
+            self.wake_after(due.since(now) * 1_000, machine, ProcessEvent::ExtraTick);
         }
     }
 
@@ -123,9 +120,7 @@ impl World {
         if let Some(process) = self.machines[machine].process.as_mut().filter(|_| carries_ops) {
             let waiting = process.replica.view().waiting_ops;
             process.most_waiting = process.most_waiting.max(waiting);
-            if waiting > 0 {
-                self.record.coverage.count("op waited in the buffer");
-            }
+            self.record.coverage.count_if(waiting > 0, "op waited in the buffer");
         }
     }
 
@@ -151,15 +146,9 @@ impl World {
         let coverage = &mut self.record.coverage;
         match &outcome {
             Ok(answer) => {
-                if !answer.missing.is_empty() {
-                    coverage.count("op refused: buffer full");
-                }
-                if answer.redundant > 0 {
-                    coverage.count("redundant op");
-                }
-                if !answer.implied.is_empty() {
-                    coverage.count("entry known only by implication");
-                }
+                coverage.count_if(!answer.missing.is_empty(), "op refused: buffer full");
+                coverage.count_if(answer.redundant > 0, "redundant op");
+                coverage.count_if(!answer.implied.is_empty(), "entry known only by implication");
             }
             Err(Rejection::Misdirected { .. }) => coverage.count("push misdirected"),
             Err(Rejection::ReadOnly) => coverage.count("push refused: read only"),

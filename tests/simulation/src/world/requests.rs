@@ -208,9 +208,7 @@ impl World {
                     self.reply(index, Outcome::Refused { refusal: Refusal::Unreadable }, None);
                     return;
                 };
-                if states.iter().any(|state| state.siblings > 1) {
-                    self.record.coverage.count("siblings shown");
-                }
+                self.record.coverage.count_if(states.iter().any(|state| state.siblings > 1), "siblings shown");
                 if self.settings.is_extended {
                     self.journal_read(machine, &keys.clone());
                 }

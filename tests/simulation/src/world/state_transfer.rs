@@ -8,7 +8,7 @@ use causeway_protocol::format::state_transfer::{self, ChunkAnswer, ChunkOutcome,
 use causeway_protocol::replica::{Input, InstalledState, LinkId, PeerState, Push, PushAnswer, Rejection, SendOrder};
 use causeway_protocol::types::Address;
 
-use super::{World, WorldEvent};
+use super::{ProcessEvent, World, WorldEvent};
 use crate::Micros;
 use crate::machine::{Machine, Process, peers};
 use crate::network::{Kind, Packet};
@@ -134,14 +134,13 @@ impl World {
     ) {
         let process = self.machines[machine].process.as_ref().expect("its replica just spoke");
         let is_read_only = process.replica.view().read_only;
-        let boot = process.boot;
         match outcome {
             Ok(_) if is_read_only => self.refuse(machine, &packet, &Rejection::ReadOnly),
             Err(rejection) => self.refuse(machine, &packet, &rejection),
             Ok(answer) => {
                 let (shortest, longest) = self.settings.commit;
                 let takes = self.machines[machine].rng.u64(shortest..longest);
-                self.after(takes, WorldEvent::ChunkWritten(machine, boot, packet, chunk, answer));
+                self.wake_after(takes, machine, ProcessEvent::ChunkWritten(packet, chunk, answer.into()));
             }
         }
     }
@@ -261,13 +260,13 @@ impl World {
         };
         installation.is_under_way = true;
         process.is_committing = true;
-        let (sender, boot) = (installation.packet.sender.0, process.boot);
-        self.after(takes, WorldEvent::Switched(machine, boot));
+        let sender = installation.packet.sender.0;
+        self.wake_after(takes, machine, ProcessEvent::Switched);
         self.fire_trigger(TransferPoint::Installing, sender, machine);
     }
 
     /// The disk has finished the installation: readers see the new state, and the process will learn the result.
-    pub(super) fn switched(&mut self, machine: usize, boot: u64) {
+    pub(super) fn switched(&mut self, machine: usize) {
         let Machine { process, volume, disk_fault, replaced, .. } = &mut self.machines[machine];
         let Some(Process { installation: Some(installation), .. }) = process.as_mut() else { return };
         let Some(incoming) = installation.incoming.take() else { return };
@@ -288,15 +287,11 @@ impl World {
         let (of_sender, of_receiver) = (owners(from), owners(machine));
         if outcome.is_ok() {
             self.record.coverage.count("state installed");
-            if of_sender > 1 {
-                self.record.coverage.count("state of one of two owners");
-            }
-            if of_receiver > 1 {
-                self.record.coverage.count("state into one of two owners");
-            }
+            self.record.coverage.count_if(of_sender > 1, "state of one of two owners");
+            self.record.coverage.count_if(of_receiver > 1, "state into one of two owners");
         }
         self.journal_volume(machine);
-        self.after(20, WorldEvent::Installed(machine, boot, outcome));
+        self.wake_after(20, machine, ProcessEvent::Installed(outcome));
         self.fire_trigger(TransferPoint::Installed, sender, machine);
     }
 
@@ -377,9 +372,7 @@ impl World {
             ChunkOutcome::All => *slot = None,
             ChunkOutcome::UpTo(key) => {
                 let has_moved = key != *behind;
-                if was_lost && key > outgoing.after {
-                    self.record.coverage.count("state went on after a chunk was lost");
-                }
+                self.record.coverage.count_if(was_lost && key > outgoing.after, "state went on after a chunk was lost");
                 outgoing.after = key;
                 if !has_moved {
                     return failed;

@@ -3,7 +3,7 @@
 use causeway_protocol::replica::View;
 
 use super::state_transfer::ABANDONED;
-use super::{World, WorldEvent};
+use super::{ProcessEvent, World};
 use crate::Micros;
 use crate::machine::Machine;
 use crate::recorder::short_dots;
@@ -44,13 +44,10 @@ impl World {
         // Idempotency keys are stored in the log.
         *remembers_since = ended.max(*remembers_since);
         self.record.coverage.count("log trimmed");
-        if !view.all_have(&floor) {
-            self.record.coverage.count("log trimmed of what a peer lacks");
-        }
+        self.record.coverage.count_if(!view.all_have(&floor), "log trimmed of what a peer lacks");
         process.is_committing = true;
-        let boot = process.boot;
         self.record.say(now, || format!("node{machine} trims its log of {}", short_dots(floor.entries())));
-        self.after(20, WorldEvent::Trimmed(machine, boot, floor));
+        self.wake_after(20, machine, ProcessEvent::Trimmed(floor));
         true
     }
 }

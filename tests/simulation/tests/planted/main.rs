@@ -20,13 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bugs::{BUGS, Bug};
-use data_types::TYPES_BUGS;
-use extended::EXTENDED_BUGS;
-use hyperloglogs::HYPERLOGLOG_BUGS;
-use messages::MESSAGE_BUGS;
-use ordered::ORDERED_BUGS;
 use plant::planted;
-use streams::STREAM_BUGS;
 
 /// How many schedules the simulation may need to find a bug.
 const SCHEDULES: u64 = 10_000;
@@ -35,12 +29,12 @@ const SEEDS: &str = "tests/simulation/tests/planted/seeds.txt";
 /// The bugs, and the options of the simulator that find them.
 const SUITES: [(&[Bug], &[&str]); 7] = [
     (BUGS, &[]),
-    (EXTENDED_BUGS, &["--extended"]),
-    (TYPES_BUGS, &["--types"]),
-    (MESSAGE_BUGS, &["--messages"]),
-    (ORDERED_BUGS, &["--ordered"]),
-    (HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
-    (STREAM_BUGS, &["--streams"]),
+    (extended::EXTENDED_BUGS, &["--extended"]),
+    (data_types::TYPES_BUGS, &["--types"]),
+    (messages::MESSAGE_BUGS, &["--messages"]),
+    (ordered::ORDERED_BUGS, &["--ordered"]),
+    (hyperloglogs::HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
+    (streams::STREAM_BUGS, &["--streams"]),
 ];
 
 fn root() -> &'static Path {
