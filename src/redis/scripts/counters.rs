@@ -10,6 +10,7 @@ use std::iter::Take;
 use causeway_protocol::types::key_name::stored_key;
 use causeway_protocol::types::{Item, ShownValue};
 
+use super::compiler::lexer::{Lexeme, LexemeKind, Lexer, with_plain_line_breaks};
 use crate::call::Call;
 use crate::error::Result;
 use crate::framing::Words;
@@ -37,63 +38,23 @@ impl IncrementedKeys {
 
 /// Returns a script in lower case, without blanks and comments. A string literal that is one word loses its quotes, and any
 /// other becomes `?`. So `f("INCR", 'a, b') -- c` becomes `f(incr,?)`.
-fn bare_code(mut source: &[u8]) -> String {
+fn bare_code(source: &[u8]) -> String {
+    let source = with_plain_line_breaks(source);
+    let mut lexer = Lexer::with_backticks(&source);
     let mut code = Vec::new();
-    while let Some((&byte, after_byte)) = source.split_first() {
-        if let Some(comment) = source.strip_prefix(b"--") {
-            source = skip_comment(comment);
-        } else if let Some((text, rest)) = split_quoted(source).or_else(|| split_long_brackets(source)) {
-            let is_word = text.iter().all(u8::is_ascii_alphabetic);
-            code.extend_from_slice(if is_word { text } else { b"?" });
-            source = rest;
-        } else {
-            code.extend(byte.is_ascii_graphic().then_some(byte));
-            source = after_byte;
+    loop {
+        // The script has compiled, so an error is a token that only Luau has, such as `1_000`.
+        let Ok(Lexeme { kind, text, .. }) = lexer.read() else {
+            code.push(b'?');
+            continue;
+        };
+        match (kind, &*text) {
+            (LexemeKind::End, _) => return String::from_utf8_lossy(&code).to_ascii_lowercase(),
+            (LexemeKind::String, [_, word @ .., _]) if word.iter().all(u8::is_ascii_alphabetic) => code.extend(word),
+            (LexemeKind::String, _) => code.push(b'?'),
+            (_, token) => code.extend(token),
         }
     }
-    String::from_utf8_lossy(&code).to_ascii_lowercase()
-}
-
-/// Returns the source after a comment. `comment` begins after the `--`.
-fn skip_comment(comment: &[u8]) -> &[u8] {
-    if let Some((_, rest)) = split_long_brackets(comment) {
-        return rest;
-    }
-    let line_end = comment.iter().position(|byte| b"\r\n".contains(byte));
-    &comment[line_end.unwrap_or(comment.len())..]
-}
-
-/// If the source begins with a quote, returns the quoted text and the source after it.
-fn split_quoted(source: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (quote, text) = source.split_first().filter(|(first, _)| b"'\"`".contains(first))?;
-    let mut at = 0;
-    while let Some(byte) = text.get(at) {
-        if byte == quote {
-            return Some((&text[..at], &text[at + 1..]));
-        }
-        at += if *byte == b'\\' { 2 } else { 1 };
-    }
-    Some((text, &[]))
-}
-
-/// If the source begins with `[[`, `[=[` and so on, returns the text in these brackets and the source after them.
-fn split_long_brackets(source: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (level, text) = long_bracket(source, b'[')?;
-    for at in 0..text.len() {
-        if let Some((closing_level, rest)) = long_bracket(&text[at..], b']')
-            && closing_level == level
-        {
-            return Some((&text[..at], rest));
-        }
-    }
-    Some((text, &[]))
-}
-
-/// If the source begins with two of `bracket` and only `=` between them, returns the number of `=` and the source after them.
-fn long_bracket(source: &[u8], bracket: u8) -> Option<(usize, &[u8])> {
-    let inside = source.strip_prefix(&[bracket])?;
-    let level = inside.iter().take_while(|byte| **byte == b'=').count();
-    Some((level, inside[level..].strip_prefix(&[bracket])?))
 }
 
 /// The `KEYS` of one run, and which of them the script increments.
@@ -139,6 +100,8 @@ mod tests {
             "s = [[@]]",
             "s = [=[ ]] @ ]=]",
             "s = `@`",
+            "s = `it's \\` @`",
+            "n = 1_000",
             "s = '--'",
             "s = '[['",
             "s = '(incr, KEYS[1])'",

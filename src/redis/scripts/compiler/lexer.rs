@@ -8,7 +8,7 @@ use super::Result;
 use crate::scripts::decimal;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LexemeKind {
+pub(crate) enum LexemeKind {
     Name,
     Number,
     String,
@@ -17,15 +17,15 @@ pub(super) enum LexemeKind {
     End,
 }
 
-pub(super) struct Lexeme<'s> {
-    pub(super) kind: LexemeKind,
-    pub(super) text: Cow<'s, [u8]>,
+pub(crate) struct Lexeme<'s> {
+    pub(crate) kind: LexemeKind,
+    pub(crate) text: Cow<'s, [u8]>,
     pub(super) first_line: usize,
     pub(super) last_line: usize,
 }
 
 /// Replaces each line break of Lua 5.1 (`\n`, `\r`, `\r\n` and `\n\r`) by `\n`. Lua does so in strings, too.
-pub(super) fn with_plain_line_breaks(mut source: &[u8]) -> Vec<u8> {
+pub(crate) fn with_plain_line_breaks(mut source: &[u8]) -> Vec<u8> {
     let mut plain = Vec::with_capacity(source.len());
     loop {
         let (byte, rest) = match source {
@@ -39,24 +39,31 @@ pub(super) fn with_plain_line_breaks(mut source: &[u8]) -> Vec<u8> {
 }
 
 #[derive(Clone)]
-pub(super) struct Lexer<'s> {
+pub(crate) struct Lexer<'s> {
     rest: &'s [u8],
     line: usize,
+    /// The characters that begin a short string.
+    quotes: &'static [u8],
 }
 
 impl<'s> Lexer<'s> {
     /// The source must have [plain line breaks](with_plain_line_breaks).
     pub(super) fn new(source: &'s [u8]) -> Self {
-        Self { rest: source, line: 1 }
+        Self { rest: source, line: 1, quotes: b"\"'" }
     }
 
-    pub(super) fn read(&mut self) -> Result<Lexeme<'s>> {
+    /// Like [`Self::new`], for a source that may have Luau's strings in backticks.
+    pub(crate) fn with_backticks(source: &'s [u8]) -> Self {
+        Self { quotes: b"\"'`", ..Self::new(source) }
+    }
+
+    pub(crate) fn read(&mut self) -> Result<Lexeme<'s>> {
         self.skip_blanks_and_comments()?;
         let mut first_line = self.line;
         let (kind, text) = match self.rest {
             [] => (LexemeKind::End, Cow::from(b"<eof>")),
             [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => (LexemeKind::Number, self.number()?),
-            [quote @ (b'"' | b'\''), ..] => (LexemeKind::String, self.quoted_string(*quote)?.into()),
+            [quote, ..] if self.quotes.contains(quote) => (LexemeKind::String, self.quoted_string(*quote)?.into()),
             [b'.', b'.', b'.', ..] => (LexemeKind::Symbol, self.take(3).into()),
             [b'.', b'.', ..] | [b'=' | b'~' | b'<' | b'>', b'=', ..] => (LexemeKind::Symbol, self.take(2).into()),
             [first, ..] if is_in_word(*first) => {

@@ -13,7 +13,7 @@
 //! | `a + b + c + d + e`, if it is long | `_51_take{_51_hold(a + b), _51_hold(_51_take() + c + d)} + e` | Luau nests a chain, and limits the depth |
 //! | one `elseif` of many | `else _51_hold(true) end if not _51_take() then elseif` | the same |
 
-mod lexer;
+pub(super) mod lexer;
 mod translator;
 
 use std::time::Duration;
