@@ -4,10 +4,9 @@ use causeway_protocol::replica::TraceContext;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, SpanKind, TraceContextExt, TraceFlags, TraceId, TraceState};
 use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample};
-use prometheus::{
-    Histogram, IntCounter, IntCounterVec, Registry, opts, register_histogram_with_registry,
-    register_int_counter_vec_with_registry, register_int_counter_with_registry,
-};
+use prometheus::{Histogram, IntCounter, IntCounterVec, Opts, Registry};
+
+use crate::register::{counter, counter_by, histogram};
 
 /// Upper bounds in seconds: from a read in memory to the longest wait.
 pub const SECONDS: [f64; 15] =
@@ -24,30 +23,21 @@ pub struct RequestMetrics {
 
 impl RequestMetrics {
     pub fn register(registry: &Registry) -> Self {
-        const UNIQUE: &str = "these are valid, and each node has a registry of its own";
-        let writes = register_histogram_with_registry!(
+        let writes = Opts::new(
             "causeway_write_duration_seconds",
             "From the acceptance of a client's write to when it was durable and visible on this node.",
-            SECONDS.to_vec(),
-            registry
         );
-        let refused =
-            opts!("causeway_overload_refusals_total", "Requests refused because the node was overloaded, by limit.");
-        let refused_bodies =
-            register_int_counter_with_registry!(refused.clone().const_label("limit", "bodies"), registry);
-        let refused_answers = register_int_counter_with_registry!(refused.const_label("limit", "answers"), registry);
-        let access_denied = register_int_counter_vec_with_registry!(
-            "causeway_client_refusals_total",
-            "Requests of clients that access control refused, by reason.",
-            &["reason"],
-            registry
+        let refused = Opts::new(
+            "causeway_overload_refusals_total",
+            "Requests refused because the node was overloaded, by limit.",
         );
-
+        let denied =
+            Opts::new("causeway_client_refusals_total", "Requests of clients that access control refused, by reason.");
         Self {
-            writes: writes.expect(UNIQUE),
-            refused_bodies: refused_bodies.expect(UNIQUE),
-            refused_answers: refused_answers.expect(UNIQUE),
-            access_denied: access_denied.expect(UNIQUE),
+            writes: histogram(registry, writes, &SECONDS),
+            refused_bodies: counter(registry, refused.clone().const_label("limit", "bodies")),
+            refused_answers: counter(registry, refused.const_label("limit", "answers")),
+            access_denied: counter_by(registry, denied, "reason", &[]),
         }
     }
 }

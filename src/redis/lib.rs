@@ -15,7 +15,7 @@
 //! - No long read runs on a thread that serves connections, nor on a writer unless its transaction writes.
 //! - Memory is bounded ([`memory`]). Load makes a connection wait.
 //! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`repeats`]).
-//! - This crate does not decide anything about causality, or import `http`.
+//! - This crate does not decide anything about causality.
 
 mod batch;
 mod call;

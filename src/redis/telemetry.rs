@@ -5,16 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use causeway_observability::register::{counter, counter_by, histogram_by};
 use causeway_observability::requests::{RequestMetrics, SECONDS, is_sampled, span_context, trace_context};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::TraceContext;
 use opentelemetry::Context;
 use opentelemetry::trace::TraceContextExt;
 use prometheus::core::Collector;
-use prometheus::{
-    Histogram, HistogramVec, IntCounter, IntCounterVec, Registry, register_histogram_vec_with_registry,
-    register_int_counter_vec_with_registry,
-};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
 use tracing::field::{Empty, display};
 use tracing::{Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -44,58 +42,34 @@ pub struct RedisMetrics {
 
 impl RedisMetrics {
     pub fn register(registry: &Registry, shared: RequestMetrics) -> Self {
-        const UNIQUE: &str = "these are valid, and each node has a registry of its own";
-        let counter = |name, help, label| register_int_counter_vec_with_registry!(name, help, &[label], registry);
-        let durations = register_histogram_vec_with_registry!(
+        let durations = Opts::new(
             "causeway_redis_request_duration_seconds",
             "How long a command of the Redis protocol took, or several that ran together.",
-            &["command"],
-            SECONDS.to_vec(),
-            registry
         );
-        let slow_scripts = prometheus::register_int_counter_with_registry!(
-            "causeway_redis_slow_scripts_total",
-            "Scripts that had to wait for a long turn.",
-            registry
+        let slow = Opts::new("causeway_redis_slow_scripts_total", "Scripts that had to wait for a long turn.");
+        let stopped = Opts::new("causeway_redis_stopped_scripts_total", "Scripts that passed a limit.");
+        let refusals =
+            Opts::new("causeway_redis_limit_refusals_total", "Commands of the Redis protocol that a limit refused.");
+        let dropped = Opts::new(
+            "causeway_redis_dropped_subscribers_total",
+            "Subscribers that were disconnected because they missed messages.",
         );
-        // An alert can't see the first increase of a series that does not begin at 0.
-        let from_zero = |name, help, label, values: &[&str]| {
-            let series: IntCounterVec = counter(name, help, label).expect(UNIQUE);
-            values.iter().for_each(|value| series.with_label_values(&[value]).reset());
-            series
-        };
+        let ordered = Opts::new(
+            "causeway_redis_ordered_batches_total",
+            "Writes of this node's clients to ordered databases; several that ran together count once.",
+        );
+        let commands = Opts::new("causeway_redis_commands_total", "Commands of the Redis protocol.");
+        let errors = Opts::new("causeway_redis_errors_total", "Error replies, by their first word.");
         Self {
             shared,
-            slow_scripts: slow_scripts.expect(UNIQUE),
-            stopped_scripts: from_zero(
-                "causeway_redis_stopped_scripts_total",
-                "Scripts that passed a limit.",
-                "limit",
-                &["time", "memory"],
-            ),
-            refusals: RefusalLog::new(from_zero(
-                "causeway_redis_limit_refusals_total",
-                "Commands of the Redis protocol that a limit refused.",
-                "setting",
-                &SETTINGS,
-            )),
-            dropped_subscribers: from_zero(
-                "causeway_redis_dropped_subscribers_total",
-                "Subscribers that were disconnected because they missed messages.",
-                "reason",
-                &["slow", "backlog", "gap"],
-            ),
-            ordered_batches: from_zero(
-                "causeway_redis_ordered_batches_total",
-                "Writes of this node's clients to ordered databases; several that ran together count once.",
-                "outcome",
-                &[],
-            ),
-            commands: counter("causeway_redis_commands_total", "Commands of the Redis protocol.", "command")
-                .expect(UNIQUE),
-            errors: counter("causeway_redis_errors_total", "Error replies, by their first word.", "code")
-                .expect(UNIQUE),
-            durations: durations.expect(UNIQUE),
+            slow_scripts: counter(registry, slow),
+            stopped_scripts: counter_by(registry, stopped, "limit", &["time", "memory"]),
+            refusals: RefusalLog::new(counter_by(registry, refusals, "setting", &SETTINGS)),
+            dropped_subscribers: counter_by(registry, dropped, "reason", &["slow", "backlog", "gap"]),
+            ordered_batches: counter_by(registry, ordered, "outcome", &[]),
+            commands: counter_by(registry, commands, "command", &[]),
+            errors: counter_by(registry, errors, "code", &[]),
+            durations: histogram_by(registry, durations, &["command"], &SECONDS),
             commands_found: vec![OnceLock::new(); COMMANDS.len()],
             durations_found: vec![OnceLock::new(); COMMANDS.len() + 1],
         }

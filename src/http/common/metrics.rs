@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
+use causeway_observability::register;
 use causeway_observability::requests::{RequestMetrics, SECONDS};
 use pin_project_lite::pin_project;
-use prometheus::{Histogram, HistogramVec, Registry, register_histogram_vec_with_registry};
+use prometheus::{Histogram, HistogramVec, Opts, Registry};
 use tower::layer::layer_fn;
 use tower::{Layer, Service};
 
@@ -51,13 +52,9 @@ impl Default for HttpMetrics {
 impl HttpMetrics {
     /// Registers the metrics. Each node has a registry of its own.
     pub fn register(registry: &Registry) -> Self {
-        const UNIQUE: &str = "these are valid, and each node has a registry of its own";
-        let requests = register_histogram_vec_with_registry!(
+        let requests = Opts::new(
             "causeway_http_request_duration_seconds",
             "How long the client API took to answer, by route, method and class of status.",
-            &["route", "method", "status"],
-            SECONDS.to_vec(),
-            registry
         );
         let shared = RequestMetrics::register(registry);
         // These counters exist from the start.
@@ -65,7 +62,7 @@ impl HttpMetrics {
         let places = (PATHS.len() + 1) * (METHODS.len() + 1) * CLASSES.len();
         Self(Arc::new(RequestCounts {
             registry: registry.clone(),
-            requests: requests.expect(UNIQUE),
+            requests: register::histogram_by(registry, requests, &["route", "method", "status"], &SECONDS),
             found: (0..places).map(|_| OnceLock::new()).collect(),
             shared,
         }))

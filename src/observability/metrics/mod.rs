@@ -22,8 +22,9 @@ use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use collector::NodeCollector;
 use parking_lot::Mutex;
-use prometheus::core::Collector;
-use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry};
+use prometheus::{Histogram, IntCounter, IntCounterVec, Opts, Registry};
+
+use crate::register::{counter, counter_by, histogram};
 
 /// Histogram buckets for commits. They cover fast disks and disks that hang.
 const COMMIT_SECONDS: [f64; 14] =
@@ -36,8 +37,6 @@ const REPLICATION_SECONDS: [f64; 18] = [
 
 /// The outcome of a push that was answered.
 const OK: &str = "ok";
-
-const UNIQUE: &str = "these are valid, and each node has a registry of its own";
 
 /// A configured peer.
 #[derive(Clone, Debug)]
@@ -92,13 +91,12 @@ impl PeerMetrics {
         let latency = opts("causeway_acknowledgement_latency_seconds", "Time until the peer acknowledged a write.");
         let pushed_ops = opts("causeway_pushed_ops_total", "Ops in pushes that the peer answered.");
         let pushes = opts("causeway_pushes_total", "Attempts to push to the peer, by outcome: ok or an error.type.");
-        let pushes = register(registry, IntCounterVec::new(pushes, &["outcome"]));
-        pushes.with_label_values(&[OK]);
+
         Self {
             node: Mutex::new(peer.node),
             acknowledged_seconds: histogram(registry, latency, &REPLICATION_SECONDS),
-            pushes,
-            pushed_ops: register(registry, IntCounter::with_opts(pushed_ops)),
+            pushes: counter_by(registry, pushes, "outcome", &[OK]),
+            pushed_ops: counter(registry, pushed_ops),
         }
     }
 }
@@ -140,16 +138,6 @@ impl NodeMetrics {
         };
         scrape::register(registry, move |scrape| collector.collect(scrape));
     }
-}
-
-fn histogram(registry: &Registry, opts: Opts, bounds: &[f64]) -> Histogram {
-    register(registry, Histogram::with_opts(HistogramOpts::from(opts).buckets(bounds.to_vec())))
-}
-
-fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
-    let metric = metric.expect(UNIQUE);
-    registry.register(Box::new(metric.clone())).expect(UNIQUE);
-    metric
 }
 
 impl Observer for NodeMetrics {

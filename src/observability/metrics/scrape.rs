@@ -4,13 +4,13 @@ use prometheus::Registry;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType};
 
-use super::UNIQUE;
+use crate::register::VALID;
 
 /// Registers the metrics that `read` adds. Calls `read` once now, to learn their names, and then at each scrape.
 pub(super) fn register(registry: &Registry, read: impl Fn(&mut Scrape) + Send + Sync + 'static) {
     let mut collector = FnCollector { read, descriptions: Vec::new() };
     collector.descriptions = collector.collect().iter().map(describe).collect();
-    registry.register(Box::new(collector)).expect(UNIQUE);
+    registry.register(Box::new(collector)).expect(VALID);
 }
 
 struct FnCollector<F> {
@@ -69,5 +69,5 @@ fn label(&(name, value): &(&str, &str)) -> LabelPair {
 fn describe(family: &MetricFamily) -> Desc {
     let labels = family.get_metric().iter().flat_map(Metric::get_label);
     let labels = labels.map(|pair| (pair.name().to_owned(), pair.value().to_owned())).collect();
-    Desc::new(family.name().to_owned(), family.help().to_owned(), Vec::new(), labels).expect(UNIQUE)
+    Desc::new(family.name().to_owned(), family.help().to_owned(), Vec::new(), labels).expect(VALID)
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// The least time between two spans for failed attempts to one peer. The first attempt after a success need not wait.
-pub const FAILED_PUSH_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const FAILED_PUSH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most spans for failed attempts to one peer in any minute, including the first after a success.
-pub const MAX_FAILED_PUSHES_A_MINUTE: usize = 12;
+pub(super) const MAX_FAILED_PUSHES_A_MINUTE: usize = 12;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

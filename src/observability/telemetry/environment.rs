@@ -51,7 +51,7 @@ impl TraceOptions {
 
     /// Reads the options with `read`, which returns the value of a variable. Returns `None` if no collector is named,
     /// traces are off, or the transport is not built in. Also returns a warning for each value that is ignored.
-    pub fn from_environment(read: impl Fn(&str) -> Option<String>) -> (Option<Self>, Vec<String>) {
+    pub(crate) fn from_environment(read: impl Fn(&str) -> Option<String>) -> (Option<Self>, Vec<String>) {
         let mut variables = Variables { read: &read, warnings: Vec::new() };
         (variables.options(), variables.warnings)
     }

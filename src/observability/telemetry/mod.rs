@@ -10,7 +10,7 @@
 //! - `apply`, on every other node: from the op's arrival to its visibility there.
 //! - `push nodeN`: one attempt. A batch is one span in the trace of its first recorded write, with links to the others.
 //!   Attempts that delivered recorded writes are all exported. Of the failed ones, the first after a success is
-//!   exported, then one every [`FAILED_PUSH_INTERVAL`], at most [`MAX_FAILED_PUSHES_A_MINUTE`].
+//!   exported, then one every [`attempts::FAILED_PUSH_INTERVAL`], at most [`attempts::MAX_FAILED_PUSHES_A_MINUTE`].
 //!
 //! All are children of the write's own span, not of each other: a span is exported when it ends, and a span whose
 //! parent is never exported looks broken.
@@ -33,7 +33,6 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use attempts::{FAILED_PUSH_INTERVAL, MAX_FAILED_PUSHES_A_MINUTE};
 use causeway_node::{NodeHandle, Observer};
 use causeway_protocol::causality::NodeId;
 pub use environment::TraceOptions;
@@ -52,6 +51,8 @@ use prometheus::{IntCounter, Opts, Registry};
 use tokio::task::spawn_blocking;
 use tracing_subscriber::util::SubscriberInitExt;
 use worker::SpanWorker;
+
+use crate::register::VALID;
 
 /// The instrumentation scope of all spans.
 const SCOPE: &str = "causeway";
@@ -150,9 +151,8 @@ impl Telemetry {
 
     /// Registers the metrics. Each node needs a registry of its own.
     pub fn register(&self, registry: &Registry) {
-        const UNIQUE: &str = "these are valid, and each node has a registry of its own";
         for lost in &self.lost {
-            registry.register(Box::new(lost.clone())).expect(UNIQUE);
+            registry.register(Box::new(lost.clone())).expect(VALID);
         }
     }
 

@@ -1,0 +1,31 @@
+//! Makes metrics and registers them. Each node has a registry of its own, so a name that is taken is a bug.
+
+use prometheus::core::Collector;
+use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
+
+pub(crate) const VALID: &str = "the names are valid, and each node has a registry of its own";
+
+pub fn counter(registry: &Registry, opts: Opts) -> IntCounter {
+    add(registry, IntCounter::with_opts(opts))
+}
+
+/// The series of `values` begin at 0: an alert can't see the first increase of a series that did not exist.
+pub fn counter_by(registry: &Registry, opts: Opts, label: &str, values: &[&str]) -> IntCounterVec {
+    let series = add(registry, IntCounterVec::new(opts, &[label]));
+    values.iter().for_each(|value| series.with_label_values(&[value]).reset());
+    series
+}
+
+pub(crate) fn histogram(registry: &Registry, opts: Opts, bounds: &[f64]) -> Histogram {
+    add(registry, Histogram::with_opts(HistogramOpts::from(opts).buckets(bounds.to_vec())))
+}
+
+pub fn histogram_by(registry: &Registry, opts: Opts, labels: &[&str], bounds: &[f64]) -> HistogramVec {
+    add(registry, HistogramVec::new(HistogramOpts::from(opts).buckets(bounds.to_vec()), labels))
+}
+
+fn add<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
+    let metric = metric.expect(VALID);
+    registry.register(Box::new(metric.clone())).expect(VALID);
+    metric
+}
