@@ -54,7 +54,7 @@ pub fn router(node: NodeHandle, options: HttpOptions) -> Router {
         .fallback(unknown_path)
         // This turns the fallbacks into services once, instead of for each request.
         .with_state(())
-        .layer(access_control::layer(options.hosts.clone(), options.clients.clone(), metrics.clone()));
+        .layer(access_control::layer(options.clone()));
     let scheme = if options.tls { "https" } else { "http" };
     with_layers(routes, options.sampler.clone().map(|sampler| spans::Tracing { sampler, scheme }), metrics)
 }

@@ -2,6 +2,7 @@
 //! the others for their node reports. For a node that does not answer, it shows the last report.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -262,19 +263,12 @@ struct ClusterWatcher {
 }
 
 impl ClusterWatcher {
-    async fn run(mut self, events: EventSender) -> StreamEnd {
+    async fn run(mut self, events: EventSender) -> Result<Infallible, StreamEnd> {
         loop {
-            if let Err(ended) = self.go_on(&events).await {
-                return ended;
-            }
+            let nodes = self.changed().await?;
+            events.send(event(&self.state, &nodes)).await?;
+            (self.shown, self.at) = (nodes, Instant::now());
         }
-    }
-
-    async fn go_on(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
-        let nodes = self.changed().await?;
-        events.send(event(&self.state, &nodes)).await?;
-        (self.shown, self.at) = (nodes, Instant::now());
-        Ok(())
     }
 
     /// Waits until something besides ages has changed, or until the longest pause is over.

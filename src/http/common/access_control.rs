@@ -2,39 +2,27 @@
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
+use std::sync::Arc;
 use std::task::{self, Poll};
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use causeway_net::security::auth::ClientAccess;
 use futures_util::future::Either;
 use tower::layer::layer_fn;
 use tower::{Layer, Service};
 
 use super::access;
-use super::hosts::AllowedHosts;
-use super::metrics::HttpMetrics;
+use super::options::HttpOptions;
 
-pub(crate) fn layer<S>(
-    hosts: AllowedHosts,
-    clients: ClientAccess,
-    metrics: HttpMetrics,
-) -> impl Layer<S, Service = AccessControl<S>> + Clone {
-    layer_fn(move |inner| AccessControl {
-        inner,
-        hosts: hosts.clone(),
-        clients: clients.clone(),
-        metrics: metrics.clone(),
-    })
+pub(crate) fn layer<S>(options: Arc<HttpOptions>) -> impl Layer<S, Service = AccessControl<S>> + Clone {
+    layer_fn(move |inner| AccessControl { inner, options: options.clone() })
 }
 
 /// Passes admitted requests on, and refuses the others.
 #[derive(Clone)]
 pub(crate) struct AccessControl<S> {
     inner: S,
-    hosts: AllowedHosts,
-    clients: ClientAccess,
-    metrics: HttpMetrics,
+    options: Arc<HttpOptions>,
 }
 
 impl<S> Service<Request> for AccessControl<S>
@@ -50,11 +38,11 @@ where
     }
 
     fn call(&mut self, mut request: Request) -> Self::Future {
-        let known = self.hosts.check(&request);
-        match known.and_then(|()| access::admit(&self.clients, &self.metrics, &mut request)) {
+        let HttpOptions { hosts, clients, metrics, .. } = &*self.options;
+        match hosts.check(&request).and_then(|()| access::admit(clients, metrics, &mut request)) {
             Ok(()) => Either::Right(self.inner.call(request)),
             Err(problem) => {
-                self.metrics.access_denied(problem.kind());
+                metrics.access_denied(problem.kind());
                 Either::Left(ready(Ok(problem.into_response())))
             }
         }

@@ -103,8 +103,7 @@ pub(crate) async fn json(options: &HttpOptions, request: Request) -> Result<Requ
     let (parts, body) = request.into_parts();
     headers::json_body(&parts.method, &parts.headers)?;
     let limit = BodyLimit { bytes: options.limits.request_bytes, value_of: None };
-    limit.check_announced(&parts.headers)?;
-    timeout(options.body_timeout, collect(options, body, limit)).await.map_err(|_| timed_out(options))?
+    read(options, &parts.headers, body, limit).await
 }
 
 /// Reads a body that is the value of `key`, whatever its content type.
@@ -118,14 +117,23 @@ pub(crate) async fn value<'a>(
     let HttpLimits { value_bytes, request_bytes, .. } = options.limits;
     let limit =
         BodyLimit { bytes: value_bytes.min(request_bytes), value_of: (value_bytes <= request_bytes).then_some(key) };
-    limit.check_announced(&parts.headers)?;
-    timeout(options.body_timeout, collect(options, body, limit)).await.map_err(|_| timed_out(options))?
+    read(options, &parts.headers, body, limit).await
 }
 
-fn timed_out(options: &HttpOptions) -> Problem {
-    let limit = options.body_timeout;
-    let detail = format!("the body did not arrive within {} ms", limit.as_millis());
-    Problem::new(Kind::BodyTooSlow, detail).with("limit", limit.as_secs_f64())
+async fn read<'a>(
+    options: &'a HttpOptions,
+    headers: &HeaderMap,
+    body: Body,
+    limit: BodyLimit<'_>,
+) -> Result<RequestBody<'a>, Problem> {
+    // A client that sent `Expect` need not send a body that is refused here.
+    if length(headers).is_some_and(|length| length > limit.bytes) {
+        return Err(limit.exceeded());
+    }
+    timeout(options.body_timeout, collect(options, body, limit)).await.map_err(|_| {
+        let detail = format!("the body did not arrive within {} ms", options.body_timeout.as_millis());
+        Problem::new(Kind::BodyTooSlow, detail).with("limit", options.body_timeout.as_secs_f64())
+    })?
 }
 
 /// Returns the announced length of a large body; `None` for a short one, and for one over the size limit.
@@ -145,11 +153,6 @@ struct BodyLimit<'a> {
 }
 
 impl BodyLimit<'_> {
-    /// Checks `Content-Length`. A client that sent `Expect` need not send a body that is refused here.
-    fn check_announced(self, headers: &HeaderMap) -> Result<(), Problem> {
-        if length(headers).is_some_and(|length| length > self.bytes) { Err(self.exceeded()) } else { Ok(()) }
-    }
-
     fn exceeded(self) -> Problem {
         let limit = self.bytes;
         let Some(key) = self.value_of else {

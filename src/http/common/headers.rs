@@ -25,13 +25,11 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Refuses conditions, which writes don't support: ignoring one would change what the write means.
 pub(crate) fn no_conditions(headers: &HeaderMap) -> Result<(), Problem> {
-    for (name, shown, instead) in [
-        (IF_MATCH, "If-Match", "pass the Causal-Context of what you read"),
-        (IF_NONE_MATCH, "If-None-Match", "pass the Causal-Context of what you read"),
-        (IF_UNMODIFIED_SINCE, "If-Unmodified-Since", "pass the Causal-Context of what you read"),
-    ] {
+    for (name, shown) in
+        [(IF_MATCH, "If-Match"), (IF_NONE_MATCH, "If-None-Match"), (IF_UNMODIFIED_SINCE, "If-Unmodified-Since")]
+    {
         if headers.contains_key(name) {
-            let detail = format!("writes take no {shown}; {instead}");
+            let detail = format!("writes take no {shown}; pass the Causal-Context of what you read");
             return Err(Problem::new(Kind::NotSupported, detail).with("header", shown));
         }
     }

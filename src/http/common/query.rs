@@ -63,15 +63,12 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Problem> {
 /// Decodes a piece of a URL. `part` names its place, for messages.
 pub(crate) fn percent_decoded<'a>(text: &'a str, part: &str) -> Result<Cow<'a, str>, Problem> {
     // The decoder keeps a stray '%'. The request would then be about another key than the one meant.
-    let stray = text.split('%').skip(1).any(|rest| !matches!(rest.as_bytes(), [a, b, ..] if is_hex(*a) && is_hex(*b)));
-    if stray {
+    let is_escape =
+        |rest: &str| matches!(rest.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
+    if !text.split('%').skip(1).all(is_escape) {
         let detail = format!("a '%' in the {part} is not followed by two hex digits; write a percent sign as %25");
         return Err(Problem::new(Kind::BadQuery, detail));
     }
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map_err(|_| Problem::new(Kind::BadQuery, format!("the {part} is not UTF-8 after percent-decoding")))
-}
-
-fn is_hex(byte: u8) -> bool {
-    byte.is_ascii_hexdigit()
 }

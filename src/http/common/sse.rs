@@ -5,6 +5,7 @@
 //! token was withdrawn; then nothing more is sent. The last event, `closed` or `reset`, says why. A stream without it
 //! was cut by an error. This module does not know what the events are about.
 
+use std::convert::Infallible;
 use std::fmt::{self, Display};
 use std::future::pending;
 use std::io;
@@ -117,7 +118,7 @@ pub(crate) fn answer<F>(
     write: impl FnOnce(EventSender) -> F,
 ) -> Response
 where
-    F: Future<Output = StreamEnd> + Send + 'static,
+    F: Future<Output = Result<Infallible, StreamEnd>> + Send + 'static,
 {
     if request.method() == Method::HEAD {
         return of_body(Body::from_stream(stream::empty::<io::Result<Bytes>>()));
@@ -135,7 +136,7 @@ where
             biased;
             () = stopped(stopping) => StreamEnd::Stopping,
             () = pieces.closed() => StreamEnd::Gone,
-            why = writing => why,
+            Err(why) = writing => why,
         };
         // The body reads this when the last sender, which is `pieces`, is dropped. After a panic, it is not set.
         ended.set(why).expect("it is set nowhere else");

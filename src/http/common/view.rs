@@ -111,6 +111,40 @@ struct SiblingView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     value: Option<Arc<str>>,
+    #[serde(flatten)]
+    #[schema(inline)]
+    details: ValueDetails,
+    /// Whether the value is a HyperLogLog, which the Redis port unites with concurrent ones; missing if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    hyperloglog: bool,
+    /// The name of the write.
+    dot: String,
+    /// The node that accepted the write.
+    node: u32,
+    #[schema(format = DateTime)]
+    written_at: String,
+    /// The position of the write in this node's log. All other fields are the same on every node.
+    arrival: u64,
+}
+
+impl SiblingView {
+    fn new(sibling: &Sibling<ShownValue>, encoded: EncodedValue) -> Self {
+        let (value, details) = ValueDetails::of(sibling, encoded);
+        Self {
+            value,
+            details,
+            hyperloglog: sibling.is_hyperloglog(),
+            dot: sibling.dot.to_string(),
+            node: sibling.dot.origin.node.0,
+            written_at: time(sibling.hlc.wall()),
+            arrival: sibling.arrival,
+        }
+    }
+}
+
+// The fields that follow `value` wherever an answer or an event shows one.
+#[derive(Default, Serialize, ToSchema)]
+pub(crate) struct ValueDetails {
     /// The value in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
@@ -118,13 +152,10 @@ struct SiblingView {
     /// When the value expires; missing if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, format = DateTime)]
-    expires_at: Option<String>,
+    pub(crate) expires_at: Option<String>,
     /// Whether the value is the sum of a counter; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     counter: bool,
-    /// Whether the value is a HyperLogLog, which the Redis port unites with concurrent ones; missing if it is not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    hyperloglog: bool,
     /// Whether the value is a map in MessagePack; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     map: bool,
@@ -143,36 +174,34 @@ struct SiblingView {
     /// Whether the collection is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     too_large: bool,
-    /// The name of the write.
-    dot: String,
-    /// The node that accepted the write.
-    node: u32,
-    #[schema(format = DateTime)]
-    written_at: String,
-    /// The position of the write in this node's log. All other fields are the same on every node.
-    arrival: u64,
 }
 
-impl SiblingView {
-    fn new(sibling: &Sibling<ShownValue>, EncodedValue { text, base64, too_large }: EncodedValue) -> Self {
-        let collection = collection_type(&sibling.value);
-        Self {
-            value: text,
-            base64,
-            expires_at: sibling.expiry.end().map(time),
-            counter: matches!(sibling.value, ShownValue::Counter(_)),
-            hyperloglog: sibling.is_hyperloglog(),
+impl ValueDetails {
+    /// Returns the text of a sibling's value, and all else about it.
+    pub(crate) fn of(sibling: &Sibling<ShownValue>, encoded: EncodedValue) -> (Option<Arc<str>>, Self) {
+        let is_counter = matches!(sibling.value, ShownValue::Counter(_));
+        let (text, details) = Self::split(encoded, is_counter, collection_type(&sibling.value));
+        (text, Self { expires_at: sibling.expiry.end().map(time), ..details })
+    }
+
+    /// Like [`Self::of`], for a value without an expiry.
+    pub(crate) fn split(
+        encoded: EncodedValue,
+        counter: bool,
+        collection: Option<CollectionType>,
+    ) -> (Option<Arc<str>>, Self) {
+        let details = Self {
+            base64: encoded.base64,
+            expires_at: None,
+            counter,
             map: collection == Some(CollectionType::Hash),
             set: collection == Some(CollectionType::Set),
             zset: collection == Some(CollectionType::SortedSet),
             list: collection == Some(CollectionType::List),
             stream: collection == Some(CollectionType::Stream),
-            too_large,
-            dot: sibling.dot.to_string(),
-            node: sibling.dot.origin.node.0,
-            written_at: time(sibling.hlc.wall()),
-            arrival: sibling.arrival,
-        }
+            too_large: encoded.too_large,
+        };
+        (encoded.text, details)
     }
 }
 

@@ -10,13 +10,13 @@ mod tests;
 
 use axum::Router;
 use axum::http::header::{
-    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, REFERRER_POLICY,
-    X_CONTENT_TYPE_OPTIONS,
+    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use xxhash_rust::xxh3::xxh3_128;
+
+use crate::common::headers::{etag, unchanged};
 
 /// A file of the page.
 struct Asset {
@@ -78,7 +78,7 @@ const WRONG_METHOD: &str = r#"{"type":"/problems/method-not-allowed","title":"Wr
 
 /// Serves the page and its files. Other paths below `/console/` are left to the router that this one is merged with.
 pub fn router() -> Router {
-    let files = ASSETS.iter().map(|asset| (asset, tag(asset.bytes)));
+    let files = ASSETS.iter().map(|asset| (asset, etag(asset.bytes)));
     let routes = files.fold(Router::new(), |routes, (asset, tag)| {
         routes.route(asset.path, get(async move |headers: HeaderMap| answer(asset, &tag, &headers)))
     });
@@ -88,13 +88,8 @@ pub fn router() -> Router {
     })
 }
 
-/// A strong `ETag`: a hash of the bytes.
-fn tag(bytes: &[u8]) -> HeaderValue {
-    HeaderValue::try_from(format!("\"{:032x}\"", xxh3_128(bytes))).expect("hex digits in quotes are a header's value")
-}
-
 fn answer(asset: &'static Asset, tag: &HeaderValue, request: &HeaderMap) -> Response {
-    let mut response = match has(request, tag) {
+    let mut response = match unchanged(request, tag) {
         true => StatusCode::NOT_MODIFIED.into_response(),
         false => ([(CONTENT_TYPE, HeaderValue::from_static(asset.content_type))], asset.bytes).into_response(),
     };
@@ -106,11 +101,4 @@ fn answer(asset: &'static Asset, tag: &HeaderValue, request: &HeaderMap) -> Resp
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     response
-}
-
-/// Whether the client already has the file with this tag.
-fn has(request: &HeaderMap, tag: &HeaderValue) -> bool {
-    let lists = request.get_all(IF_NONE_MATCH).iter().filter_map(|list| list.to_str().ok());
-    let mut tags = lists.flat_map(|list| list.split(',')).map(str::trim);
-    tags.any(|theirs| theirs == "*" || theirs.strip_prefix("W/").unwrap_or(theirs).as_bytes() == tag.as_bytes())
 }

@@ -4,20 +4,19 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_protocol::types::{CollectionType, ShownValue, Sibling};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::paging::KeyRange;
 use super::{DataState, SharedDataState, session};
 use crate::common::access::KeyAccess;
-use crate::common::encoding::{EncodedValue, Encoding};
+use crate::common::encoding::Encoding;
 use crate::common::params::{ListedValues, PageOfKeys, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
 use crate::common::refusals::refusals;
-use crate::common::values::{ValueReader, collection_type};
-use crate::common::view::{self, Resolve};
+use crate::common::values::ValueReader;
+use crate::common::view::{self, Resolve, ValueDetails};
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]
@@ -31,7 +30,7 @@ struct KeysPage {
 }
 
 /// A key and how many siblings it has; with `values`, also the sibling that a plain read shows.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 #[schema(as = KeyOfPage)]
 struct ListedKeyView {
     key: String,
@@ -40,54 +39,9 @@ struct ListedKeyView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     value: Option<Arc<str>>,
-    /// The value in base64.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String)]
-    base64: Option<String>,
-    /// When the value expires; missing if it never does.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, format = DateTime)]
-    expires_at: Option<String>,
-    /// Whether the value is the sum of a counter; missing if it is not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    counter: bool,
-    /// Whether the value is a map in MessagePack; missing if it is not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    map: bool,
-    /// Whether the value is a set, as an array in MessagePack; missing if it is not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    set: bool,
-    /// Whether the value is a sorted set, as a map of members to scores in MessagePack; missing if it is not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    zset: bool,
-    /// Whether the value is a list, as an array in MessagePack; missing if it is not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    list: bool,
-    /// Whether the value is a stream, as a map of ids to arrays of fields and values in MessagePack; missing if it is not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    stream: bool,
-    /// Whether the collection is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    too_large: bool,
-}
-
-impl ListedKeyView {
-    fn of_value(shown: &Sibling<ShownValue>, EncodedValue { text, base64, too_large }: EncodedValue) -> Self {
-        let collection = collection_type(&shown.value);
-        Self {
-            value: text,
-            base64,
-            expires_at: shown.expiry.end().map(view::time),
-            counter: matches!(shown.value, ShownValue::Counter(_)),
-            map: collection == Some(CollectionType::Hash),
-            set: collection == Some(CollectionType::Set),
-            zset: collection == Some(CollectionType::SortedSet),
-            list: collection == Some(CollectionType::List),
-            stream: collection == Some(CollectionType::Stream),
-            too_large,
-            ..Self::default()
-        }
-    }
+    #[serde(flatten)]
+    #[schema(inline)]
+    details: ValueDetails,
 }
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
@@ -133,19 +87,12 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
     };
     let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;
     let bytes = encoding.map_or(0, |_| state.options.limits.answer_bytes);
-    state
-        .answers
-        .clone()
-        .make(bytes, move || {
-            let catching_up = view::CatchingUp::of(&state.node);
-            let page = page(&state, wanted, resolve, encoding)?;
-            Ok(view::json_of_state(catching_up, &page, &page.context))
-        })
-        .await
+    state.answers.clone().make(bytes, move || page(&state, wanted, resolve, encoding)).await
 }
 
 /// Without an `encoding`, the page has no values.
-fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<Encoding>) -> Result<KeysPage, Problem> {
+fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<Encoding>) -> Result<Response, Problem> {
+    let catching_up = view::CatchingUp::of(&state.node);
     let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
     let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut keys, mut next) = (Vec::<ListedKeyView>::new(), None);
@@ -158,16 +105,15 @@ fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<E
         let Some(shown) = resolve.shown(&siblings) else { continue };
         let listed = match encoding {
             _ if keys.len() == limit => None,
-            None => Some(ListedKeyView::default()),
-            Some(encoding) => {
-                reader.encode(&key, &shown.value, encoding)?.map(|value| ListedKeyView::of_value(shown, value))
-            }
+            None => Some(Default::default()),
+            Some(encoding) => reader.encode(&key, &shown.value, encoding)?.map(|value| ValueDetails::of(shown, value)),
         };
-        let Some(listed) = listed else {
+        let Some((value, details)) = listed else {
             next = keys.last().map(|last| last.key.clone());
             break;
         };
-        keys.push(ListedKeyView { key: key.to_string(), siblings: siblings.len(), ..listed });
+        keys.push(ListedKeyView { key: key.to_string(), siblings: siblings.len(), value, details });
     }
-    Ok(KeysPage { keys, context: state.contexts.of(snapshot.vector()).text.clone(), next })
+    let page = KeysPage { keys, context: state.contexts.of(snapshot.vector()).text.clone(), next };
+    Ok(view::json_of_state(catching_up, &page, &page.context))
 }

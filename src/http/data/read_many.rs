@@ -9,6 +9,7 @@ use causeway_protocol::types::Key;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::DataState;
 use super::SharedDataState;
 use super::read::ReadQuery;
 use super::session::{self, RequestSession};
@@ -87,23 +88,19 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
     let _held = text.made_into(keys.len())?;
     session.reached(&state.node).await?;
 
-    let most = state.options.limits.answer_bytes;
-    let state = state.clone();
-    state
-        .answers
-        .clone()
-        .make(most, move || {
-            let catching_up = CatchingUp::of(&state.node);
-            let snapshot = state.node.snapshot()?;
-            let context = state.contexts.of(snapshot.vector());
-            let reader = ValueReader::new(&*snapshot, state.node.cluster_time(), most);
-            let answer = match query.resolve {
-                Resolve::All => all(&keys, query, reader)?,
-                Resolve::Arrival | Resolve::Newest => plain(&keys, query, reader)?,
-            };
-            Ok(view::json_of_state(catching_up, &ReadManyAnswer { context: &context.text, ..answer }, &context.text))
-        })
-        .await
+    state.answers.clone().make(state.options.limits.answer_bytes, move || answer(&state, &keys, query)).await
+}
+
+fn answer(state: &DataState, keys: &[Key], query: ReadQuery) -> Result<Response, Problem> {
+    let catching_up = CatchingUp::of(&state.node);
+    let snapshot = state.node.snapshot()?;
+    let context = state.contexts.of(snapshot.vector());
+    let reader = ValueReader::new(&*snapshot, state.node.cluster_time(), state.options.limits.answer_bytes);
+    let answer = match query.resolve {
+        Resolve::All => all(keys, query, reader)?,
+        Resolve::Arrival | Resolve::Newest => plain(keys, query, reader)?,
+    };
+    Ok(view::json_of_state(catching_up, &ReadManyAnswer { context: &context.text, ..answer }, &context.text))
 }
 
 fn plain<'k>(keys: &'k [Key], query: ReadQuery, mut reader: ValueReader) -> Result<ReadManyAnswer<'k>, Problem> {

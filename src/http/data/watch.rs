@@ -13,6 +13,7 @@ mod cursor;
 mod log;
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -186,23 +187,21 @@ struct WatchStream {
 }
 
 impl WatchStream {
-    async fn run(mut self, events: EventSender) -> StreamEnd {
+    async fn run(mut self, events: EventSender) -> Result<Infallible, StreamEnd> {
         loop {
-            if let Err(ended) = self.go_on(&events).await {
-                return ended;
-            }
+            self.send_next(&events).await?;
         }
     }
 
     /// Waits for new ops and sends their events, or sends the cursor if nothing was sent for long.
-    async fn go_on(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
+    async fn send_next(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
         let DataState { node, options, watched_log, .. } = &*self.state;
         let silent_until = self.last_sent + options.watch_keep_alive;
         let (position, keys) = (self.cursor.position(), self.keys.clone());
         let view = tokio::select! {
             biased;
             advanced = node.views().advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
-            () = sleep_until(silent_until) => return self.tell(self.cursor_event(), events).await,
+            () = sleep_until(silent_until) => return self.send(self.cursor_event(), events).await,
         };
         if view.installations != self.installations {
             return Err(StreamEnd::Reset);
@@ -215,12 +214,12 @@ impl WatchStream {
         while !changes.is_empty() {
             let piece = self.next_piece(&mut changes).await.map_err(|_| StreamEnd::Failed)?;
             if !piece.is_empty() {
-                self.tell(piece.into(), events).await?;
+                self.send(piece.into(), events).await?;
             }
         }
         self.cursor = end;
         if self.last_sent + self.state.options.watch_keep_alive <= Instant::now() {
-            self.tell(self.cursor_event(), events).await?;
+            self.send(self.cursor_event(), events).await?;
         }
         if end.position() >= view.position {
             sleep_until(began + GATHER).await;
@@ -260,7 +259,7 @@ impl WatchStream {
         sse::event(EventName::Cursor, Some(&self.cursor), &json!({}))
     }
 
-    async fn tell(&mut self, piece: Bytes, events: &EventSender) -> Result<(), StreamEnd> {
+    async fn send(&mut self, piece: Bytes, events: &EventSender) -> Result<(), StreamEnd> {
         events.send(piece).await?;
         self.last_sent = Instant::now();
         Ok(())

@@ -17,6 +17,20 @@ pub(super) fn widen(value: &mut Value) {
     }
 }
 
+/// Makes one object of a schema that flattens an inline one. Generators would make two types of it.
+pub(super) fn join_inline(schema: &mut Value) {
+    let Some([inline, own]) = schema.get_mut("allOf").and_then(Value::as_array_mut).map(Vec::as_mut_slice) else {
+        return;
+    };
+    let Some(Value::Object(properties)) = inline.get_mut("properties").map(Value::take) else { return };
+    let mut joined = own.take();
+    properties.into_iter().for_each(|(name, property)| joined["properties"][name] = property);
+    if let Some(description) = schema.get_mut("description") {
+        joined["description"] = description.take();
+    }
+    *schema = joined;
+}
+
 /// Returns whether a schema's `type` is `integer`, or a list with it.
 fn has_integer(kind: &Value) -> bool {
     kind == "integer" || kind.as_array().is_some_and(|kinds| kinds.iter().any(has_integer))

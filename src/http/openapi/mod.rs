@@ -114,6 +114,7 @@ fn whole(bounds: Map<String, Value>) -> Value {
     complete_key_route(&mut document["paths"]);
     let components = &mut document["components"];
     let schemas = components["schemas"].as_object_mut().expect("answers have schemas");
+    schemas.values_mut().for_each(generators::join_inline);
     schemas.extend(bounds);
     schemas.extend(refusals::schemas());
     components["links"] = links();

@@ -18,7 +18,7 @@ use super::cursor::Cursor;
 use crate::common::encoding::{EncodedValue, Encoding};
 use crate::common::problem::Problem;
 use crate::common::sse::{self, EventName};
-use crate::common::view::{time, trace_id};
+use crate::common::view::{ValueDetails, time, trace_id};
 
 /// The keys that a watch reports.
 #[derive(Clone)]
@@ -63,37 +63,24 @@ struct EntryView<'a> {
     dot: Option<String>,
     value: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    base64: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     count: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_at: Option<String>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    counter: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    map: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    set: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    zset: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    list: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    stream: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    too_large: bool,
+    #[serde(flatten)]
+    details: ValueDetails,
     replaces: Vec<String>,
 }
 
 impl<'a> EntryView<'a> {
-    fn new(key: &'a str, EncodedValue { text, base64, too_large }: EncodedValue) -> Self {
-        Self { key, value: text, base64, too_large, ..Self::default() }
+    fn new(key: &'a str, (value, details): (Option<Arc<str>>, ValueDetails)) -> Self {
+        Self { key, value, details, ..Self::default() }
+    }
+
+    fn of_value(key: &'a str, shown: &ShownValue) -> Self {
+        let is_counter = matches!(shown, ShownValue::Counter(_));
+        Self::new(key, ValueDetails::split(Encoding::Text.encode(shown), is_counter, None))
     }
 
     fn of_sum(key: &'a str, sum: EntrySum) -> Self {
-        let shown = ShownValue::from(sum.sum);
-        let counter = matches!(shown, ShownValue::Counter(_));
-        let mut view = Self { counter, ..Self::new(key, Encoding::Text.encode(&shown)) };
+        let mut view = Self::of_value(key, &sum.sum.into());
         view.replace(sum.previous.iter().flatten());
         view
     }
@@ -105,22 +92,15 @@ impl<'a> EntryView<'a> {
         reader: &mut CollectionReader,
     ) -> Result<Self, Problem> {
         let key = &entry.key;
-        let contents = match (&current.shown, reader.detail) {
-            (None, _) => Self { key, ..Self::default() },
-            (Some((collection, _)), CollectionDetail::Whole) => Self::new(key, reader.encode(key, collection)?),
+        let (encoded, count) = match (&current.shown, reader.detail) {
+            (None, _) => (EncodedValue::default(), None),
+            (Some((collection, _)), CollectionDetail::Whole) => (reader.encode(key, collection)?, None),
             (Some((collection, _)), CollectionDetail::Count) => {
-                Self { key, count: Some(reader.count(key, collection)?), ..Self::default() }
+                (EncodedValue::default(), Some(reader.count(key, collection)?))
             }
         };
-        let mut view = Self {
-            expires_at: current.shown.as_ref().and_then(|(_, end)| *end).map(time),
-            map: kind == CollectionType::Hash,
-            set: kind == CollectionType::Set,
-            zset: kind == CollectionType::SortedSet,
-            list: kind == CollectionType::List,
-            stream: kind == CollectionType::Stream,
-            ..contents
-        };
+        let mut view = Self { count, ..Self::new(key, ValueDetails::split(encoded, false, Some(kind))) };
+        view.details.expires_at = current.shown.as_ref().and_then(|(_, end)| *end).map(time);
         view.replace(&current.earlier_heads);
         Ok(view)
     }
@@ -146,12 +126,10 @@ struct KeyEntries<'a> {
 impl<'a> KeyEntries<'a> {
     fn new(entry: &'a Entry, sum: Option<EntrySum>) -> Self {
         let (key, mut replaces) = (&*entry.key, entry.replaces.clone());
-        let written = match &entry.value {
+        let mut written = match &entry.value {
             // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
             _ if entry.is_add() => sum.map(|sum| EntryView::of_sum(key, sum)),
-            Some(Value::String(string)) => {
-                Some(EntryView::new(key, Encoding::Text.encode(&ShownValue::String(string.clone()))))
-            }
+            Some(Value::String(string)) => Some(EntryView::of_value(key, &ShownValue::String(string.clone()))),
             _ => None,
         };
         if let Some(Value::Part(part)) = &entry.value {
@@ -161,7 +139,9 @@ impl<'a> KeyEntries<'a> {
             dot: sum.previous.map(|[latest, _]| latest.to_string()),
             ..EntryView::of_sum(key, sum)
         });
-        let written = written.map(|view| EntryView { expires_at: entry.expiry.end().map(time), ..view });
+        if let Some(view) = &mut written {
+            view.details.expires_at = entry.expiry.end().map(time);
+        }
         Self { written, rests: rest.into_iter().collect(), replaces }
     }
 
@@ -189,7 +169,7 @@ impl<'a> KeyEntries<'a> {
     fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
         let Self { written, rests, replaces } = self;
         let is_delete = rests.is_empty() && (!entry.changes_elements() || !replaces.is_empty());
-        let last = written.or_else(|| is_delete.then(|| EntryView::new(&entry.key, EncodedValue::default())));
+        let last = written.or_else(|| is_delete.then(|| EntryView { key: &entry.key, ..EntryView::default() }));
         let first = views.len();
         views.extend(rests.into_iter().chain(last));
         if let Some(view) = views[first..].last_mut() {
