@@ -3,7 +3,7 @@
 //! Promises: connections, the size and duration of request heads, and the time to take an answer are limited. If there
 //! are too many connections, the next one gets an answer that says so. A stop ends in bounded time. A client that does
 //! not speak HTTP, or TLS where that is needed, loses its connection (hyper answers a bare `400` or `431`) and affects
-//! nobody else. Must not import `http` or `replication`, and knows nothing of keys or ops.
+//! nobody else. It knows nothing of keys or ops.
 
 mod close_unread;
 mod express;

@@ -98,7 +98,7 @@ impl Keyring {
     }
 
     /// Whether unsigned requests are accepted.
-    pub fn accepts_unsigned(&self) -> bool {
+    pub(crate) fn accepts_unsigned(&self) -> bool {
         self.accepts_unsigned
     }
 

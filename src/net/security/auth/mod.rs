@@ -12,7 +12,7 @@
 //! - A challenge is random bits of the receiver's process. So a signature is valid for one process only, not even for
 //!   the next one on the same machine, and no clock is involved. A sender that does not know the challenge asks for it
 //!   with a request that does nothing else (*hello*).
-//! - The verifier accepts each number of a series once ([`ReplayFilter`]).
+//! - The verifier accepts each number of a series once ([`replays`]).
 //! - The MAC of an answer covers the MAC of its request, so the answer is valid for that request only.
 //!
 //! Promises: no input causes a panic or unbounded memory; MACs are compared in constant time; secrets and keys are
@@ -30,7 +30,6 @@ mod verifier;
 
 pub use header::{Challenge, Digest, digest, digest_of_parts};
 pub use keys::{KeyId, Keyring, SharedKeyring};
-pub use replays::{MAX_SERIES, ReplayFilter, WINDOW};
 pub use secrets::{InvalidSecrets, Secrets};
 pub use signer::{RequestSigner, SignedCall, UnverifiedAnswer};
 pub use tokens::{ClientAccess, Grant, InvalidTokens, Scope, Tokens, check_prefix, ends_with_hash, issue, token_in};

@@ -6,34 +6,34 @@ use super::header::Challenge;
 use super::verifier::RejectReason;
 
 /// How many of a series' latest numbers are remembered. Requests can overtake each other; older ones are refused.
-pub const WINDOW: u64 = 64;
+pub(crate) const WINDOW: u64 = 64;
 
 /// How many series are remembered. Each peer has one for each of its requests at a time, and new ones after each start.
-pub const MAX_SERIES: usize = 4096;
+pub(crate) const MAX_SERIES: usize = 4096;
 
 /// The requests that a process has accepted under its current challenge.
 ///
 /// When there are too many series, the filter forgets all of them and changes its challenge. All requests accepted so far
 /// name the old challenge, so they stay refused.
 #[derive(Debug)]
-pub struct ReplayFilter {
+pub(super) struct ReplayFilter {
     challenge: Challenge,
     windows: BTreeMap<u64, SequenceWindow>,
 }
 
 impl ReplayFilter {
     /// `boot` are random bits of this process.
-    pub fn new(boot: u64) -> Self {
+    pub(super) fn new(boot: u64) -> Self {
         Self { challenge: Challenge { boot, epoch: 0 }, windows: BTreeMap::new() }
     }
 
     /// The challenge that requests must name.
-    pub fn challenge(&self) -> Challenge {
+    pub(super) fn challenge(&self) -> Challenge {
         self.challenge
     }
 
     /// Accepts a request unless it was accepted before. Its signature must be verified already.
-    pub fn accept(&mut self, challenge: Challenge, series: u64, number: u64) -> Result<(), RejectReason> {
+    pub(super) fn accept(&mut self, challenge: Challenge, series: u64, number: u64) -> Result<(), RejectReason> {
         if challenge != self.challenge {
             return Err(RejectReason::OtherChallenge);
         }

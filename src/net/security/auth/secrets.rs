@@ -76,7 +76,7 @@ impl Secrets {
     }
 
     /// Whether unsigned requests are accepted.
-    pub fn accept_none(&self) -> bool {
+    pub(crate) fn accept_none(&self) -> bool {
         self.0.contains(&None)
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
+use super::replays::{MAX_SERIES, ReplayFilter, WINDOW};
 use super::*;
 
 const SECRET: &str = "correct horse battery staple, twice over";

@@ -106,12 +106,12 @@ impl RequestVerifier {
         let Some((claim, key)) = self.identify(method, path, header)? else { return Ok(VerifiedRequest::Unsigned) };
         let refused = |why| RejectedRequest { from: Some(claim.from), why };
         let challenge = claim.challenge.ok_or(refused(RejectReason::OtherChallenge))?;
-        self.replays().accept(challenge, claim.series, claim.number).map_err(refused)?;
+        self.replays.lock().accept(challenge, claim.series, claim.number).map_err(refused)?;
         Ok(VerifiedRequest::Signed(VerifiedHead::new(&claim, key)))
     }
 
     /// Verifies a hello and returns the challenge. A hello can be repeated, since it has no other effect.
-    pub fn admit_hello(
+    pub(crate) fn admit_hello(
         &self,
         method: &str,
         path: &str,
@@ -119,7 +119,7 @@ impl RequestVerifier {
     ) -> Result<(VerifiedRequest, Challenge), RejectedRequest> {
         match self.identify(method, path, header)? {
             Some((claim, key)) if claim.challenge.is_none() => {
-                Ok((VerifiedRequest::Signed(VerifiedHead::new(&claim, key)), self.replays().challenge()))
+                Ok((VerifiedRequest::Signed(VerifiedHead::new(&claim, key)), self.replays.lock().challenge()))
             }
             Some((claim, _)) => Err(RejectedRequest { from: Some(claim.from), why: RejectReason::Malformed }),
             None => Err(RejectedRequest { from: None, why: RejectReason::SecretMissing }),
@@ -149,10 +149,6 @@ impl RequestVerifier {
             return Err(refused(RejectReason::WrongMac));
         }
         Ok(Some((claim, key.clone())))
-    }
-
-    fn replays(&self) -> parking_lot::MutexGuard<'_, ReplayFilter> {
-        self.replays.lock()
     }
 }
 

@@ -128,13 +128,23 @@ fn log_material(what: &str, material: &TlsMaterial) {
 
 /// Logs the warnings that time alone brings about, after the time `checked`.
 async fn keep_checking_dates(tls: ActiveTls, mut checked: i64) {
+    let mut material = Arc::default();
+    let mut certificates = Vec::new();
     loop {
         sleep(INTERVAL).await;
-        let (material, now) = (tls.material(), unix_time());
-        let known = material.date_warnings(std::mem::replace(&mut checked, now));
-        for warning in material.date_warnings(now).iter().filter(|warning| !known.contains(warning)) {
-            tracing::warn!("{warning}");
+        if !Arc::ptr_eq(&material, &tls.material()) {
+            material = tls.material();
+            certificates = material.dated_certificates().collect();
         }
+        let now = unix_time();
+        for certificate in &certificates {
+            if let Some(warning) =
+                certificate.warning(now).filter(|new| certificate.warning(checked).as_ref() != Some(new))
+            {
+                tracing::warn!("{warning}");
+            }
+        }
+        checked = now;
     }
 }
 

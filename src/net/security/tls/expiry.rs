@@ -9,27 +9,22 @@ use super::{CA_SETTING, TlsMaterial, Validity, shown_time, validity};
 const WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DatedCertificate {
+pub(crate) struct DatedCertificate {
     /// Says which certificate it is, as the subject of a sentence.
-    pub name: String,
-    pub validity: Validity,
+    pub(crate) name: String,
+    pub(crate) validity: Validity,
     /// What to do about its expiry.
     remedy: &'static str,
 }
 
 impl TlsMaterial {
     /// Returns the certificate that expires first.
-    pub fn first_to_expire(&self) -> Option<DatedCertificate> {
+    pub(crate) fn first_to_expire(&self) -> Option<DatedCertificate> {
         self.dated_certificates().min_by_key(|certificate| certificate.validity.not_after)
     }
 
-    /// Describes each certificate that is not valid, or not for long. `now` is in seconds since 1970.
-    pub fn date_warnings(&self, now: i64) -> Vec<String> {
-        self.dated_certificates().filter_map(|certificate| certificate.warning(now)).collect()
-    }
-
     /// Leaves out certificates whose dates can't be read.
-    fn dated_certificates(&self) -> impl Iterator<Item = DatedCertificate> {
+    pub(crate) fn dated_certificates(&self) -> impl Iterator<Item = DatedCertificate> {
         let chain = self.identity.iter().flat_map(|identity| identity.chain.iter().zip(1..));
         let chain = chain.map(|(certificate, number)| match number {
             1 => dated(certificate, "this node's certificate".to_owned(), "renew it"),
@@ -57,7 +52,8 @@ fn label(certificate: &CertificateDer<'_>, number: usize) -> String {
 }
 
 impl DatedCertificate {
-    fn warning(&self, now: i64) -> Option<String> {
+    /// Describes a certificate that is not valid, or not for long. `now` is in seconds since 1970.
+    pub(crate) fn warning(&self, now: i64) -> Option<String> {
         let Self { name, validity: Validity { not_before, not_after }, remedy } = self;
         if now > *not_after {
             let end = shown_time(*not_after);

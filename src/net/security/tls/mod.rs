@@ -19,7 +19,6 @@ mod validity;
 pub use active::{Acceptor, ActiveTls};
 pub use configs::{ServerTrust, calls};
 pub use errors::explain;
-pub use expiry::DatedCertificate;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -182,7 +181,7 @@ pub struct TlsMaterial {
 impl TlsMaterial {
     /// Describes what will not work, or not for long, although the files are valid. `now` is in seconds since 1970.
     pub fn warnings(&self, now: i64) -> Vec<String> {
-        let mut warnings = self.date_warnings(now);
+        let mut warnings = Vec::from_iter(self.dated_certificates().filter_map(|certificate| certificate.warning(now)));
         if let (Some(identity), Some(authorities)) = (&self.identity, &self.authorities)
             && let Err(Error::InvalidCertificate(why)) = configs::check_as_peer(identity, authorities, now)
             && !is_validity_error(&why)
@@ -203,7 +202,7 @@ fn shown_time(at: i64) -> String {
     at.map_or_else(|| "a time far away".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
 }
 
-/// [`TlsMaterial::date_warnings`] reports these already.
+/// The warnings about dates report these already.
 fn is_validity_error(why: &CertificateError) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     matches!(why, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
