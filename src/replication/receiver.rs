@@ -14,12 +14,11 @@ use axum::routing::post;
 use causeway_net::security::auth::SharedKeyring;
 use causeway_net::security::guard::{self, GuardMetrics, PeerGuard};
 use causeway_node::{NodeHandle, PushError};
-use causeway_protocol::format::state_transfer;
-use causeway_protocol::format::{FormatError, forwarding, message};
+use causeway_protocol::format::{FormatError, forwarding, message, state_transfer};
 use causeway_protocol::replica::Rejection;
 use futures_util::StreamExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinError;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::reports::{self, ReportEndpoint};
@@ -81,77 +80,67 @@ pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
 }
 
-async fn push(State(endpoint): State<Endpoint>, request: Request) -> Response {
-    match endpoint.take(request).await {
-        Ok(answer) => (content_type(), answer).into_response(),
-        Err(refusal) => refusal.into_response(),
-    }
+async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
+    let length = check(request.headers(), endpoint.max_push_bytes)?;
+    let _room = endpoint.room(length).await?;
+    let body = read(request.into_body(), length).await?;
+    let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.refused.note(error))?;
+    Ok(respond(message::encode_answer(&endpoint.node.push(push).await?)))
 }
 
-async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Response {
-    match endpoint.take_chunk(request).await {
-        Ok(answer) => (content_type(), answer).into_response(),
-        Err(refusal) => refusal.into_response(),
-    }
+async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
+    let length = check(request.headers(), endpoint.room_bytes)?;
+    let _room = endpoint.room(length).await?;
+    let body = read(request.into_body(), length).await?;
+    let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.refused.note(error))?;
+    Ok(respond(state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?)))
 }
 
-async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Response {
-    endpoint.take_bundle(request).await.map(|answer| (content_type(), answer)).into_response()
+async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
+    let length = check(request.headers(), endpoint.room_bytes)?;
+    let Ok(_room) = endpoint.room.try_acquire_many(endpoint.units(length)) else {
+        // The sender takes a request that breaks off for one that may have run.
+        let mut chunks = request.into_body().into_data_stream();
+        while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
+        return Ok(respond(forwarding::encode_answer(&forwarding::BundleAnswer::Declined)));
+    };
+    let bundle = decode(read(request.into_body(), length).await?, forwarding::decode_bundle).await??;
+    Ok(respond(forwarding::encode_answer(&endpoint.node.ordering().answer_bundle(bundle).await)))
 }
 
 impl Endpoint {
-    async fn take_bundle(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
-        let length = check(request.headers(), self.room_bytes)?;
-        let Ok(_room) = self.room.try_acquire_many(self.units(length)) else {
-            // The sender takes a request that breaks off for one that may have run.
-            let mut chunks = request.into_body().into_data_stream();
-            while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
-            return Ok(forwarding::encode_answer(&forwarding::BundleAnswer::Declined));
-        };
-        let bundle = decode(read(request.into_body(), length).await?, forwarding::decode_bundle).await??;
-        Ok(forwarding::encode_answer(&self.node.ordering().answer_bundle(bundle).await))
-    }
-
-    async fn take(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
-        let length = check(request.headers(), self.max_push_bytes)?;
-        let _room = self.room(length).await?;
-        let body = read(request.into_body(), length).await?;
-        let push = decode(body, message::decode_push).await?.inspect_err(|error| self.refused.note(error))?;
-        let answer = self.node.push(push).await?;
-        Ok(message::encode_answer(&answer))
-    }
-
-    async fn take_chunk(&self, request: Request) -> Result<Vec<u8>, PushRefusal> {
-        let length = check(request.headers(), self.room_bytes)?;
-        let _room = self.room(length).await?;
-        let body = read(request.into_body(), length).await?;
-        let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| self.refused.note(error))?;
-        let answer = self.node.receive_chunk(chunk, length).await?;
-        Ok(state_transfer::encode_answer(&answer))
-    }
-
     fn units(&self, bytes: usize) -> u32 {
         (bytes / ROOM_UNIT_BYTES + 1).min(self.room_bytes / ROOM_UNIT_BYTES) as u32
     }
 
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, PushRefusal> {
+    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, CallRefusal> {
         match timeout(PUSH_TIMEOUT, self.room.clone().acquire_many_owned(self.units(bytes))).await {
             Ok(Ok(permit)) => Ok(permit),
-            _ => Err(PushRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
+            _ => Err(CallRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
         }
     }
 }
 
-/// Why a push or chunk was refused. Nothing changed, unless the node was stopping.
-enum PushRefusal {
+/// Why a call was refused. Nothing changed, unless the node was stopping.
+pub(super) enum CallRefusal {
     Rejected(Rejection),
     /// Try again later.
     Busy(String),
-    /// The request is invalid.
+    /// The request is invalid, or this node failed.
     Bad(StatusCode, String),
 }
 
-impl From<FormatError> for PushRefusal {
+impl CallRefusal {
+    pub(super) fn late(_: Elapsed) -> Self {
+        Self::Bad(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned())
+    }
+
+    pub(super) fn internal(error: impl ToString) -> Self {
+        Self::Bad(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+    }
+}
+
+impl From<FormatError> for CallRefusal {
     fn from(error: FormatError) -> Self {
         match error {
             FormatError::IllFormedOp { dot, problem } => {
@@ -162,7 +151,7 @@ impl From<FormatError> for PushRefusal {
     }
 }
 
-impl From<PushError> for PushRefusal {
+impl From<PushError> for CallRefusal {
     fn from(error: PushError) -> Self {
         match error {
             PushError::Rejected(rejection) => Self::Rejected(rejection),
@@ -171,14 +160,14 @@ impl From<PushError> for PushRefusal {
     }
 }
 
-impl IntoResponse for PushRefusal {
+impl IntoResponse for CallRefusal {
     fn into_response(self) -> Response {
-        let mut response = match &self {
+        let mut response = match self {
             Self::Rejected(rejection) => {
-                (status(rejection), content_type(), message::encode_rejection(rejection)).into_response()
+                (status(&rejection), respond(message::encode_rejection(&rejection))).into_response()
             }
-            Self::Busy(why) => (StatusCode::SERVICE_UNAVAILABLE, why.clone()).into_response(),
-            Self::Bad(status, why) => (*status, why.clone()).into_response(),
+            Self::Busy(why) => (StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
+            Self::Bad(status, why) => (status, why).into_response(),
         };
         if response.status() == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(RETRY_AFTER, 1.into());
@@ -197,64 +186,55 @@ fn status(rejection: &Rejection) -> StatusCode {
     }
 }
 
-fn content_type() -> [(axum::http::HeaderName, &'static str); 1] {
-    [(CONTENT_TYPE, message::CONTENT_TYPE)]
+/// Returns an answer whose body is a message of the protocol.
+pub(super) fn respond(body: Vec<u8>) -> Response {
+    ([(CONTENT_TYPE, message::CONTENT_TYPE)], body).into_response()
+}
+
+pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), CallRefusal> {
+    if headers.get(CONTENT_TYPE).is_none_or(|found| found != message::CONTENT_TYPE) {
+        let expected = format!("expected content of type {}", message::CONTENT_TYPE);
+        return Err(CallRefusal::Bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, expected));
+    }
+    Ok(())
 }
 
 /// Checks the headers of a request. Returns the length of its body.
-fn check(headers: &HeaderMap, most_bytes: usize) -> Result<usize, PushRefusal> {
-    if headers.get(CONTENT_TYPE).is_none_or(|found| found != message::CONTENT_TYPE) {
-        let expected = format!("expected content of type {}", message::CONTENT_TYPE);
-        return Err(PushRefusal::Bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, expected));
-    }
+fn check(headers: &HeaderMap, most_bytes: usize) -> Result<usize, CallRefusal> {
+    check_content_type(headers)?;
     let length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     match length {
-        None => Err(PushRefusal::Bad(StatusCode::LENGTH_REQUIRED, "expected a Content-Length".to_owned())),
+        None => Err(CallRefusal::Bad(StatusCode::LENGTH_REQUIRED, "expected a Content-Length".to_owned())),
         Some(length) if length > most_bytes => {
             let limit = format!("the body may have at most {most_bytes} bytes");
-            Err(PushRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit))
+            Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit))
         }
         Some(length) => Ok(length),
     }
 }
 
 /// Reads a body of a known length. Gives up if no more of it arrives: the network may have been cut.
-async fn read(body: Body, length: usize) -> Result<Vec<u8>, PushRefusal> {
-    let incomplete = |why: String| PushRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body is incomplete: {why}"));
+async fn read(body: Body, length: usize) -> Result<Vec<u8>, CallRefusal> {
+    let incomplete = |why: String| CallRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body is incomplete: {why}"));
     let mut chunks = body.into_data_stream();
     let mut bytes = Vec::new();
     loop {
-        match timeout(PUSH_TIMEOUT, chunks.next()).await {
-            Err(_) => {
-                return Err(PushRefusal::Bad(
-                    StatusCode::REQUEST_TIMEOUT,
-                    "the body did not arrive in time".to_owned(),
-                ));
-            }
-            Ok(Some(Err(error))) => return Err(incomplete(error.to_string())),
-            Ok(Some(Ok(chunk))) if bytes.is_empty() => {
-                // Memory is reserved only when the first bytes arrive: a length alone is cheap to claim.
-                bytes.reserve_exact(length);
-                bytes.extend_from_slice(&chunk);
-            }
-            Ok(Some(Ok(chunk))) => bytes.extend_from_slice(&chunk),
-            Ok(None) => return Ok(bytes),
-        }
+        let Some(chunk) = timeout(PUSH_TIMEOUT, chunks.next()).await.map_err(CallRefusal::late)? else {
+            return Ok(bytes);
+        };
+        let chunk = chunk.map_err(|error| incomplete(error.to_string()))?;
+        // Memory is reserved only when the first bytes arrive: a length alone is cheap to claim.
+        bytes.reserve_exact(length.saturating_sub(bytes.len()));
+        bytes.extend_from_slice(&chunk);
     }
 }
 
 async fn decode<T: Send + 'static>(
     body: Vec<u8>,
     decode: fn(&[u8]) -> Result<T, FormatError>,
-) -> Result<Result<T, FormatError>, PushRefusal> {
+) -> Result<Result<T, FormatError>, CallRefusal> {
     if body.len() <= MAX_DECODED_INLINE_BYTES {
         return Ok(decode(&body));
     }
-    let decoded = tokio::task::spawn_blocking(move || decode(&body)).await;
-    decoded.map_err(|error| failed(&error))
-}
-
-/// The answer after a panic in the decoder.
-fn failed(error: &JoinError) -> PushRefusal {
-    PushRefusal::Bad(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+    tokio::task::spawn_blocking(move || decode(&body)).await.map_err(CallRefusal::internal)
 }

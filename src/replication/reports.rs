@@ -4,24 +4,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use causeway_node::{NodeHandle, PendingReport};
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::message;
 use causeway_protocol::format::report::{self, NodeReport, ReportRequest};
 use causeway_protocol::replica::Rejection;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
 
 use super::REPORT_CALL;
 use super::calls::PeerCalls;
 use super::connection::{LastProgress, PeerConnection};
 use super::connector::Connector;
+use super::receiver::{CallRefusal, check_content_type, respond};
 
 /// The largest request. Report requests are a name and a few numbers.
 const MAX_REQUEST_BYTES: usize = 4 << 10;
@@ -103,44 +102,36 @@ impl ReportEndpoint {
     }
 }
 
-pub(super) async fn answer(State(ReportEndpoint { node, room }): State<ReportEndpoint>, request: Request) -> Response {
+pub(super) async fn answer(State(endpoint): State<ReportEndpoint>, request: Request) -> Result<Response, CallRefusal> {
+    let ReportEndpoint { node, room } = endpoint;
     let Ok(_place) = room.try_acquire() else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "too many report requests at once").into_response();
+        return Ok((StatusCode::SERVICE_UNAVAILABLE, "too many report requests at once").into_response());
     };
-    match take(node, request).await {
-        Ok(report) => ([(CONTENT_TYPE, message::CONTENT_TYPE)], report::encode_report(&report)).into_response(),
-        Err((status, why)) => (status, why).into_response(),
-    }
-}
-
-async fn take(node: NodeHandle, request: Request) -> Result<NodeReport, (StatusCode, String)> {
     let about = read_request(&node, request).await?.about;
-    let report = tokio::task::spawn_blocking(move || node.inspector().report(about)).await;
-    let failed = |why: String| (StatusCode::INTERNAL_SERVER_ERROR, why);
-    report.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
+    let report = spawn_blocking(move || node.inspector().report(about)).await.map_err(CallRefusal::internal)?;
+    Ok(respond(report::encode_report(&report.map_err(CallRefusal::internal)?)))
 }
 
 /// Reads a request for a report, and checks that a member has sent it to this node.
-pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<ReportRequest, (StatusCode, String)> {
-    let bad = |why: String| (StatusCode::BAD_REQUEST, why);
-    if request.headers().get(CONTENT_TYPE).is_none_or(|found| found != message::CONTENT_TYPE) {
-        let expected = format!("expected content of type {}", message::CONTENT_TYPE);
-        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, expected));
-    }
-    let body: Body = request.into_body();
-    let bytes = tokio::time::timeout(REPORT_TIMEOUT, to_bytes(body, MAX_REQUEST_BYTES)).await;
-    let bytes = bytes.map_err(|_| (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()))?;
+pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<ReportRequest, CallRefusal> {
+    let bad = |why: String| CallRefusal::Bad(StatusCode::BAD_REQUEST, why);
+    check_content_type(request.headers())?;
+    let bytes =
+        timeout(REPORT_TIMEOUT, to_bytes(request.into_body(), MAX_REQUEST_BYTES)).await.map_err(CallRefusal::late)?;
     let bytes = bytes.map_err(|error| bad(format!("the request is incomplete or too long: {error}")))?;
     let request = report::decode_request(&bytes).map_err(|error| bad(error.to_string()))?;
     let (own, cluster) = (node.members().own, node.members().cluster.clone());
     if request.cluster != *cluster {
-        return Err((StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster }.to_string()));
+        return Err(CallRefusal::Bad(StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster }.to_string()));
     }
     if request.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
-        return Err((StatusCode::FORBIDDEN, Rejection::Removed { by: own }.to_string()));
+        return Err(CallRefusal::Bad(StatusCode::FORBIDDEN, Rejection::Removed { by: own }.to_string()));
     }
     if request.to.is_some_and(|to| NodeId(to) != own) {
-        return Err((StatusCode::MISDIRECTED_REQUEST, Rejection::Misdirected { actual: own }.to_string()));
+        return Err(CallRefusal::Bad(
+            StatusCode::MISDIRECTED_REQUEST,
+            Rejection::Misdirected { actual: own }.to_string(),
+        ));
     }
     Ok(request)
 }

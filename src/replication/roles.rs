@@ -4,14 +4,14 @@
 use std::time::{Duration, Instant};
 
 use axum::extract::{Request, State};
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use causeway_node::NodeHandle;
 use causeway_protocol::format::report::{self, ReportRequest};
-use causeway_protocol::format::{message, role};
+use causeway_protocol::format::role;
 use causeway_protocol::replica::LinkId;
 use tokio::time::sleep;
 
+use super::receiver::{CallRefusal, respond};
 use super::reports::read_request;
 use super::transport::Transport;
 
@@ -40,7 +40,7 @@ pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHa
     }
 }
 
-pub(super) async fn answer(State(node): State<NodeHandle>, request: Request) -> Response {
-    let report = read_request(&node, request).await.map(|_| role::encode(&node.roles().report()));
-    report.map(|report| ([(CONTENT_TYPE, message::CONTENT_TYPE)], report)).into_response()
+pub(super) async fn answer(State(node): State<NodeHandle>, request: Request) -> Result<Response, CallRefusal> {
+    read_request(&node, request).await?;
+    Ok(respond(role::encode(&node.roles().report())))
 }

@@ -80,22 +80,19 @@ impl Sender {
         observer: Arc<dyn Observer>,
         options: &SenderOptions,
     ) -> Self {
-        let (full, pace) = (options.batch, TransferPace::new(options.state_bytes_per_second));
-        let (transfer, is_refusal_logged) = (None, false);
-        let (url, stuck_timeout) = (url.into(), options.stuck_timeout);
         Self {
             link,
-            url,
+            url: url.into(),
             transport: Arc::new(transport),
             under_way: VecDeque::new(),
             handle,
             observer,
-            full,
-            limit: full,
-            transfer,
-            pace,
-            stuck_timeout,
-            is_refusal_logged,
+            full: options.batch,
+            limit: options.batch,
+            transfer: None,
+            pace: TransferPace::new(options.state_bytes_per_second),
+            stuck_timeout: options.stuck_timeout,
+            is_refusal_logged: false,
             oversized: None,
         }
     }

@@ -203,8 +203,8 @@ impl TransferPace {
 
     /// Until when to wait for the next chunk, [`MAX_WAIT`] at most, and whether it may be sent then.
     pub(super) fn turn(&self, now: Instant) -> (Instant, bool) {
-        let patience = now + MAX_WAIT;
-        (self.next.min(patience), self.next <= patience)
+        let latest = now + MAX_WAIT;
+        (self.next.min(latest), self.next <= latest)
     }
 
     /// When the next chunk may be sent, `now` at the earliest.

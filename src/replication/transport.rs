@@ -30,11 +30,7 @@ const APPLIED_BYTES_PER_SECOND: u64 = 2 << 20;
 pub(super) struct Transport {
     url: String,
     calls: PeerCalls,
-    progress_timeout: Duration,
-    install_timeout: Duration,
-    idle_timeout: Duration,
-    #[cfg(target_os = "linux")]
-    unacknowledged_timeout: Duration,
+    options: SenderOptions,
     connector: Connector,
     /// The connections, and the TLS settings they were made with. Dropped after every failure: a cut network sends no
     /// reset, and another node may have the address by now.
@@ -43,37 +39,28 @@ pub(super) struct Transport {
 
 impl Transport {
     pub(super) fn new(url: &str, options: &SenderOptions, calls: PeerCalls, connector: Connector) -> Self {
-        Self {
-            url: url.to_owned(),
-            calls,
-            progress_timeout: options.progress_timeout,
-            install_timeout: options.install_timeout,
-            idle_timeout: options.idle_timeout,
-            #[cfg(target_os = "linux")]
-            unacknowledged_timeout: options.unacknowledged_timeout,
-            connector,
-            client: Mutex::default(),
-        }
+        Self { url: url.to_owned(), calls, options: options.clone(), connector, client: Mutex::default() }
     }
 
     /// Sends one push and waits for its answer.
     pub(super) async fn push(&self, body: impl Into<CallBody>) -> Result<PushAnswer, PushFailure> {
         let body = body.into();
-        let patience = self.progress_timeout + Duration::from_secs(body.len() as u64 / APPLIED_BYTES_PER_SECOND);
-        self.exchange(CALL, body, patience, message::decode_answer).await
+        let stall_timeout =
+            self.options.progress_timeout + Duration::from_secs(body.len() as u64 / APPLIED_BYTES_PER_SECOND);
+        self.exchange(CALL, body, stall_timeout, message::decode_answer).await
     }
 
     /// Sends one chunk of a state and waits for its answer.
     pub(super) async fn chunk(&self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
-        let patience = if is_last { self.install_timeout } else { self.progress_timeout };
-        match self.exchange(TRANSFER_CALL, body.into(), patience, state_transfer::decode_answer).await {
+        let stall_timeout = if is_last { self.options.install_timeout } else { self.options.progress_timeout };
+        match self.exchange(TRANSFER_CALL, body.into(), stall_timeout, state_transfer::decode_answer).await {
             Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
             other => other,
         }
     }
 
-    pub(super) async fn role(&self, request: Vec<u8>, patience: Duration) -> Result<RoleReport, PushFailure> {
-        self.exchange(ROLE_CALL, request.into(), patience, role::decode).await
+    pub(super) async fn role(&self, request: Vec<u8>, stall_timeout: Duration) -> Result<RoleReport, PushFailure> {
+        self.exchange(ROLE_CALL, request.into(), stall_timeout, role::decode).await
     }
 
     pub(super) async fn commands(&self, bundle: Bundle) -> Result<BundleAnswer, PushFailure> {
@@ -84,19 +71,19 @@ impl Transport {
         self.exchange(COMMANDS_CALL, body.into(), BUNDLE_TIMEOUT, forwarding::decode_answer).await
     }
 
-    /// `patience`: how long the exchange may make no progress.
+    /// Fails if the exchange makes no progress for `stall_timeout`.
     async fn exchange<T>(
         &self,
         path: &str,
         body: CallBody,
-        patience: Duration,
+        stall_timeout: Duration,
         decode: fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<T, PushFailure> {
         let client = self.client()?;
         let progress = Arc::new(LastProgress::new());
         let (url, connect_timeout) = (self.url.as_str(), self.connector.timeout(&self.url));
         let wire = PeerConnection { client: &client, url, connect_timeout, progress: progress.clone() };
-        let reply = progress.or_stalled(patience, self.calls.call(&wire, path, body)).await;
+        let reply = progress.or_stalled(stall_timeout, self.calls.call(&wire, path, body)).await;
         let answer = reply.and_then(|reply| Ok(decode(&reply.accepted()?)?));
         answer.inspect_err(|_| *self.client.lock() = None)
     }
@@ -111,10 +98,10 @@ impl Transport {
     }
 
     fn connect(&self, tls: &ClientConfig) -> Result<Client, PushFailure> {
-        let client = self.connector.client(&self.url, tls).pool_idle_timeout(self.idle_timeout);
+        let client = self.connector.client(&self.url, tls).pool_idle_timeout(self.options.idle_timeout);
         // A slow peer still acknowledges what it gets; a cut network does not.
         #[cfg(target_os = "linux")]
-        let client = client.tcp_user_timeout(self.unacknowledged_timeout);
+        let client = client.tcp_user_timeout(self.options.unacknowledged_timeout);
         // Keepalive finds a cut while the peer works on its answer, which may take long after a last chunk.
         let client = client.tcp_keepalive(KEEPALIVE).tcp_keepalive_interval(KEEPALIVE).tcp_keepalive_retries(3);
         client.tcp_nodelay(true).build().map_err(|error| PushFailure::Connect(error.to_string()))
