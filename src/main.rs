@@ -3,7 +3,7 @@
 mod servers;
 mod signals;
 
-use std::io::{self, IsTerminal};
+use std::io;
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::panic::resume_unwind;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use causeway_cli::config::{self, Arguments, Config, ConfigProblem, ConfigSources, SETTINGS};
+use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::secrets;
@@ -72,23 +72,11 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
 }
 
 fn main() -> ExitCode {
-    let line = causeway_cli::parse(
-        REVISION,
-        SETTINGS.iter().map(|setting| (setting.variable(), setting.default, setting.about)),
-    );
-    let input = ConfigSources {
-        environment: std::env::vars_os().collect(),
-        arguments: line.node.map(|node| Arguments { id: node.id, port: node.port, peer_ports: node.peer_ports }),
-        terminal: io::stderr().is_terminal(),
-    };
+    let line = causeway_cli::parse(REVISION);
     if let Some(command) = &line.command {
-        let own = || {
-            let (listen, certificate) = config::load_own(&input).map_err(|problems| problems.to_string())?;
-            Ok(causeway_cli::EnvironmentNode { listen, certificate })
-        };
-        return causeway_cli::run(command, &own);
+        return causeway_cli::run(command);
     }
-    match config::load(&input) {
+    match config::load(&ConfigSources::of_process(line.node)) {
         Ok(config) => run(config),
         Err(problems) => {
             eprintln!("causeway: {problems}");

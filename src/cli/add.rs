@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use super::client::NodeClient;
 use super::failure::CliError;
-use super::nodes::NodeLookup;
 use super::write::{WriteArgs, check_keys, set_request, ttl};
 
 /// The arguments of `causeway add`.
@@ -24,8 +23,8 @@ pub struct AddArgs {
     write: WriteArgs,
 }
 
-pub(super) async fn run(add: &AddArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&add.write.nodes, own)?;
+pub(super) async fn run(add: &AddArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&add.write.nodes)?;
     check_keys(&[&add.key])?;
     let request = set_request(json!({ "add": { &add.key: add.amount } }), add.ttl.as_ref());
     add.write.set(&client, request).await.map(drop)

@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{NodeClient, check_status, of_type};
 use super::failure::CliError;
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output::{self, Table, counted};
 
 /// The arguments of `causeway backup`.
@@ -61,7 +61,7 @@ pub struct RestoreArgs {
     json: bool,
 }
 
-pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
+pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
     let BackupArgs { file, check, from, list, force, allow_behind, json, nodes } = backup;
     if *check {
         let summary = backup::check(file)?;
@@ -72,7 +72,7 @@ pub(super) async fn run(backup: &BackupArgs, own: NodeLookup<'_>) -> Result<(), 
     }
     let source = match from {
         Some(path) => BackupSource::File(path),
-        None => BackupSource::Node { client: Box::new(NodeClient::new(nodes, own)?), allow_behind: *allow_behind },
+        None => BackupSource::Node { client: Box::new(NodeClient::new(nodes)?), allow_behind: *allow_behind },
     };
     if let Some(mut stream) = BackupStream::open(file)? {
         source.read(|chunk| stream.write(chunk)).await?;

@@ -13,7 +13,7 @@ use causeway_util::text;
 use serde::de::DeserializeOwned;
 
 use super::failure::{CliError, NoAnswer};
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::{EnvironmentNode, NodeAddresses};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -34,8 +34,8 @@ pub(super) struct NodeClient {
 }
 
 impl NodeClient {
-    pub(super) fn new(nodes: &NodeAddresses, own: NodeLookup) -> Result<Self, CliError> {
-        let (nodes, tls) = nodes.resolve(own)?;
+    pub(super) fn new(nodes: &NodeAddresses) -> Result<Self, CliError> {
+        let (nodes, tls) = nodes.resolve(EnvironmentNode::load)?;
         let mut builder = Client::builder(&nodes)
             .timeout(TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT)

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::client::{NodeClient, parse};
 use super::failure::CliError;
-use super::nodes::NodeLookup;
 use super::output::{self, counted};
 use super::write::{ReplacesArg, WriteArgs, check_acks, check_keys, set_request};
 
@@ -32,9 +31,9 @@ struct DeleteBatchAnswer {
     more: bool,
 }
 
-pub(super) async fn run(delete: &DeleteArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
+pub(super) async fn run(delete: &DeleteArgs) -> Result<(), CliError> {
     let DeleteArgs { keys, prefix, replaces, write } = delete;
-    let client = NodeClient::new(&write.nodes, own)?;
+    let client = NodeClient::new(&write.nodes)?;
     match prefix.as_deref() {
         Some("") => Err(CliError::Usage("an empty prefix would delete every key; name a longer one".to_owned())),
         Some(prefix) => {

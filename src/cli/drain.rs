@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::client::{NodeClient, parse};
 use super::failure::CliError;
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output::{self, counted, shown};
 use super::session::seconds;
 
@@ -55,8 +55,8 @@ struct LaggingPeer {
     why: Option<String>,
 }
 
-pub(super) async fn run(drain: &DrainArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&drain.nodes, own)?;
+pub(super) async fn run(drain: &DrainArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&drain.nodes)?;
     if client.nodes.len() != 1 {
         return Err(CliError::Usage("drain needs exactly one node: name one, with --node or in CAUSEWAY_NODE".into()));
     }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::client::{NodeClient, parse};
 use super::failure::{CliError, EMPTY_KEY};
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output::{self, Table};
 use super::session::SavedSession;
 use super::value::PrintedValue;
@@ -48,8 +48,8 @@ struct ElementsAnswer {
     next: Option<String>,
 }
 
-pub(super) async fn run(get: &GetArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&get.nodes, own)?;
+pub(super) async fn run(get: &GetArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&get.nodes)?;
     let resolve = match (get.all || get.json, get.newest) {
         (true, _) => "all",
         (_, true) => "newest",

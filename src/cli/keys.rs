@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::client::{NodeClient, check_status, parse};
 use super::failure::CliError;
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output::{self, Table};
 use super::value::PrintedValue;
 
@@ -52,14 +52,14 @@ struct KeysAnswer {
     next: Option<String>,
 }
 
-pub(super) async fn list(list: &ListArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
+pub(super) async fn list(list: &ListArgs) -> Result<(), CliError> {
     let request = RawRequest::get("/keys").query("values", list.values.then_some("true"));
-    pages(&list.keys, request, false, own, if list.values { show_items } else { show_names }).await
+    pages(&list.keys, request, false, if list.values { show_items } else { show_names }).await
 }
 
-pub(super) async fn conflicts(conflicts: &ConflictsArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
+pub(super) async fn conflicts(conflicts: &ConflictsArgs) -> Result<(), CliError> {
     let request = RawRequest::get("/conflicts").query("values", conflicts.base64.then_some("base64"));
-    pages(&conflicts.keys, request, !conflicts.keys.json, own, show_conflicts).await
+    pages(&conflicts.keys, request, !conflicts.keys.json, show_conflicts).await
 }
 
 fn show_names(page: &[Value]) -> Result<(), CliError> {
@@ -97,10 +97,9 @@ async fn pages(
     keys: &KeysArgs,
     request: RawRequest,
     binary: bool,
-    own: NodeLookup<'_>,
     show: impl Fn(&[Value]) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let client = NodeClient::new(&keys.nodes, own)?;
+    let client = NodeClient::new(&keys.nodes)?;
     let mut after: Option<String> = None;
     loop {
         let request = request.clone().query("prefix", &*keys.prefix).query("limit", PAGE);

@@ -2,12 +2,12 @@
 //!
 //! The arguments of a node are passed on unparsed: `config` checks them together with the other settings, so that it
 //! reports all problems at once. [`run`] executes commands as any other client would. Only results go to
-//! standard output. An error is one sentence on standard error and an exit code (`docs/operating/cli.md`). This crate must
-//! not import the node or its servers.
+//! standard output. An error is one sentence on standard error and an exit code (`docs/operating/cli.md`).
 
 mod add;
 mod backup;
 mod client;
+mod cluster;
 mod completions;
 pub mod config;
 mod copy;
@@ -39,7 +39,6 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 use failure::CliError;
-pub use nodes::{EnvironmentNode, NodeLookup};
 use tokio::runtime;
 
 const AFTER_HELP: &str = "\
@@ -220,12 +219,12 @@ pub enum CliCommand {
     Healthcheck(healthcheck::HealthcheckArgs),
 }
 
-/// Runs a command and returns its exit code. `own` finds the node that this environment configures.
-pub fn run(command: &CliCommand, own: NodeLookup) -> ExitCode {
+/// Runs a command and returns its exit code.
+pub fn run(command: &CliCommand) -> ExitCode {
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
     let outcome = runtime
         .map_err(|error| CliError::Failed(format!("can't start the runtime: {error}")))
-        .and_then(|runtime| runtime.block_on(execute(command, own)));
+        .and_then(|runtime| runtime.block_on(execute(command)));
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -237,22 +236,22 @@ pub fn run(command: &CliCommand, own: NodeLookup) -> ExitCode {
     }
 }
 
-async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), CliError> {
+async fn execute(command: &CliCommand) -> Result<(), CliError> {
     match command {
-        CliCommand::Get(get) => get::run(get, own).await,
-        CliCommand::Set(set) => set::run(set, own).await,
-        CliCommand::Touch(touch) => touch::run(touch, own).await,
-        CliCommand::Add(add) => add::run(add, own).await,
-        CliCommand::Delete(delete) => delete::run(delete, own).await,
-        CliCommand::Keys(keys) => keys::list(keys, own).await,
-        CliCommand::Conflicts(keys) => keys::conflicts(keys, own).await,
-        CliCommand::Receipt(receipt) => receipt::run(receipt, own).await,
-        CliCommand::Status(status) => status::run(status, own).await,
-        CliCommand::Members(members) => members::run(members, own).await,
-        CliCommand::Drain(drain) => drain::run(drain, own).await,
-        CliCommand::Watch(watch) => watch::run(watch, own).await,
-        CliCommand::Verify(verify) => verify::run(verify, own).await,
-        CliCommand::Backup(backup) => backup::run(backup, own).await,
+        CliCommand::Get(get) => get::run(get).await,
+        CliCommand::Set(set) => set::run(set).await,
+        CliCommand::Touch(touch) => touch::run(touch).await,
+        CliCommand::Add(add) => add::run(add).await,
+        CliCommand::Delete(delete) => delete::run(delete).await,
+        CliCommand::Keys(keys) => keys::list(keys).await,
+        CliCommand::Conflicts(keys) => keys::conflicts(keys).await,
+        CliCommand::Receipt(receipt) => receipt::run(receipt).await,
+        CliCommand::Status(status) => status::run(status).await,
+        CliCommand::Members(members) => members::run(members).await,
+        CliCommand::Drain(drain) => drain::run(drain).await,
+        CliCommand::Watch(watch) => watch::run(watch).await,
+        CliCommand::Verify(verify) => verify::run(verify).await,
+        CliCommand::Backup(backup) => backup::run(backup).await,
         CliCommand::Restore(restore) => backup::restore(restore),
         CliCommand::Copy(copy) => copy::run(copy).await,
         CliCommand::Init(init) => init::run(init),
@@ -260,20 +259,18 @@ async fn execute(command: &CliCommand, own: NodeLookup<'_>) -> Result<(), CliErr
         CliCommand::Secret(secret) => secret::run(secret),
         CliCommand::Completions(completions) => completions::run(completions),
         // The exit code must not be 2, which Docker reserves in health checks.
-        CliCommand::Healthcheck(check) => healthcheck::healthcheck(check, &own().map_err(CliError::Negative)?).await,
+        CliCommand::Healthcheck(check) => {
+            healthcheck::healthcheck(check, &nodes::EnvironmentNode::load().map_err(CliError::Negative)?).await
+        }
     }
 }
 
 /// Parses the command line of this process. `--help`, `--version` and usage errors (exit code 2) end the process.
-/// `--help` lists `settings`: the name of each variable, its default and its description.
-pub fn parse<'a>(
-    revision: Option<&str>,
-    settings: impl Iterator<Item = (String, Option<&'a str>, &'a str)>,
-) -> CommandLine {
+pub fn parse(revision: Option<&str>) -> CommandLine {
     use clap::{CommandFactory, FromArgMatches};
     let version = env!("CARGO_PKG_VERSION");
     let version = revision.map_or(version.to_owned(), |revision| format!("{version} ({revision})"));
-    let mut command = CommandLine::command().version(version).after_long_help(long_help(settings));
+    let mut command = CommandLine::command().version(version).after_long_help(long_help());
     if let Some(first) = unknown_command(&command, std::env::args_os().skip(1)) {
         let similar = similar_command(&command, &first);
         let tip = similar.map(|similar| format!("\n\n  tip: there is '{similar}'")).unwrap_or_default();
@@ -306,11 +303,11 @@ fn similar_command(command: &clap::Command, text: &str) -> Option<String> {
     }
 }
 
-fn long_help<'a>(settings: impl Iterator<Item = (String, Option<&'a str>, &'a str)>) -> String {
+fn long_help() -> String {
     let mut help = format!("{AFTER_HELP}\n\nEnvironment:\n");
-    for (name, default, about) in settings {
+    for setting @ config::Setting { default, about, .. } in config::SETTINGS {
         let default = default.map(|default| format!(" [default: {default}]")).unwrap_or_default();
-        help.push_str(&format!("  {name}\n          {about}{default}\n"));
+        help.push_str(&format!("  {}\n          {about}{default}\n", setting.variable()));
     }
     help.push_str(
         "  CAUSEWAY_CONFIG
@@ -362,7 +359,13 @@ mod tests {
 
     #[test]
     fn help_lists_every_setting_with_its_default() {
-        let help = long_help([("CAUSEWAY_X".to_owned(), Some("7"), "What X is")].into_iter());
-        assert!(help.contains("CAUSEWAY_X\n          What X is [default: 7]\n"), "{help}");
+        let help = long_help();
+        for setting in config::SETTINGS {
+            let default = setting.default.map_or(String::new(), |default| format!(" [default: {default}]"));
+            assert!(
+                help.contains(&format!("{}\n          {}{default}\n", setting.variable(), setting.about)),
+                "{help}"
+            );
+        }
     }
 }

@@ -10,19 +10,17 @@ use clap::Args;
 use reqwest::Url;
 use rustls::ClientConfig;
 
+use super::config::{self, ConfigSources};
 use super::failure::CliError;
 
 /// The node that this environment configures.
 #[derive(Clone, Debug)]
-pub struct EnvironmentNode {
+pub(super) struct EnvironmentNode {
     /// The address at which the node serves clients.
-    pub listen: SocketAddr,
+    pub(super) listen: SocketAddr,
     /// The file with the node's certificate, if the node uses TLS.
-    pub certificate: Option<PathBuf>,
+    pub(super) certificate: Option<PathBuf>,
 }
-
-/// Returns the node that this environment configures, or why its configuration is invalid.
-pub type NodeLookup<'a> = &'a dyn Fn() -> Result<EnvironmentNode, String>;
 
 /// The nodes that a command asks.
 #[derive(Clone, Debug, Args)]
@@ -43,7 +41,10 @@ pub(super) struct NodeAddresses {
 
 impl NodeAddresses {
     /// Returns the addresses of the nodes, and the TLS configuration for connections to them.
-    pub(super) fn resolve(&self, own: NodeLookup) -> Result<(Vec<String>, ClientConfig), CliError> {
+    pub(super) fn resolve(
+        &self,
+        own: fn() -> Result<EnvironmentNode, String>,
+    ) -> Result<(Vec<String>, ClientConfig), CliError> {
         let named: Vec<&str> = self.nodes.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).collect();
         if named.is_empty() {
             let own = own().map_err(CliError::Usage)?;
@@ -64,6 +65,12 @@ impl NodeAddresses {
 }
 
 impl EnvironmentNode {
+    /// Reads the settings of this process. The error says why they are invalid.
+    pub(super) fn load() -> Result<Self, String> {
+        let own = config::load_own(&ConfigSources::of_process(None));
+        own.map(|(listen, certificate)| Self { listen, certificate }).map_err(|problems| problems.to_string())
+    }
+
     /// Returns the address for clients on this machine, such as `http://127.0.0.1:8000`.
     pub(super) fn origin(&self) -> String {
         let scheme = if self.certificate.is_some() { "https" } else { "http" };
@@ -141,7 +148,7 @@ mod tests {
     fn urls(nodes: &[&str]) -> Result<Vec<String>, String> {
         let nodes = NodeAddresses { nodes: nodes.iter().map(|node| (*node).to_owned()).collect(), ca_file: None };
         let own = || Ok(EnvironmentNode { listen: (Ipv4Addr::UNSPECIFIED, 8002).into(), certificate: None });
-        let (urls, _) = nodes.resolve(&own).map_err(|failure| failure.to_string())?;
+        let (urls, _) = nodes.resolve(own).map_err(|failure| failure.to_string())?;
         Ok(urls)
     }
 

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::client::{NodeClient, parse};
 use super::failure::CliError;
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, GOOD, Table};
 
 /// The arguments of `causeway receipt`.
@@ -40,8 +40,8 @@ struct BlockedReason {
     detail: String,
 }
 
-pub(super) async fn run(receipt: &ReceiptArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&receipt.nodes, own)?;
+pub(super) async fn run(receipt: &ReceiptArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&receipt.nodes)?;
     let answer = client.ask(&RawRequest::get("/writes").segment(&receipt.dot)).await?;
     if receipt.json {
         return output::raw_line(answer.body());

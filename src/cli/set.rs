@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::client::NodeClient;
 use super::failure::CliError;
-use super::nodes::NodeLookup;
 use super::output;
 use super::write::{ReplacesArg, WriteArgs, check_keys, set_request, ttl};
 
@@ -33,8 +32,8 @@ pub struct SetArgs {
     write: WriteArgs,
 }
 
-pub(super) async fn run(set: &SetArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&set.write.nodes, own)?;
+pub(super) async fn run(set: &SetArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&set.write.nodes)?;
     let request = set_request(body(&set.entries, &set.delete, &mut io::stdin().lock())?, set.ttl.as_ref());
     set.write.set(&client, set.replaces.apply(request, &set.write.session)?).await.map(drop)
 }

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use super::client::NodeClient;
 use super::failure::CliError;
-use super::nodes::NodeLookup;
 use super::output;
 use super::write::{WriteArgs, check_keys, set_request, ttl};
 
@@ -22,8 +21,8 @@ pub struct TouchArgs {
     write: WriteArgs,
 }
 
-pub(super) async fn run(touch: &TouchArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&touch.write.nodes, own)?;
+pub(super) async fn run(touch: &TouchArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&touch.write.nodes)?;
     check_keys(&touch.keys)?;
     let request = set_request(json!({ "touch": touch.keys }), Some(&touch.ttl));
     let missing = touch.write.set(&client, request).await?.missing;

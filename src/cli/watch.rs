@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::client::{EVENTS, NodeClient};
 use super::failure::CliError;
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output;
 use super::value::PrintedValue;
 
@@ -29,8 +29,8 @@ pub struct WatchArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(watch: &WatchArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&watch.nodes, own)?;
+pub(super) async fn run(watch: &WatchArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&watch.nodes)?;
     let mut cursor = watch.after.clone();
     let ended = tokio::select! {
         ended = follow(watch, &client, &mut cursor) => ended,

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::io::IsTerminal;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -10,6 +11,7 @@ use config::{Environment, File, FileFormat, Map, Source, Value, ValueKind};
 
 use super::parse;
 use super::problem::{ConfigProblem, ConfigProblems, nearest};
+use crate::NodeArguments;
 
 /// The prefix of all variables. In the file, the names have no prefix and are in lower case.
 const PREFIX: &str = "CAUSEWAY_";
@@ -38,23 +40,23 @@ const IGNORED_VARIABLES: &[&str] = &[
 ];
 
 #[derive(Clone, Copy, Debug)]
-pub struct Setting {
+pub(crate) struct Setting {
     /// The key in the file. The key `node_id` has the variable `CAUSEWAY_NODE_ID`.
-    pub key: &'static str,
+    pub(crate) key: &'static str,
     /// The value if no other layer has one.
-    pub default: Option<&'static str>,
+    pub(crate) default: Option<&'static str>,
     /// The description in `--help` and docs/operating/configuration.md.
-    pub about: &'static str,
+    pub(crate) about: &'static str,
 }
 
 impl Setting {
     /// Returns the name of the setting's variable.
-    pub fn variable(&self) -> String {
+    pub(crate) fn variable(&self) -> String {
         variable(self.key)
     }
 }
 
-pub const SETTINGS: &[Setting] = &[
+pub(crate) const SETTINGS: &[Setting] = &[
     setting("node_id", None, "Id of this node, a whole number"),
     setting("cluster", Some("causeway"), "Name of the cluster; nodes with another name are refused"),
     setting("peers", None, "All nodes, including this one: 0=http://node0.replication:7000,1=http://... (or https://)"),
@@ -179,19 +181,18 @@ const fn setting(key: &'static str, default: Option<&'static str>, about: &'stat
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSources {
     /// The process's environment.
-    pub environment: Vec<(OsString, OsString)>,
+    pub(crate) environment: Vec<(OsString, OsString)>,
     /// The arguments of the node, if the command line has any.
-    pub arguments: Option<Arguments>,
+    pub(crate) arguments: Option<NodeArguments>,
     /// Whether the log goes to a terminal.
-    pub terminal: bool,
+    pub(crate) terminal: bool,
 }
 
-/// The arguments in `causeway ID PORT PEER_PORTS`, not parsed yet.
-#[derive(Clone, Debug)]
-pub struct Arguments {
-    pub id: String,
-    pub port: String,
-    pub peer_ports: String,
+impl ConfigSources {
+    /// Returns the sources of this process.
+    pub fn of_process(arguments: Option<NodeArguments>) -> Self {
+        Self { environment: std::env::vars_os().collect(), arguments, terminal: std::io::stderr().is_terminal() }
+    }
 }
 
 /// The unparsed values of all layers, and the problems found so far. If a value is invalid, the method that parses it
@@ -456,8 +457,8 @@ fn file_layer(path: &OsString, problems: &mut Vec<ConfigProblem>) -> Option<Laye
     }
 }
 
-fn argument_layer(arguments: &Arguments) -> Layer {
-    let Arguments { id, port, peer_ports } = arguments;
+fn argument_layer(arguments: &NodeArguments) -> Layer {
+    let NodeArguments { id, port, peer_ports } = arguments;
     let argument = |key: &str, name: &str, value: &str| (key.to_owned(), Value::new(Some(&name.to_owned()), value));
     Layer::from([
         argument("node_id", "ID", id),

@@ -29,8 +29,9 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::types::EventFlags;
 use ipnet::IpNet;
+pub use layers::ConfigSources;
 use layers::MergedValues;
-pub use layers::{Arguments, ConfigSources, SETTINGS, Setting};
+pub(crate) use layers::{SETTINGS, Setting};
 pub use peers::PeerAddress;
 pub use problem::{ConfigProblem, ConfigProblems};
 pub use sentinel_names::SentinelAliases;
@@ -258,7 +259,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
 }
 
 /// Reads only the settings that a health check needs: the address for clients, and the path of the certificate.
-pub fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<PathBuf>), ConfigProblems> {
+pub(crate) fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<PathBuf>), ConfigProblems> {
     let mut values = MergedValues::collect(input);
     let listen = take_listen(&mut values);
     let certificate = values.optional_text("tls_cert_file", parse::path);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::Uri;
 use causeway_protocol::causality::NodeId;
+use http::Uri;
 
 use super::layers::MergedValues;
 use super::parse::{number, port_number};

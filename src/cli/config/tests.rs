@@ -13,6 +13,7 @@ use std::os::unix::ffi::OsStringExt;
 use tempfile::NamedTempFile;
 
 use super::*;
+use crate::NodeArguments;
 
 const TWO_NODES: (&str, &str) = ("CAUSEWAY_PEERS", "0=http://node0.replication:7000,1=http://node1.replication:7000");
 
@@ -27,7 +28,7 @@ fn node0(variables: &[(&str, &str)]) -> ConfigSources {
 }
 
 fn arguments(id: &str, port: &str, peer_ports: &str) -> ConfigSources {
-    let arguments = Arguments { id: id.into(), port: port.into(), peer_ports: peer_ports.into() };
+    let arguments = NodeArguments { id: id.into(), port: port.into(), peer_ports: peer_ports.into() };
     ConfigSources { arguments: Some(arguments), ..ConfigSources::default() }
 }
 

@@ -4,11 +4,11 @@ mod view;
 
 use causeway_client::RawRequest;
 use clap::Args;
-use view::MembersAnswer;
 
 use super::client::NodeClient;
+use super::cluster::ClusterAnswer;
 use super::failure::CliError;
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output::{self, counted};
 
 /// The arguments of `causeway members`.
@@ -21,9 +21,9 @@ pub struct MembersArgs {
     nodes: NodeAddresses,
 }
 
-pub(super) async fn run(members: &MembersArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&members.nodes, own)?;
-    let cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
+pub(super) async fn run(members: &MembersArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&members.nodes)?;
+    let cluster: ClusterAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
     let disagreements = cluster.disagreements();
     match members.json {
         true => output::line(cluster.report(&disagreements))?,

@@ -5,64 +5,13 @@ mod ordering;
 use std::fmt;
 use std::time::Duration;
 
-use ordering::StatusOrdered;
-use serde::Deserialize;
-
+use crate::cluster::{ClusterAnswer, ClusterNode, DamageFacts, LinkFacts, NodeFacts, TransferFacts};
 use crate::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
 
 /// A report of this age is out of date: if the node could be reached, there would be a newer one.
 const OLD_MS: u64 = 5_000;
 
-/// The parts of the answer that are shown.
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct StatusAnswer {
-    node: u32,
-    cluster: String,
-    at: String,
-    nodes: Vec<StatusNode>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct StatusNode {
-    node: Option<u32>,
-    address: Option<String>,
-    #[serde(rename = "self")]
-    is_self: bool,
-    age_ms: Option<u64>,
-    facts: Option<StatusReport>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct StatusReport {
-    version: String,
-    keys: u64,
-    conflicts: u64,
-    disk_bytes: u64,
-    read_only: bool,
-    // Older versions do not report `twins`, `draining`, `damage`, `primary` and `ordered`.
-    #[serde(default)]
-    twins: Vec<u32>,
-    #[serde(default)]
-    draining: Option<bool>,
-    #[serde(default)]
-    damage: Option<StatusDamage>,
-    primary: Option<u32>,
-    #[serde(default)]
-    ordered: StatusOrdered,
-    waiting_requests: u64,
-    delivery_buffer: u64,
-    catching_up: Option<StatusTransfer>,
-    links: Vec<StatusLink>,
-}
-
-/// Where a node has records that can't be read any more: in its keys or in its log.
-#[derive(Clone, Debug, Deserialize)]
-struct StatusDamage {
-    keys: bool,
-    log: bool,
-}
-
-impl StatusDamage {
+impl DamageFacts {
     /// Returns what the damage means for users.
     fn shown(&self) -> String {
         let keys = self.keys.then_some("reads of some keys fail until a peer's whole state has taken their place");
@@ -71,16 +20,7 @@ impl StatusDamage {
     }
 }
 
-/// A state transfer between two nodes.
-#[derive(Clone, Debug, Deserialize)]
-struct StatusTransfer {
-    peer: u32,
-    keys: u64,
-    all_keys: u64,
-    left_seconds: Option<f64>,
-}
-
-impl StatusTransfer {
+impl TransferFacts {
     /// Returns the progress of the state transfer.
     fn shown(&self) -> String {
         // `all_keys` is only an estimate.
@@ -90,34 +30,14 @@ impl StatusTransfer {
     }
 }
 
-#[derive(Clone, Debug, Deserialize)]
-struct StatusLink {
-    to: Option<u32>,
-    address: Option<String>,
-    away_since: Option<String>,
-    why: Option<String>,
-    heard: Option<String>,
-    ops_to_ship: u64,
-    bytes_to_ship: u64,
-    oldest_waiting: Option<String>,
-    state_transfer: Option<StatusTransfer>,
-    latency_ms: Option<StatusLatency>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct StatusLatency {
-    p50: f64,
-    p99: f64,
-}
-
-impl fmt::Display for StatusAnswer {
+impl fmt::Display for ClusterAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "cluster '{}' as node {} knows it, {}\n", shown(&self.cluster), self.node, self.at)?;
         write!(f, "{}\n\n{}", self.nodes(), self.links())?;
         if let lines @ [_, ..] = &self.ordering()[..] {
             write!(f, "\n\n{}", lines.join("\n"))?;
         }
-        let damage = |node: &StatusNode| Some((name(node.node), node.facts.as_ref()?.damage.as_ref()?.shown()));
+        let damage = |node: &ClusterNode| Some((name(node.node), node.facts.as_ref()?.damage.as_ref()?.shown()));
         for (number, (node, damage)) in self.nodes.iter().filter_map(damage).enumerate() {
             let apart = if number == 0 { "\n\n" } else { "\n" };
             write!(f, "{apart}{BAD}node {node} is DAMAGED: {damage}{BAD:#}")?;
@@ -126,12 +46,12 @@ impl fmt::Display for StatusAnswer {
     }
 }
 
-impl StatusAnswer {
+impl ClusterAnswer {
     fn nodes(&self) -> Table {
         let head = ["NODE", "STATE", "VERSION", "KEYS", "CONFLICTS", "DISK", "BUFFER", "REQUESTS", "FACTS", "ADDRESS"];
         let mut table = Table::new(&head);
         for node in &self.nodes {
-            let fact = |fact: fn(&StatusReport) -> String| Cell::from(node.facts.as_ref().map_or("-".to_owned(), fact));
+            let fact = |fact: fn(&NodeFacts) -> String| Cell::from(node.facts.as_ref().map_or("-".to_owned(), fact));
             let address = node.address.as_deref().unwrap_or(if node.is_self { "(this one)" } else { "-" });
             table.row(vec![
                 name(node.node).into(),
@@ -150,14 +70,14 @@ impl StatusAnswer {
     }
 
     /// Returns the state of a node as the asked node knows it.
-    fn node_state(&self, node: &StatusNode) -> Cell {
+    fn node_state(&self, node: &ClusterNode) -> Cell {
         match (&node.facts, self.link_to(node)) {
             _ if self.has_duplicate_id(node) => Cell::styled("two processes", BAD),
-            (_, Some(StatusLink { away_since: Some(since), .. })) => self.away(since),
+            (_, Some(LinkFacts { away_since: Some(since), .. })) => self.away(since),
             (Some(facts), _) if facts.read_only => Cell::styled("read-only", BAD),
             (Some(facts), _) if facts.draining == Some(true) => Cell::styled("draining", WAITING),
             (_, None) if !node.is_self => Cell::styled("unknown", WAITING),
-            (Some(StatusReport { catching_up: Some(transfer), .. }), _) => {
+            (Some(NodeFacts { catching_up: Some(transfer), .. }), _) => {
                 Cell::styled(format!("catching up from {}, {}", transfer.peer, transfer.shown()), WAITING)
             }
             _ => Cell::styled("up", GOOD),
@@ -165,19 +85,19 @@ impl StatusAnswer {
     }
 
     /// Whether any node reports that two running processes have this node's id.
-    fn has_duplicate_id(&self, node: &StatusNode) -> bool {
+    fn has_duplicate_id(&self, node: &ClusterNode) -> bool {
         let heard = self.nodes.iter().filter(|other| !self.is_old(other)).filter_map(|other| other.facts.as_ref());
         node.node.is_some_and(|id| heard.into_iter().any(|facts| facts.twins.contains(&id)))
     }
 
     /// Returns the link from the asked node to this one.
-    fn link_to(&self, node: &StatusNode) -> Option<&StatusLink> {
+    fn link_to(&self, node: &ClusterNode) -> Option<&LinkFacts> {
         let own = self.nodes.iter().find(|own| own.is_self && !node.is_self)?.facts.as_ref()?;
         own.links.iter().find(|link| link.address == node.address || (link.to.is_some() && link.to == node.node))
     }
 
     /// Whether the node's report is out of date, for example because the node can't be reached.
-    fn is_old(&self, node: &StatusNode) -> bool {
+    fn is_old(&self, node: &ClusterNode) -> bool {
         self.link_to(node).is_some_and(|link| link.away_since.is_some()) || node.age_ms.is_none_or(|ms| ms >= OLD_MS)
     }
 
@@ -210,7 +130,7 @@ impl StatusAnswer {
         table
     }
 
-    fn link_state(&self, from: &StatusNode, link: &StatusLink) -> Cell {
+    fn link_state(&self, from: &ClusterNode, link: &LinkFacts) -> Cell {
         match (&link.away_since, &link.heard) {
             (Some(since), _) => self.away(since),
             (None, None) => Cell::styled("not heard yet", WAITING),
@@ -221,7 +141,7 @@ impl StatusAnswer {
     }
 
     /// Whether the link in the other direction is known to be down.
-    fn is_away_back(&self, from: &StatusNode, link: &StatusLink) -> bool {
+    fn is_away_back(&self, from: &ClusterNode, link: &LinkFacts) -> bool {
         let other = self.nodes.iter().find(|node| node.node.is_some() && node.node == link.to);
         let other = other.filter(|other| !self.is_old(other));
         let back = other.and_then(|other| other.facts.as_ref()?.links.iter().find(|back| back.to == from.node));

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::client::NodeClient;
 use super::failure::CliError;
-use super::nodes::{NodeAddresses, NodeLookup};
+use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, GOOD, Table, counted};
 use super::session::seconds;
 
@@ -58,8 +58,8 @@ struct Difference {
     buckets_left_out: usize,
 }
 
-pub(super) async fn run(verify: &VerifyArgs, own: NodeLookup<'_>) -> Result<(), CliError> {
-    let client = NodeClient::new(&verify.nodes, own)?;
+pub(super) async fn run(verify: &VerifyArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&verify.nodes)?;
     if client.nodes.len() < 2 {
         let detail = "verify compares nodes: name at least two, with --node URL --node URL or in CAUSEWAY_NODE";
         return Err(CliError::Usage(detail.to_owned()));
