@@ -12,7 +12,7 @@ use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{KeyStates, Keyspace};
 
 use super::ServerState;
-use super::call::{Call, ClientSession, Unfinished};
+use super::call::{Call, ClientSession, UnfinishedCommand};
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Need, Result, refusal};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
@@ -162,7 +162,10 @@ impl CommandBatch {
         let StepRunner { session, mut keys, replies, reply_memory, stats, finished, .. } = runner;
         let last_step = result.map_err(|error| BatchError::after(finished, error))?;
         if !may_take_parts
-            && matches!(session.unfinished, Some(Unfinished::Flush(_) | Unfinished::Removal(..) | Unfinished::Part(_)))
+            && matches!(
+                session.unfinished,
+                Some(UnfinishedCommand::Flush(_) | UnfinishedCommand::Removal(..) | UnfinishedCommand::Part(_))
+            )
         {
             return Err(BatchError::Retry { need: Need::LargeTurn, finished });
         }

@@ -39,7 +39,7 @@ pub(super) struct ClientSession {
     pub(super) subscriptions: [usize; 3],
     /// Whether the client has subscribed to a channel of Sentinel.
     pub(super) hears_sentinel: bool,
-    pub(super) unfinished: Option<Unfinished>,
+    pub(super) unfinished: Option<UnfinishedCommand>,
     pub(super) reply_mode: ReplyMode,
     /// Whether the connection ends without another reply: its client has killed it, or a write is in doubt.
     pub(super) is_killed: bool,
@@ -58,7 +58,7 @@ pub(super) enum ReplyMode {
 
 /// The state of a command that has no reply yet. Its batch ends with it, and the next batch calls it again.
 #[derive(Clone)]
-pub(super) enum Unfinished {
+pub(super) enum UnfinishedCommand {
     /// A flush that takes several ops; with the last key that it has passed.
     Flush(Key),
     /// A removal that takes several ops; with the spans that are left, and how many elements it has removed.
@@ -93,7 +93,7 @@ impl ClientSession {
 
     /// Takes what a command has left in the session if it has waited.
     pub(super) fn take_blocked(&mut self) -> Option<Arc<BlockedPop>> {
-        if let Unfinished::Pop(blocked) = self.unfinished.take()? { Some(blocked) } else { None }
+        if let UnfinishedCommand::Pop(blocked) = self.unfinished.take()? { Some(blocked) } else { None }
     }
 
     pub(super) fn skips_reply(&self) -> bool {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::ServerState;
 use super::batch::BatchResult;
-use super::call::{ClientSession, Unfinished};
+use super::call::{ClientSession, UnfinishedCommand};
 use super::clients::{ClientEntry, Unblocking};
 use super::commands::{BlockedPop, Flag, wait_for_peers, wait_for_primary};
 use super::error::{CommandError, coded, error};
@@ -200,7 +200,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
         }
         let client = self.client;
-        if let Some(Unfinished::Pop(pop)) = self.session.unfinished.clone() {
+        if let Some(UnfinishedCommand::Pop(pop)) = self.session.unfinished.clone() {
             let wakeup = match Box::pin(client.blocked(self.wait_for_element(&pop, closing))).await {
                 Ok(wakeup) => wakeup?,
                 Err(Unblocking::Timeout) => Wakeup::Timeout,

@@ -7,7 +7,7 @@ use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
 
-use super::limits::{FIXED, RESULT_SETTING};
+use super::limits::{NO_SETTING, RESULT_SETTING};
 
 pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
 
@@ -138,7 +138,7 @@ impl From<KeyspaceError> for CommandError {
             }
             KeyspaceError::NoPosition => {
                 refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
-                    .by_limit(FIXED)
+                    .by_limit(NO_SETTING)
             }
             KeyspaceError::NameCollision => refusal(
                 "ERR",

@@ -1,7 +1,7 @@
 //! The patterns of `KEYS`, `SCAN` and `PSUBSCRIBE`: `*`, `?`, `[a-c]`, `[^a]` and `\`. As in Redis, they match bytes, and none is invalid.
 
 use super::error::{Result, refusal};
-use super::limits::FIXED;
+use super::limits::NO_SETTING;
 
 /// A match takes at most the length of the pattern times the length of the text.
 const MAX_PATTERN_BYTES: usize = 2_048;
@@ -14,7 +14,7 @@ impl<'a> Glob<'a> {
 
     pub(super) fn new(pattern: &'a [u8]) -> Result<Self> {
         if pattern.len() > MAX_PATTERN_BYTES {
-            return Err(refusal("ERR", format!("a pattern may have {MAX_PATTERN_BYTES} bytes")).by_limit(FIXED));
+            return Err(refusal("ERR", format!("a pattern may have {MAX_PATTERN_BYTES} bytes")).by_limit(NO_SETTING));
         }
         Ok(Self(pattern))
     }

@@ -13,7 +13,7 @@ use super::scripts::ScriptLimits;
 
 pub(super) const RESULT_SETTING: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 /// Stands for the setting of a limit that has none.
-pub(super) const FIXED: &str = "fixed";
+pub(super) const NO_SETTING: &str = "fixed";
 
 /// All that a refusal can name.
 pub(super) const SETTINGS: [&str; 10] = [
@@ -26,7 +26,7 @@ pub(super) const SETTINGS: [&str; 10] = [
     "CAUSEWAY_MAX_SCRIPT_BYTES",
     "CAUSEWAY_MAX_SCRIPT_MS",
     "CAUSEWAY_MAX_VALUE_BYTES",
-    FIXED,
+    NO_SETTING,
 ];
 
 const MIN_TRANSACTION_TIME: Duration = Duration::from_secs(5);

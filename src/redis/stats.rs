@@ -8,9 +8,9 @@ use causeway_protocol::types::{Keyspace, Lookups};
 use super::commands::{COMMANDS, CommandSpec};
 
 #[derive(Default)]
-pub(super) struct Total(AtomicU64);
+pub(super) struct StatCounter(AtomicU64);
 
-impl Total {
+impl StatCounter {
     pub(super) fn add(&self, amount: u64) {
         if amount > 0 {
             self.0.fetch_add(amount, Ordering::Relaxed);
@@ -23,18 +23,18 @@ impl Total {
 }
 
 pub(super) struct ServerStats {
-    pub(super) received_bytes: Total,
-    pub(super) sent_bytes: Total,
-    pub(super) hits: Total,
-    pub(super) misses: Total,
+    pub(super) received_bytes: StatCounter,
+    pub(super) sent_bytes: StatCounter,
+    pub(super) hits: StatCounter,
+    pub(super) misses: StatCounter,
     /// By the index of the command.
-    nanoseconds: Vec<Total>,
+    nanoseconds: Vec<StatCounter>,
 }
 
 impl ServerStats {
     pub(super) fn new() -> Self {
         let (received_bytes, sent_bytes, hits, misses) = Default::default();
-        let nanoseconds = COMMANDS.iter().map(|_| Total::default()).collect();
+        let nanoseconds = COMMANDS.iter().map(|_| StatCounter::default()).collect();
         Self { received_bytes, sent_bytes, hits, misses, nanoseconds }
     }
 

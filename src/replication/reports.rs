@@ -70,20 +70,20 @@ async fn fetch(url: &str, calls: &PeerCalls, request: &ReportRequest, connector:
 }
 
 /// How often the node asks its peers even if nobody looks at reports, and how soon for the first time.
-const EVERY: Duration = Duration::from_secs(15);
-const FIRST: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
+const FIRST_REFRESH_DELAY: Duration = Duration::from_secs(1);
 
 /// Asks all peers regularly until the node has ended. So people can see during a network cut what was true shortly
 /// before.
 pub(super) async fn refresh_regularly(node: NodeHandle) {
-    let mut pause = FIRST;
+    let mut pause = FIRST_REFRESH_DELAY;
     loop {
         tokio::select! {
             () = node.ended() => return,
             () = sleep(pause) => {}
         }
         node.inspector().ask(None, REPORT_TIMEOUT).await;
-        pause = EVERY;
+        pause = REFRESH_INTERVAL;
     }
 }
 

@@ -26,7 +26,7 @@ use super::failure::PushFailure;
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
 
 /// How long the newest commit may take to be published.
-const PUBLISHED: Duration = Duration::from_secs(2);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most records in one chunk.
 const MAX_KEYS: usize = 1 << 16;
@@ -86,7 +86,7 @@ impl TransferSender {
         let snapshot = handle.snapshot().map_err(unreadable)?;
         // The snapshot may be newer than the view. Wait until the view's ancestry covers it.
         let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
-        if !handle.views().until(PUBLISHED, includes).await {
+        if !handle.views().until(PUBLISH_TIMEOUT, includes).await {
             return Err(PushFailure::Unreadable("the newest commit is not published".to_owned()));
         }
         let view = handle.view();

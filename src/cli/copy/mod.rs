@@ -25,7 +25,7 @@ use self::address::ServerAddress;
 use self::info::ServerInfo;
 use self::login::SharedTls;
 use self::progress::Progress;
-use self::separation::Kinship;
+use self::separation::ServerRelation;
 use self::source::Database;
 use self::transfer::Transfer;
 use super::failure::CliError;
@@ -80,7 +80,8 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     refuse_sentinel("FROM", &source_info)?;
     refuse_sentinel("TO", &target_info)?;
     let changes_database = to.database.is_some() && to.database != from.database;
-    let kinship = if changes_database { Kinship::Unrelated } else { Kinship::of(&source_info, &target_info) };
+    let relation =
+        if changes_database { ServerRelation::Unrelated } else { ServerRelation::of(&source_info, &target_info) };
     if source_info.has("cluster_enabled", "1") {
         source::note_other_masters(&mut source).await?;
     }
@@ -91,7 +92,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let databases = source::databases(&mut source, from.database).await?;
     let progress = Progress::new(databases.iter().map(|database| database.keys).sum());
     let mut transfer = Transfer::new(source, &source_info, target, progress).await?;
-    copy_databases(&mut transfer, databases, to.database, kinship).await?;
+    copy_databases(&mut transfer, databases, to.database, relation).await?;
     let final_info = ServerInfo::of_source(&mut transfer.source).await?;
     if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
@@ -111,7 +112,7 @@ async fn copy_databases(
     transfer: &mut Transfer,
     databases: Vec<Database>,
     target_database: Option<u64>,
-    kinship: Kinship,
+    relation: ServerRelation,
 ) -> Result<(), CliError> {
     let mut has_checked = false;
     for Database { index, keys, with_field_expiry } in databases {
@@ -120,7 +121,7 @@ async fn copy_databases(
             continue;
         }
         if !std::mem::replace(&mut has_checked, true) {
-            separation::check(kinship, &mut transfer.source, &mut transfer.target).await?;
+            separation::check(relation, &mut transfer.source, &mut transfer.target).await?;
         }
         transfer.copy_database().await?;
         if with_field_expiry > 0 {

@@ -24,7 +24,7 @@ const UNKNOWN: &str = "?";
 
 /// What `INFO` proves about the source and the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kinship {
+pub(super) enum ServerRelation {
     OneCluster,
     ReplicaOfTarget,
     /// The source may be one of so many peers of the target.
@@ -35,7 +35,7 @@ pub(super) enum Kinship {
     Unrelated,
 }
 
-impl Kinship {
+impl ServerRelation {
     pub(super) fn of(source: &ServerInfo, target: &ServerInfo) -> Self {
         if source.is_replica() && source.get("master_replid").is_some_and(|id| target.has("master_replid", id)) {
             return Self::ReplicaOfTarget;
@@ -102,17 +102,19 @@ impl<'a> NodeIdentity<'a> {
 
 /// Fails if writes to the selected database of the target may reach that of the source.
 pub(super) async fn check(
-    kinship: Kinship,
+    relation: ServerRelation,
     source: &mut RedisClient,
     target: &mut RedisClient,
 ) -> Result<(), CliError> {
     let same = |why| Err(CliError::Usage(format!("FROM and TO hold the same data: {why}")));
-    let (needed, replicas, wait_ms) = match kinship {
-        Kinship::OneCluster => return same("they belong to one cluster, whose nodes pass their keys on by themselves"),
-        Kinship::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
-        Kinship::Undecided { peers } => (peers, peers, "2000"),
+    let (needed, replicas, wait_ms) = match relation {
+        ServerRelation::OneCluster => {
+            return same("they belong to one cluster, whose nodes pass their keys on by themselves");
+        }
+        ServerRelation::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
+        ServerRelation::Undecided { peers } => (peers, peers, "2000"),
         // The number of replicas behind a proxy is unknown, so this waits for more than there are.
-        Kinship::Unrelated => (0, 1_000, "500"),
+        ServerRelation::Unrelated => (0, 1_000, "500"),
     };
     let key = format!("causeway-copy-{:032x}", fastrand::u128(..));
     target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
@@ -145,22 +147,22 @@ mod tests {
 
     #[test]
     fn nodes_are_told_by_their_boots() {
-        let undecided = Kinship::Undecided { peers: 2 };
+        let undecided = ServerRelation::Undecided { peers: 2 };
         let cases = [
-            ("0 shop a 1=?,2=?", "1 shop b 0=a,2=?", Kinship::OneCluster),
-            ("0 shop a 1=b", "2 shop c 1=b", Kinship::OneCluster),
-            ("0 shop a 1=x,2=?", "1 shop b 0=v,?=?", Kinship::Unrelated),
-            ("0 shop a 1=?,2=?", "1 blog b 0=?,2=?", Kinship::Unrelated),
-            ("0 shop a ?=?,?=?", "0 shop b ?=?,?=?", Kinship::Unrelated),
-            ("0 shop a ", "1 shop b 0=?,2=?", Kinship::Unrelated),
+            ("0 shop a 1=?,2=?", "1 shop b 0=a,2=?", ServerRelation::OneCluster),
+            ("0 shop a 1=b", "2 shop c 1=b", ServerRelation::OneCluster),
+            ("0 shop a 1=x,2=?", "1 shop b 0=v,?=?", ServerRelation::Unrelated),
+            ("0 shop a 1=?,2=?", "1 blog b 0=?,2=?", ServerRelation::Unrelated),
+            ("0 shop a ?=?,?=?", "0 shop b ?=?,?=?", ServerRelation::Unrelated),
+            ("0 shop a ", "1 shop b 0=?,2=?", ServerRelation::Unrelated),
             ("0 shop a 1=?,2=?", "1 shop b 0=v,2=w", undecided),
             ("0 shop a ?=?,?=?", "1 shop b 0=v,2=w", undecided),
             ("0", "1 shop b 0=v,2=w", undecided),
-            ("1", "1 shop b 0=v,2=w", Kinship::Unrelated),
+            ("1", "1 shop b 0=v,2=w", ServerRelation::Unrelated),
         ];
         for (one, other, expected) in cases {
-            assert_eq!(Kinship::of(&node(one), &node(other)), expected, "from {one} to {other}");
-            assert_eq!(Kinship::of(&node(other), &node(one)), expected, "from {other} to {one}");
+            assert_eq!(ServerRelation::of(&node(one), &node(other)), expected, "from {one} to {other}");
+            assert_eq!(ServerRelation::of(&node(other), &node(one)), expected, "from {other} to {one}");
         }
     }
 }

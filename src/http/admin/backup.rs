@@ -36,7 +36,7 @@ use crate::common::{query, sse};
 pub(super) const MAX_BACKUPS: usize = 2;
 
 /// How long the newest commit may take to be published.
-const PUBLISHED: Duration = Duration::from_secs(2);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The size of one part.
 const PART: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 256 << 10 };
@@ -117,7 +117,7 @@ async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, Back
     let snapshot = node.snapshot()?;
     // The store has a commit a moment before the node publishes the parents of the incarnations that began with it.
     let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
-    if !node.views().until(PUBLISHED, includes).await {
+    if !node.views().until(PUBLISH_TIMEOUT, includes).await {
         return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
     }
     let view = node.view();

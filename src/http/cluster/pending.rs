@@ -21,7 +21,7 @@ use crate::common::view::{self, time};
 use crate::common::{params, query};
 
 /// Only the first ops, up to this limit, are read.
-const LOOKED_AT: BatchLimit = BatchLimit { ops: 10_000, bytes: 8 << 20 };
+const SCAN_LIMIT: BatchLimit = BatchLimit { ops: 10_000, bytes: 8 << 20 };
 
 /// The answer names at most this many keys.
 const MAX_KEYS: usize = 1_000;
@@ -81,7 +81,7 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
         Problem::new(Kind::UnknownPeer, detail).with("peer", peer.0)
     })?;
     let lacks = view.lacks(link);
-    let stored = state.node.disk().ops(&lacks, LOOKED_AT)?;
+    let stored = state.node.disk().ops(&lacks, SCAN_LIMIT)?;
     let mut keys: BTreeMap<Key, Dot> = BTreeMap::new();
     let mut messages = 0;
     for op in &stored {

@@ -22,10 +22,10 @@ use super::problem::{Kind, Problem};
 const SHORT_BYTES: usize = 64 << 10;
 
 /// How many answers about many keys are made at once.
-const MAKING: usize = 8;
+const MAX_RUNNING: usize = 8;
 
 /// How many more may wait for their turn, and for how long.
-const WAITING: usize = 256;
+const MAX_WAITING: usize = 256;
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Counts the large answers of a node.
@@ -39,8 +39,8 @@ pub(crate) struct AnswerMemory {
 
 impl AnswerMemory {
     pub(crate) fn new(budget: Arc<Budget>, metrics: HttpMetrics) -> Self {
-        let places = Arc::new(Semaphore::new(MAKING + WAITING));
-        Self { budget, making: Arc::new(Semaphore::new(MAKING)), places, metrics }
+        let places = Arc::new(Semaphore::new(MAX_RUNNING + MAX_WAITING));
+        Self { budget, making: Arc::new(Semaphore::new(MAX_RUNNING)), places, metrics }
     }
 
     /// Counts the memory of a body until the body is dropped.
@@ -112,7 +112,8 @@ impl AnswerMemory {
         if bytes > 0 && !self.budget.has_room_for(bytes) {
             return Err(self.full());
         }
-        let busy = || self.refusal(format!("{} requests for many keys are running or waiting", MAKING + WAITING));
+        let busy =
+            || self.refusal(format!("{} requests for many keys are running or waiting", MAX_RUNNING + MAX_WAITING));
         let place = self.places.clone().try_acquire_owned().map_err(|_| busy())?;
         match timeout(TURN_TIMEOUT, self.making.clone().acquire_owned()).await {
             Ok(Ok(turn)) => Ok([turn, place]),

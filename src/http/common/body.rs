@@ -21,9 +21,9 @@ const PART_BYTES: usize = 96;
 /// Bodies up to this size need no admission before they are read: most of such a body arrives with the head.
 const SHORT_BYTES: usize = 32 << 10;
 
-/// While bodies use more than half of their memory, at least `SLOW_BYTES` of each must arrive every `SLOW`.
-const SLOW: Duration = Duration::from_secs(2);
-const SLOW_BYTES: usize = 64 << 10;
+/// While bodies use more than half of their memory, at least `MIN_PROGRESS_BYTES` of each must arrive in this time.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+const MIN_PROGRESS_BYTES: usize = 64 << 10;
 
 impl HttpLimits {
     /// Returns the memory that the largest request takes. With a smaller budget, the node would refuse that
@@ -172,7 +172,7 @@ async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>)
     let mut rest = Vec::new();
     let mut slow = BodyProgress::new();
     loop {
-        let frame = match timeout(SLOW, frames.next()).await {
+        let frame = match timeout(PROGRESS_INTERVAL, frames.next()).await {
             Ok(Some(frame)) => frame,
             Ok(None) => break,
             Err(_) => {
@@ -219,19 +219,19 @@ impl BodyProgress {
     /// clients must not keep out others.
     fn check(&mut self, options: &HttpOptions, bytes: usize) -> Result<(), Problem> {
         self.bytes += bytes;
-        if self.since.elapsed() < SLOW {
+        if self.since.elapsed() < PROGRESS_INTERVAL {
             return Ok(());
         }
         let came = std::mem::replace(self, Self::new()).bytes;
-        if came >= SLOW_BYTES || options.bodies.is_half_free() {
+        if came >= MIN_PROGRESS_BYTES || options.bodies.is_half_free() {
             return Ok(());
         }
         options.metrics.body_refused();
         let detail = format!(
             "only {came} bytes of the body arrived in {} s, and other requests need the memory",
-            SLOW.as_secs()
+            PROGRESS_INTERVAL.as_secs()
         );
-        Err(Problem::new(Kind::BodyTooSlow, detail).with("limit", SLOW_BYTES))
+        Err(Problem::new(Kind::BodyTooSlow, detail).with("limit", MIN_PROGRESS_BYTES))
     }
 }
 

@@ -90,7 +90,7 @@ fn parse<S: JsonShape>(text: &str, shape: S, fields: &[&str], findings: &JsonFin
     let mut parser = serde_json::Deserializer::from_str(text);
     let parsed = AnyValue(shape).deserialize(&mut parser);
     let content = parsed.and_then(|content| parser.end().map(|()| content)).map_err(|error| not_json(&error, text))?;
-    findings.told(fields)?;
+    findings.check(fields)?;
     Ok(content)
 }
 
@@ -167,7 +167,7 @@ impl JsonFindings {
     }
 
     /// Returns the first violation, if any. Unknown fields go first, because a misspelt field explains a missing one.
-    fn told(&self, known: &[&str]) -> Result<(), Problem> {
+    fn check(&self, known: &[&str]) -> Result<(), Problem> {
         let unknown = self.unknown.take();
         if !unknown.is_empty() {
             let (fields, known) = (if known.len() == 1 { "field" } else { "fields" }, known.join("', '"));

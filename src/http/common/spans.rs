@@ -81,19 +81,19 @@ impl Tracing {
 }
 
 /// Puts a span around requests.
-pub(crate) fn layer<S>(tracing: Tracing) -> impl Layer<S, Service = Traced<S>> + Clone {
+pub(crate) fn layer<S>(tracing: Tracing) -> impl Layer<S, Service = TracedService<S>> + Clone {
     let tracing = Arc::new(tracing);
-    layer_fn(move |inner| Traced { inner, tracing: tracing.clone() })
+    layer_fn(move |inner| TracedService { inner, tracing: tracing.clone() })
 }
 
 /// Answers requests, with a span around those that are sampled. The others pass unchanged.
 #[derive(Clone)]
-pub(crate) struct Traced<S> {
+pub(crate) struct TracedService<S> {
     inner: S,
     tracing: Arc<Tracing>,
 }
 
-impl<S> Service<Request> for Traced<S>
+impl<S> Service<Request> for TracedService<S>
 where
     S: Service<Request, Error = Infallible>,
     S::Response: IntoResponse + 'static,

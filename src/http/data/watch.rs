@@ -44,7 +44,7 @@ use crate::common::refusals::refusals;
 use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 
 /// A watch collects changes for this long. Under load, it sends a hundred pieces a second, not one per commit.
-const GATHER: Duration = Duration::from_millis(10);
+const GATHER_TIME: Duration = Duration::from_millis(10);
 
 /// Events are sent together in pieces of about this size.
 const PIECE_BYTES: usize = 64 << 10;
@@ -145,9 +145,9 @@ async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
 async fn cursor_at(state: &DataState, position: u64) -> Result<Cursor, Problem> {
     let log = state.node.disk().log_id();
     Ok(match op_at(&state.node, position).await? {
-        Some(dot) => Cursor::Behind { position, dot, log },
+        Some(dot) => Cursor::AfterOp { position, dot, log },
         None if position == 0 => Cursor::Start,
-        None => Cursor::Here { position, process: state.process, log },
+        None => Cursor::AfterPosition { position, process: state.process, log },
     })
 }
 
@@ -157,8 +157,8 @@ async fn resumed(state: &DataState, given: Cursor) -> Result<Option<Cursor>, Pro
     let log_id = state.node.disk().log_id();
     let is_good = match given {
         Cursor::Start => has_start == 0,
-        Cursor::Behind { position, dot, log } => log == log_id && op_at(&state.node, position).await? == Some(dot),
-        Cursor::Here { position, process, log } => {
+        Cursor::AfterOp { position, dot, log } => log == log_id && op_at(&state.node, position).await? == Some(dot),
+        Cursor::AfterPosition { position, process, log } => {
             log == log_id && process == state.process && position <= state.node.view().position
         }
     };
@@ -222,7 +222,7 @@ impl WatchStream {
             self.send(self.cursor_event(), events).await?;
         }
         if end.position() >= view.position {
-            sleep_until(began + GATHER).await;
+            sleep_until(began + GATHER_TIME).await;
         }
         Ok(())
     }

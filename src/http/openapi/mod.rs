@@ -144,7 +144,7 @@ fn complete_key_route(paths: &mut Value) {
 }
 
 /// Headers that only some answers have.
-const SOMETIMES: [&str; 3] = ["Causeway-Catching-Up", "Causeway-Expires", "Idempotency-Replayed"];
+const OPTIONAL_HEADERS: [&str; 3] = ["Causeway-Catching-Up", "Causeway-Expires", "Idempotency-Replayed"];
 
 /// Adds what applies to every answer. Headers are required unless they say otherwise.
 fn complete(operation: &mut Value) {
@@ -169,7 +169,7 @@ fn complete(operation: &mut Value) {
         answer["headers"]["Cache-Control"] = no_store;
         for (name, header) in answer["headers"].as_object_mut().into_iter().flatten() {
             if header.get("required").is_none() {
-                header["required"] = (!SOMETIMES.contains(&name.as_str())).into();
+                header["required"] = (!OPTIONAL_HEADERS.contains(&name.as_str())).into();
             }
         }
     }

@@ -2,7 +2,7 @@
 //! and signs the answers.
 //!
 //! Promises: a request without a valid signature costs no more than reading its headers. A handler sees the end of a
-//! body only if it is the body that was signed. For each node and reason, refusals are logged once in [`QUIET`]. This
+//! body only if it is the body that was signed. For each node and reason, refusals are logged once in [`LOG_INTERVAL`]. This
 //! module must not know what the calls do.
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ use super::auth::{
 pub const HELLO_CALL: &str = "/replication/v1/hello";
 
 /// After a refusal is logged, the same node and reason are not logged again for this long.
-const QUIET: Duration = Duration::from_secs(600);
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// How many nodes and reasons are remembered. Strangers must not be able to use up memory or fill the log.
 const MAX_LOGGED: usize = 64;
@@ -119,7 +119,7 @@ impl PeerGuard {
         }
         let now = Instant::now();
         let mut logged = self.0.logged.lock();
-        logged.retain(|_, at| now.duration_since(*at) < QUIET);
+        logged.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
         if logged.len() >= MAX_LOGGED || logged.contains_key(&(from, why.reason())) {
             return;
         }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// An overload is over after this time without a refusal.
-const QUIET: Duration = Duration::from_secs(5);
+const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 /// The disk is almost full below the first percentage of free space, and has room again from the second on.
 const LOW_PERCENT: u64 = 10;
@@ -82,7 +82,7 @@ impl OverloadWatch {
                 *last = now;
                 None
             }
-            Some((began, before, last)) if now - *last >= QUIET => {
+            Some((began, before, last)) if now - *last >= RECOVERY_TIME => {
                 let ended = LimitChange::Ended { refused: refused - *before, seconds: (*last - *began).as_secs_f64() };
                 self.since = None;
                 Some(ended)
@@ -152,7 +152,7 @@ impl DiskReserveWatch {
                 }
                 self.refused = Some(now);
             }
-            (Ok(()), Some(last)) if now - last >= QUIET => {
+            (Ok(()), Some(last)) if now - last >= RECOVERY_TIME => {
                 self.refused = None;
                 tracing::info!("there is room for writes again");
             }
@@ -186,7 +186,7 @@ mod tests {
         let start = Instant::now();
         let mut overload = OverloadWatch::default();
         assert_eq!(overload.check(2, start), Some(LimitChange::Began));
-        let ended = overload.check(2, start + QUIET);
+        let ended = overload.check(2, start + RECOVERY_TIME);
         assert_eq!(ended, Some(LimitChange::Ended { refused: 2, seconds: 0.0 }));
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::transactions::LONGEST_WAIT;
 use crate::ServerState;
-use crate::call::{Call, Unfinished};
+use crate::call::{Call, UnfinishedCommand};
 use crate::error::{Result, error};
 use crate::numbers::{double, integer};
 use crate::reply::Reply;
@@ -88,7 +88,7 @@ pub(super) fn wait(
         blocked.waiter.set_alarm(call.keys)?;
         blocked.waiter.enter();
     }
-    call.session.unfinished = Some(Unfinished::Pop(blocked));
+    call.session.unfinished = Some(UnfinishedCommand::Pop(blocked));
     Ok(())
 }
 

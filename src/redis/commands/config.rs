@@ -18,7 +18,7 @@ const EVENTS: &str = "notify-keyspace-events";
 const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
 
 /// Those of a Redis that behaves like the node.
-const FIXED: [(&str, &str); 7] = [
+const FIXED_PARAMETERS: [(&str, &str); 7] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("databases", "16"),
@@ -44,7 +44,7 @@ fn settings(call: &Call) -> impl Iterator<Item = (&'static str, String)> {
         (SLOW_THRESHOLD, call.server.slow_log.threshold_micros.load(Relaxed).to_string()),
         ("slowlog-max-len", slow_log::MAX_ENTRIES.to_string()),
     ];
-    FIXED.into_iter().map(|(name, value)| (name, value.to_owned())).chain(others)
+    FIXED_PARAMETERS.into_iter().map(|(name, value)| (name, value.to_owned())).chain(others)
 }
 
 fn get(call: &Call) -> Reply {

@@ -8,7 +8,7 @@ use causeway_protocol::types::{Cause, CollectionType, Element, End, KeyspaceErro
 use itertools::Itertools;
 
 use super::blocking::{self, take_first};
-use crate::call::{Call, Unfinished};
+use crate::call::{Call, UnfinishedCommand};
 use crate::element_list::{Columns, ElementList, Grouping};
 use crate::error::{Result, SYNTAX};
 use crate::reply::Reply;
@@ -176,7 +176,7 @@ impl RangeRemoval<'_> {
             call.keys.remove_element_for(self.cause, key, self.kind, name)?;
         }
         let removed = earlier + batch.names.len() as u64;
-        call.session.unfinished = (!batch.is_last).then_some(Unfinished::Removal(spans, removed));
+        call.session.unfinished = (!batch.is_last).then_some(UnfinishedCommand::Removal(spans, removed));
         Ok(removed)
     }
 
@@ -211,7 +211,7 @@ impl RangeRemoval<'_> {
 }
 
 fn take_progress(call: &mut Call) -> Option<(Arc<[Span]>, u64)> {
-    if let Unfinished::Removal(spans, removed) = call.session.unfinished.take()? {
+    if let UnfinishedCommand::Removal(spans, removed) = call.session.unfinished.take()? {
         Some((spans, removed))
     } else {
         None

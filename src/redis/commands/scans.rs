@@ -9,7 +9,7 @@ use causeway_storage::{Snapshot, StoredKeys};
 use itertools::Itertools;
 
 use super::keys::type_name;
-use crate::call::{Call, Unfinished};
+use crate::call::{Call, UnfinishedCommand};
 use crate::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
 use crate::error::{CommandError, Result, SYNTAX, error};
 use crate::glob::Glob;
@@ -206,7 +206,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     if database.is_none() {
         (0..DATABASES.len()).try_for_each(|database| call.turn.enter(database))?;
     }
-    let after = if let Some(Unfinished::Flush(key)) = call.session.unfinished.take() { Some(key) } else { None };
+    let after = if let Some(UnfinishedCommand::Flush(key)) = call.session.unfinished.take() { Some(key) } else { None };
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
@@ -218,7 +218,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
         op_bytes += KEY_OVERHEAD_BYTES + key.len();
         let is_full = call.keys.is_full() || op_bytes > call.server.options.limits.part_bytes();
         if call.transaction.is_none() && (is_full || walk.read_bytes > MAX_READ_BYTES) {
-            call.session.unfinished = Some(Unfinished::Flush(key));
+            call.session.unfinished = Some(UnfinishedCommand::Flush(key));
             break;
         }
     }

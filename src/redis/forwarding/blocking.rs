@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::ServerState;
 use crate::batch::{BatchResult, bug};
-use crate::call::Unfinished;
+use crate::call::UnfinishedCommand;
 use crate::commands::BlockedPop;
 use crate::error::{CommandError, Result};
 
@@ -86,7 +86,7 @@ pub(super) fn after_attempt(server: &ServerState, result: &mut BatchResult, awai
         Ok(pop) => {
             // This also wakes it if it has the turn, because an element may have arrived since the attempt.
             pop.waiter.set_fetching(false);
-            result.session.unfinished = Some(Unfinished::Pop(pop));
+            result.session.unfinished = Some(UnfinishedCommand::Pop(pop));
         }
         Err(refusal) => {
             result.replies.push_error(&refusal);

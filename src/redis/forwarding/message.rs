@@ -17,18 +17,18 @@ use crate::reply::Resp;
 use crate::{ServerState, commands, scripts};
 
 /// How a command names a script.
-pub(super) enum ScriptMention<'a> {
+pub(super) enum ScriptReference<'a> {
     Evaluated(&'a [u8]),
     Loaded(&'a [u8]),
     Sha(&'a [u8]),
 }
 
-pub(super) fn script_of(command: &Invocation) -> Option<ScriptMention<'_>> {
+pub(super) fn script_of(command: &Invocation) -> Option<ScriptReference<'_>> {
     let mut args = command.raw.words().skip(1);
     match command.spec.name {
-        "eval" | "eval_ro" => args.next().map(ScriptMention::Evaluated),
-        "evalsha" | "evalsha_ro" => args.next().map(ScriptMention::Sha),
-        "script" if args.next()?.eq_ignore_ascii_case(b"load") => args.next().map(ScriptMention::Loaded),
+        "eval" | "eval_ro" => args.next().map(ScriptReference::Evaluated),
+        "evalsha" | "evalsha_ro" => args.next().map(ScriptReference::Sha),
+        "script" if args.next()?.eq_ignore_ascii_case(b"load") => args.next().map(ScriptReference::Loaded),
         _ => None,
     }
 }
@@ -47,23 +47,23 @@ impl<'a> OutgoingSteps<'a> {
         let mut outgoing = Self { server, steps, session, without_script: BTreeSet::new() };
         for (number, command) in steps.iter().flat_map(Step::commands).enumerate() {
             match outgoing.allowed_script(command) {
-                Some(ScriptMention::Evaluated(source)) => scripts::learn(server, source, false).await,
-                Some(ScriptMention::Loaded(source)) => scripts::learn(server, source, true).await,
-                Some(ScriptMention::Sha(_)) if outgoing.lacks_script(command) => {
+                Some(ScriptReference::Evaluated(source)) => scripts::learn(server, source, false).await,
+                Some(ScriptReference::Loaded(source)) => scripts::learn(server, source, true).await,
+                Some(ScriptReference::Sha(_)) if outgoing.lacks_script(command) => {
                     _ = outgoing.without_script.insert(number)
                 }
-                Some(ScriptMention::Sha(_)) | None => {}
+                Some(ScriptReference::Sha(_)) | None => {}
             }
         }
         outgoing
     }
 
-    fn allowed_script<'c>(&self, command: &'c Invocation) -> Option<ScriptMention<'c>> {
+    fn allowed_script<'c>(&self, command: &'c Invocation) -> Option<ScriptReference<'c>> {
         script_of(command).filter(|_| self.session.has(Scope::Read) || self.session.has(Scope::Write))
     }
 
     fn lacks_script(&self, command: &Invocation) -> bool {
-        let Some(ScriptMention::Sha(sha)) = self.allowed_script(command) else { return false };
+        let Some(ScriptReference::Sha(sha)) = self.allowed_script(command) else { return false };
         self.server.scripts.cache.find(sha).is_none()
     }
 

@@ -10,8 +10,8 @@
 //! - This node has room for the replies before it sends a batch. The primary never waits for such room.
 
 mod blocking;
+mod cancellation;
 mod message;
-mod patience;
 mod primary;
 
 use std::io;
@@ -27,11 +27,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::task::coop::unconstrained;
 
+use self::cancellation::WriteCancellation;
 use self::message::OutgoingSteps;
-use self::patience::WritePatience;
 use super::ServerState;
 use super::batch::BatchResult;
-use super::call::{ClientSession, Unfinished};
+use super::call::{ClientSession, UnfinishedCommand};
 use super::commands::CommandSpec;
 use super::error::{CommandError, refusal};
 use super::executor::{Outcome, Submission};
@@ -115,7 +115,7 @@ pub(super) fn split(server: &ServerState, steps: &[Step], batch: Range<usize>, s
     }
 }
 
-/// Runs at least the first step at the primary, unless it blocks or its [`patience`] ends.
+/// Runs at least the first step at the primary, unless it blocks or is cancelled ([`cancellation`]).
 pub(super) async fn execute(
     server: &Arc<ServerState>,
     steps: &[Step],
@@ -127,7 +127,7 @@ pub(super) async fn execute(
     if let Some(error) = standing_refusal.clone().or_else(|| changes_connection(&steps[0])) {
         return Ok(refuse(forwarding, error));
     }
-    if let Some(Unfinished::Pop(pop)) = &session.unfinished
+    if let Some(UnfinishedCommand::Pop(pop)) = &session.unfinished
         && !blocking::may_fetch(server, pop).await
     {
         return Ok(Outcome::Done(BatchResult::empty(session.clone())));
@@ -139,21 +139,21 @@ pub(super) async fn execute(
     let mut lacking_scripts = Vec::new();
     let mut was_declined = false;
     let outgoing = OutgoingSteps::new(server, steps, session).await;
-    let mut patience = WritePatience::new(&steps[0], session);
-    while !patience.has_given_up(socket) {
-        let write = match open(server, &patience, was_declined, socket, closing.as_mut()).await? {
+    let mut cancellation = WriteCancellation::new(&steps[0], session);
+    while !cancellation.has_given_up(socket) {
+        let write = match open(server, &cancellation, was_declined, socket, closing.as_mut()).await? {
             Ok(write) => write,
             Err(outcome) => return Ok(outcome),
         };
         let mut batch = ForwardedBatch { reply_bytes, trace: *trace, ..outgoing.encode(&lacking_scripts) };
         batch.is_alone = is_alone || batch.size() > MAX_SHARING_BYTES;
         let ran = if write.is_forwarded() { &forwarding.forwarded } else { &forwarding.ran_here };
-        let outcome = write.run(batch, patience.until_given_up(socket)).await;
+        let outcome = write.run(batch, cancellation.until_given_up(socket)).await;
         was_declined = outcome == BatchOutcome::Declined;
         match outcome {
             BatchOutcome::Ran(replies) => {
                 ran.inc();
-                let result = result(server, session, replies, &patience);
+                let result = result(server, session, replies, &cancellation);
                 return Ok(Outcome::Done(BatchResult { reply_memory, ..result }));
             }
             BatchOutcome::InDoubt => {
@@ -174,7 +174,7 @@ pub(super) async fn execute(
                 reply_memory = tokio::select! {
                     biased;
                     memory = &mut room => memory,
-                    () = patience.listen(socket) => socket.beside(room).await?,
+                    () = cancellation.listen(socket) => socket.beside(room).await?,
                 };
             }
         }
@@ -185,7 +185,7 @@ pub(super) async fn execute(
 /// Waits for a primary. The inner error is the outcome of a write that gets none.
 async fn open<'a>(
     server: &'a ServerState,
-    patience: &WritePatience<'_>,
+    cancellation: &WriteCancellation<'_>,
     was_declined: bool,
     socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
     closing: Pin<&mut impl Future<Output = ()>>,
@@ -195,7 +195,7 @@ async fn open<'a>(
     let at_once = if was_declined { None } else { unconstrained(&mut opening).now_or_never() };
     let opened = match at_once {
         Some(opened) => Ok(opened),
-        None => patience.wait_for(opening, socket, closing).await?,
+        None => cancellation.wait_for(opening, socket, closing).await?,
     };
     Ok(match opened {
         Ok(Ok(write)) => Ok(write),
@@ -222,10 +222,10 @@ fn result(
     server: &ServerState,
     before: &ClientSession,
     replies: BatchReplies,
-    patience: &WritePatience<'_>,
+    cancellation: &WriteCancellation<'_>,
 ) -> BatchResult {
     let BatchReplies { finished, bytes, errors, dot, database, watches, mut awaited } = replies;
-    if let (0, Some(awaited), Some(left)) = (finished, &mut awaited, patience.time_left()) {
+    if let (0, Some(awaited), Some(left)) = (finished, &mut awaited, cancellation.time_left()) {
         // The wait for the primary counts towards the timeout.
         awaited.timeout_ms = left.as_micros().div_ceil(1_000) as u64;
     }

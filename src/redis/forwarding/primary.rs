@@ -9,9 +9,9 @@ use causeway_node::BatchRunner;
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
 
 use super::blocking::awaited_keys;
-use super::message::{self, ScriptMention, script_of};
+use super::message::{self, ScriptReference, script_of};
 use crate::batch::BatchResult;
-use crate::call::Unfinished;
+use crate::call::UnfinishedCommand;
 use crate::error::{CommandError, ErrorScope, Need};
 use crate::executor::{Executor, OrderedTerms, Outcome};
 use crate::memory::ALLOWANCE_BYTES;
@@ -54,7 +54,7 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch) -> BatchOutcome {
 fn lacking_scripts(server: &ServerState, steps: &[Step]) -> Vec<ByteVec> {
     let mut lacking = BTreeSet::new();
     for mention in steps.iter().flat_map(Step::commands).filter_map(script_of) {
-        if let ScriptMention::Sha(sha @ [_, ..]) = mention
+        if let ScriptReference::Sha(sha @ [_, ..]) = mention
             && server.scripts.cache.find(sha).is_none()
         {
             lacking.insert(sha);
@@ -74,8 +74,8 @@ async fn run_steps(
         let reply_bytes = terms.reply_bytes.saturating_sub(total.replies.bytes.len());
         let is_enough = reply_bytes < ALLOWANCE_BYTES || (!terms.is_alone && began.elapsed() > TIME_SLICE);
         let is_half_done = match total.session.unfinished {
-            Some(Unfinished::Pop(_)) => break,
-            Some(Unfinished::Flush(_) | Unfinished::Removal(..) | Unfinished::Part(_)) => true,
+            Some(UnfinishedCommand::Pop(_)) => break,
+            Some(UnfinishedCommand::Flush(_) | UnfinishedCommand::Removal(..) | UnfinishedCommand::Part(_)) => true,
             None if is_enough && total.finished > 0 => break,
             None => false,
         };
@@ -116,6 +116,10 @@ fn replies_of(BatchResult { finished, replies, session, dot, .. }: BatchResult) 
         dot,
         database: session.database as u8,
         watches: session.watched.is_some(),
-        awaited: if let Some(Unfinished::Pop(pop)) = &session.unfinished { Some(awaited_keys(pop)) } else { None },
+        awaited: if let Some(UnfinishedCommand::Pop(pop)) = &session.unfinished {
+            Some(awaited_keys(pop))
+        } else {
+            None
+        },
     }
 }

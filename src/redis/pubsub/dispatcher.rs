@@ -19,7 +19,7 @@ const RUN_BYTES: usize = 64 << 10;
 pub(super) enum Job {
     /// With their lease in the broker's queue.
     Deliver(Vec<Message>, Lease),
-    Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, NoRoom>>),
+    Change(SubscriptionChange, oneshot::Sender<Result<ChangeOutcome, SubscriptionLimit>>),
     /// Is dropped when all earlier jobs are done.
     Mark(oneshot::Sender<()>),
     /// Ends the subscriptions of the connection with this id.
@@ -44,7 +44,7 @@ pub(super) struct ChangeOutcome {
 }
 
 /// Subscriptions may take so many bytes.
-pub(super) struct NoRoom(pub(super) usize);
+pub(super) struct SubscriptionLimit(pub(super) usize);
 
 pub(super) struct Dispatcher {
     shared: Arc<BrokerState>,
@@ -126,12 +126,12 @@ impl Dispatcher {
         }
     }
 
-    fn change(&self, change: SubscriptionChange) -> Result<ChangeOutcome, NoRoom> {
+    fn change(&self, change: SubscriptionChange) -> Result<ChangeOutcome, SubscriptionLimit> {
         let (SubscriptionChange { mailbox, topic, subscribes, names }, limit) = (change, self.unread.limit() / 2);
         self.change_registry(|registry| {
             let names = if names.is_empty() { registry.names_of(mailbox.id, topic) } else { names };
             if subscribes && registry.bytes + names.iter().map(|name| Registry::bytes_of(name)).sum::<usize>() > limit {
-                return Err(NoRoom(limit));
+                return Err(SubscriptionLimit(limit));
             }
             let step = |name| {
                 if subscribes {

@@ -7,7 +7,7 @@ use causeway_net::security::auth::Grant;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
-use super::dispatcher::{ChangeOutcome, Job, NoRoom, SubscriptionChange};
+use super::dispatcher::{ChangeOutcome, Job, SubscriptionChange, SubscriptionLimit};
 use super::mailbox::Mailbox;
 use super::registry::Topic;
 use crate::ServerState;
@@ -44,7 +44,7 @@ impl<'a> Subscriber<'a> {
         let mut replies = ReplyBuffer::new();
         let ChangeOutcome { steps, last_run } = match outcome.await.map_err(io::Error::other)? {
             Ok(outcome) => outcome,
-            Err(NoRoom(limit)) => {
+            Err(SubscriptionLimit(limit)) => {
                 let message = format!("over the limit of {limit} bytes of subscriptions (CAUSEWAY_MAX_PUBSUB_BYTES)");
                 replies.push_error(&command.blame(refusal("OOM", message).by_limit("CAUSEWAY_MAX_PUBSUB_BYTES")));
                 return Ok(replies);

@@ -9,7 +9,7 @@ use super::run::past_limit;
 use crate::ServerState;
 use crate::call::Call;
 use crate::error::{Need, Result, over_limit};
-use crate::limits::FIXED;
+use crate::limits::NO_SETTING;
 use crate::turn::TurnPermits;
 
 /// A longer script needs a long turn to be compiled.
@@ -20,7 +20,7 @@ const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
 /// Returns the script with this text. The cache keeps it while it has room.
 pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     if source.len() > MAX_SOURCE_BYTES {
-        return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", FIXED));
+        return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", NO_SETTING));
     }
     let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
     if let Some(script) = cache.find(&sha) {

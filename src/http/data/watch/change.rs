@@ -199,7 +199,7 @@ impl LoggedChange {
 
     /// Returns the cursor of a client that has this change.
     pub(super) fn cursor(&self) -> Cursor {
-        Cursor::Behind { position: self.position, dot: self.op.dot, log: self.log }
+        Cursor::AfterOp { position: self.position, dot: self.op.dot, log: self.log }
     }
 
     /// Whether the event for a watch needs [`Self::event_with`].

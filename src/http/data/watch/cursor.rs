@@ -25,9 +25,9 @@ pub(super) enum Cursor {
     /// Before the first op of any log.
     Start,
     /// After this op of this log.
-    Behind { position: u64, dot: Dot, log: LogId },
+    AfterOp { position: u64, dot: Dot, log: LogId },
     /// After a position of this log without an op, in this process of the node.
-    Here { position: u64, process: ProcessId, log: LogId },
+    AfterPosition { position: u64, process: ProcessId, log: LogId },
 }
 
 /// Identifies one process of a node.
@@ -61,7 +61,7 @@ impl Cursor {
     pub(super) fn position(self) -> u64 {
         match self {
             Self::Start => 0,
-            Self::Behind { position, .. } | Self::Here { position, .. } => position,
+            Self::AfterOp { position, .. } | Self::AfterPosition { position, .. } => position,
         }
     }
 }
@@ -74,8 +74,8 @@ impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Start => f.write_str("0"),
-            Self::Behind { position, dot, log } => write!(f, "{position}-{dot}-{log}"),
-            Self::Here { position, process, log } => write!(f, "{position}-{:016x}-{log}", process.0),
+            Self::AfterOp { position, dot, log } => write!(f, "{position}-{dot}-{log}"),
+            Self::AfterPosition { position, process, log } => write!(f, "{position}-{:016x}-{log}", process.0),
         }
     }
 }
@@ -90,9 +90,9 @@ impl FromStr for Cursor {
             let position = position.parse().ok().filter(|position| *position > 0)?;
             let log = LogId(u64::from_str_radix(log, 16).ok()?);
             if let Ok(process) = u64::from_str_radix(there, 16) {
-                return Some(Self::Here { position, process: ProcessId(process), log });
+                return Some(Self::AfterPosition { position, process: ProcessId(process), log });
             }
-            Some(Self::Behind { position, dot: there.parse().ok()?, log })
+            Some(Self::AfterOp { position, dot: there.parse().ok()?, log })
         };
         let cursor = if text == "0" { Some(Self::Start) } else { parse() };
         // Only the spelling that this node writes is valid.

@@ -138,7 +138,7 @@ async fn read_alone(
             return Ok(None);
         }
         let log = node.disk().log_id();
-        let end = Cursor::Behind { position: last.position, dot: last.dot, log };
+        let end = Cursor::AfterOp { position: last.position, dot: last.dot, log };
         // An op's bytes contain its keys unchanged.
         let prefix = memmem::Finder::new(prefix.as_bytes());
         let concerned = ops.iter().filter(|op| prefix.find(&op.bytes).is_some());

@@ -10,7 +10,7 @@ use causeway_protocol::types::key_name::name_of;
 use causeway_protocol::types::{ConsumerGroup, DataType, DeliveryLimits, End, GroupName, PendingEntry, StreamId};
 
 use super::{exists, group_of_key, no_group, parse_id, part_records, take_count};
-use crate::call::{Call, Unfinished};
+use crate::call::{Call, UnfinishedCommand};
 use crate::commands::blocking::{self, BlockedPop};
 use crate::element_list::{Columns, ElementList};
 use crate::error::{Result, SYNTAX, coded, error};
@@ -123,7 +123,7 @@ pub(in crate::commands) fn xread(call: &mut Call) -> Result<Reply> {
     }
     if let Some(timeout) = read.timeout.filter(|_| found.streams.is_empty()) {
         let blocked = read.blocked.map_or_else(|| BlockedPop::of_reader(call.server, &read.keys, ids, timeout), Ok)?;
-        call.session.unfinished = Some(Unfinished::Pop(blocked));
+        call.session.unfinished = Some(UnfinishedCommand::Pop(blocked));
     }
     Ok(found.into_reply(call.session.resp))
 }
@@ -165,7 +165,7 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
         // The next waiter need not wait for the disk.
         waiter.inspect(|waiter| waiter.leave());
     } else if may_have_more {
-        call.session.unfinished = Some(Unfinished::Part(0));
+        call.session.unfinished = Some(UnfinishedCommand::Part(0));
     } else if let Some(timeout) = read.timeout {
         blocking::wait(call, read.blocked, &read.keys, awaited, timeout)?;
     }

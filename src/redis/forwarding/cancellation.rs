@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::batch::BatchResult;
-use crate::call::{ClientSession, Unfinished};
+use crate::call::{ClientSession, UnfinishedCommand};
 use crate::executor::Outcome;
 use crate::pipeline::Step;
 use crate::reply::Reply;
@@ -26,7 +26,7 @@ use crate::socket::Socket;
 /// A client that is silent for so long waits for its reply.
 const SILENCE: Duration = Duration::from_millis(100);
 
-pub(super) struct WritePatience<'a> {
+pub(super) struct WriteCancellation<'a> {
     session: &'a ClientSession,
     began: Instant,
     /// Set if the first step is a blocking command.
@@ -34,15 +34,15 @@ pub(super) struct WritePatience<'a> {
     awaits_reply: bool,
 }
 
-impl<'a> WritePatience<'a> {
+impl<'a> WriteCancellation<'a> {
     pub(super) fn new(first: &Step, session: &'a ClientSession) -> Self {
         let began = Instant::now();
         let deadline = match (&session.unfinished, first) {
-            (Some(Unfinished::Pop(pop)), _) => Some(pop.deadline),
+            (Some(UnfinishedCommand::Pop(pop)), _) => Some(pop.deadline),
             (_, Step::Command(command)) => command.spec.timeout(command.raw.words()).map(|timeout| began + timeout),
             _ => None,
         };
-        Self { session, began, deadline, awaits_reply: matches!(session.unfinished, Some(Unfinished::Pop(_))) }
+        Self { session, began, deadline, awaits_reply: matches!(session.unfinished, Some(UnfinishedCommand::Pop(_))) }
     }
 
     /// Returns what is left of the first step's timeout.
