@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 pub(super) const FAILED_PUSH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most spans for failed attempts to one peer in any minute, including the first after a success.
-pub(super) const MAX_FAILED_PUSHES_A_MINUTE: usize = 12;
+pub const MAX_FAILED_PUSHES_A_MINUTE: usize = 12;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -10,7 +10,7 @@
 //! - `apply`, on every other node: from the op's arrival to its visibility there.
 //! - `push nodeN`: one attempt. A batch is one span in the trace of its first recorded write, with links to the others.
 //!   Attempts that delivered recorded writes are all exported. Of the failed ones, the first after a success is
-//!   exported, then one every [`attempts::FAILED_PUSH_INTERVAL`], at most [`attempts::MAX_FAILED_PUSHES_A_MINUTE`].
+//!   exported, then one every [`attempts::FAILED_PUSH_INTERVAL`], at most [`MAX_FAILED_PUSHES_A_MINUTE`].
 //!
 //! All are children of the write's own span, not of each other: a span is exported when it ends, and a span whose
 //! parent is never exported looks broken.
@@ -33,6 +33,7 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use attempts::MAX_FAILED_PUSHES_A_MINUTE;
 use causeway_node::{NodeHandle, Observer};
 use causeway_protocol::causality::NodeId;
 pub use environment::TraceOptions;

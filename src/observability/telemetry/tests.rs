@@ -16,7 +16,7 @@ use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::trace::SpanData;
 use tracing::subscriber::{DefaultGuard, set_default};
 
-use super::attempts::{FAILED_PUSH_INTERVAL, FailedAttempts, MAX_FAILED_PUSHES_A_MINUTE};
+use super::attempts::{FAILED_PUSH_INTERVAL, FailedAttempts};
 use super::*;
 
 /// A collector in memory. Exports wait while it is closed.
