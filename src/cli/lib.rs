@@ -7,7 +7,6 @@
 mod add;
 mod backup;
 mod client;
-mod cluster;
 mod completions;
 pub mod config;
 mod copy;

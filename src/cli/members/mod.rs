@@ -4,9 +4,9 @@ mod view;
 
 use causeway_client::RawRequest;
 use clap::Args;
+use view::MembersAnswer;
 
 use super::client::NodeClient;
-use super::cluster::ClusterAnswer;
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, counted};
@@ -23,7 +23,7 @@ pub struct MembersArgs {
 
 pub(super) async fn run(members: &MembersArgs) -> Result<(), CliError> {
     let client = NodeClient::new(&members.nodes)?;
-    let cluster: ClusterAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
+    let cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
     let disagreements = cluster.disagreements();
     match members.json {
         true => output::line(cluster.report(&disagreements))?,

@@ -2,23 +2,60 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::cluster::{ClusterAnswer, ClusterNode};
 use crate::output::{BAD, Cell, Table, shown};
 use crate::status::age;
 
-impl ClusterNode {
+/// The parts of the answer that are about members.
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct MembersAnswer {
+    node: u32,
+    cluster: String,
+    at: String,
+    nodes: Vec<MemberNode>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct MemberNode {
+    node: Option<u32>,
+    address: Option<String>,
+    age_ms: Option<u64>,
+    facts: Option<MemberReport>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct MemberReport {
+    version: String,
+    /// `None` if the node has an older version, which does not report this.
+    #[serde(default)]
+    removed: Option<BTreeSet<u32>>,
+    #[serde(default)]
+    unknown_members: Option<Vec<UnlistedMember>>,
+    #[serde(default)]
+    draining: Option<bool>,
+    links: Vec<MemberLink>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct UnlistedMember {
+    node: u32,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct MemberLink {
+    to: Option<u32>,
+    address: String,
+}
+
+impl MemberNode {
     /// Returns the node's list: itself and its peers. A peer whose id is unknown appears by its address. Returns `None`
     /// if the node has never reported its list.
     fn list(&self) -> Option<Vec<String>> {
         let facts = self.facts.as_ref()?;
         let named: BTreeSet<u32> = self.node.into_iter().chain(facts.links.iter().filter_map(|link| link.to)).collect();
-        let unnamed = facts
-            .links
-            .iter()
-            .filter(|link| link.to.is_none())
-            .map(|link| shown(link.address.as_deref().unwrap_or("?")));
+        let unnamed = facts.links.iter().filter(|link| link.to.is_none()).map(|link| shown(&link.address));
         Some(named.iter().map(u32::to_string).chain(unnamed).collect())
     }
 
@@ -41,26 +78,20 @@ impl ClusterNode {
     }
 }
 
-impl ClusterAnswer {
+impl MembersAnswer {
     /// Returns one row for each node in the list of the asked node, then one for each node that only others know.
-    fn rows(&self) -> Vec<ClusterNode> {
+    fn rows(&self) -> Vec<MemberNode> {
         let mut rows = self.nodes.clone();
         let mut others: BTreeMap<u32, Option<String>> = BTreeMap::new();
         for facts in self.nodes.iter().filter_map(|node| node.facts.as_ref()) {
-            others.extend(facts.links.iter().filter_map(|link| Some((link.to?, link.address.clone()))));
+            others.extend(facts.links.iter().filter_map(|link| Some((link.to?, Some(link.address.clone())))));
             for unknown in facts.unknown_members.iter().flatten() {
                 others.entry(unknown.node).or_default();
             }
         }
         let known: BTreeSet<u32> = self.nodes.iter().filter_map(|node| node.node).collect();
         let others = others.into_iter().filter(|(id, _)| !known.contains(id));
-        rows.extend(others.map(|(id, address)| ClusterNode {
-            node: Some(id),
-            address,
-            is_self: false,
-            age_ms: None,
-            facts: None,
-        }));
+        rows.extend(others.map(|(id, address)| MemberNode { node: Some(id), address, age_ms: None, facts: None }));
         rows
     }
 
@@ -68,10 +99,10 @@ impl ClusterAnswer {
     pub(super) fn disagreements(&self) -> Vec<String> {
         let rows = self.rows();
         let ids: BTreeSet<u32> = rows.iter().filter_map(|row| row.node).collect();
-        let removed: BTreeSet<u32> = rows.iter().filter_map(ClusterNode::removed).flatten().copied().collect();
+        let removed: BTreeSet<u32> = rows.iter().filter_map(MemberNode::removed).flatten().copied().collect();
         let mut found = Vec::new();
         for id in ids.union(&removed) {
-            let by = |names: &dyn Fn(&ClusterNode) -> bool| {
+            let by = |names: &dyn Fn(&MemberNode) -> bool| {
                 let told = rows.iter().filter(|row| row.facts.is_some() && names(row));
                 told.filter_map(|row| row.node).collect::<Vec<u32>>()
             };
@@ -96,7 +127,7 @@ impl ClusterAnswer {
 
     /// Returns the nodes in the asked node's list from which it has no report, by id or else by address.
     pub(super) fn never_answered(&self) -> Vec<String> {
-        let name = |node: &ClusterNode| match node.node {
+        let name = |node: &MemberNode| match node.node {
             Some(id) => format!("node {id}"),
             None => shown(node.address.as_deref().unwrap_or("?")),
         };
@@ -178,14 +209,10 @@ mod tests {
     use super::*;
 
     fn node(id: u32, peers: &[u32], removed: &[u32], unknown: &[u32]) -> Value {
-        let links = peers.iter().map(
-            |to| json!({"to": to, "address": format!("http://node{to}:7000"), "ops_to_ship": 0, "bytes_to_ship": 0}),
-        );
+        let links = peers.iter().map(|to| json!({"to": to, "address": format!("http://node{to}:7000")}));
         let heard = |id: &u32| json!({"node": id, "heard": "2026-11-24T14:10:00.000Z"});
         json!({
-            "node": id, "address": (id != 0).then(|| format!("http://node{id}:7000")), "self": id == 0, "age_ms": 20,
-            "facts": {
-                "keys": 0, "conflicts": 0, "disk_bytes": 0, "read_only": false, "waiting_requests": 0, "delivery_buffer": 0,
+            "node": id, "address": (id != 0).then(|| format!("http://node{id}:7000")), "age_ms": 20, "facts": {
                 "version": "0.1.0", "removed": removed, "draining": id == 1,
                 "unknown_members": unknown.iter().map(heard).collect::<Vec<_>>(),
                 "links": links.collect::<Vec<_>>(),
@@ -193,7 +220,7 @@ mod tests {
         })
     }
 
-    fn cluster(nodes: &[Value]) -> ClusterAnswer {
+    fn cluster(nodes: &[Value]) -> MembersAnswer {
         let cluster = json!({"node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "nodes": nodes});
         serde_json::from_value(cluster).unwrap()
     }

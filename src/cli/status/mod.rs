@@ -6,10 +6,10 @@ mod view;
 use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
 use clock::StatusClock;
+use view::StatusAnswer;
 pub(super) use view::age;
 
 use super::client::{EVENTS, NodeClient, parse};
-use super::cluster::ClusterAnswer;
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, BAD};
@@ -36,7 +36,7 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
         return watch(status, &client).await;
     }
     let answer = client.ask(&RawRequest::get("/cluster")).await?;
-    let cluster: ClusterAnswer = parse(&answer)?;
+    let cluster: StatusAnswer = parse(&answer)?;
     match status.json {
         true => output::raw_line(answer.body()),
         false => output::line(report(&client.only(&answer.node), &cluster).await),
@@ -44,7 +44,7 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
 }
 
 /// Returns the tables, and a warning if the clock of the asked node is wrong.
-async fn report(client: &NodeClient, cluster: &ClusterAnswer) -> String {
+async fn report(client: &NodeClient, cluster: &StatusAnswer) -> String {
     // An older node does not report its clock.
     let clock: Option<StatusClock> = client.fetch(&RawRequest::get("/status")).await.ok();
     match clock.and_then(|clock| clock.warning()) {
@@ -76,7 +76,7 @@ async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse)
             output::line(event.data)?;
             continue;
         }
-        let cluster: ClusterAnswer = serde_json::from_str(&event.data).map_err(CliError::bad_json)?;
+        let cluster: StatusAnswer = serde_json::from_str(&event.data).map_err(CliError::bad_json)?;
         let report = report(client, &cluster).await;
         if output::is_terminal() {
             output::bytes(CLEAR)?;

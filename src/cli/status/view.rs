@@ -5,13 +5,64 @@ mod ordering;
 use std::fmt;
 use std::time::Duration;
 
-use crate::cluster::{ClusterAnswer, ClusterNode, DamageFacts, LinkFacts, NodeFacts, TransferFacts};
+use ordering::StatusOrdered;
+use serde::Deserialize;
+
 use crate::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
 
 /// A report of this age is out of date: if the node could be reached, there would be a newer one.
 const OLD_MS: u64 = 5_000;
 
-impl DamageFacts {
+/// The parts of the answer that are shown.
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct StatusAnswer {
+    node: u32,
+    cluster: String,
+    at: String,
+    nodes: Vec<StatusNode>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct StatusNode {
+    node: Option<u32>,
+    address: Option<String>,
+    #[serde(rename = "self")]
+    is_self: bool,
+    age_ms: Option<u64>,
+    facts: Option<StatusReport>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct StatusReport {
+    version: String,
+    keys: u64,
+    conflicts: u64,
+    disk_bytes: u64,
+    read_only: bool,
+    // Older versions do not report `twins`, `draining`, `damage`, `primary` and `ordered`.
+    #[serde(default)]
+    twins: Vec<u32>,
+    #[serde(default)]
+    draining: Option<bool>,
+    #[serde(default)]
+    damage: Option<StatusDamage>,
+    primary: Option<u32>,
+    #[serde(default)]
+    ordered: StatusOrdered,
+    waiting_requests: u64,
+    delivery_buffer: u64,
+    catching_up: Option<StatusTransfer>,
+    links: Vec<StatusLink>,
+}
+
+/// Where a node has records that can't be read any more: in its keys or in its log.
+#[derive(Clone, Debug, Deserialize)]
+struct StatusDamage {
+    keys: bool,
+    log: bool,
+}
+
+impl StatusDamage {
     /// Returns what the damage means for users.
     fn shown(&self) -> String {
         let keys = self.keys.then_some("reads of some keys fail until a peer's whole state has taken their place");
@@ -20,7 +71,16 @@ impl DamageFacts {
     }
 }
 
-impl TransferFacts {
+/// A state transfer between two nodes.
+#[derive(Clone, Debug, Deserialize)]
+struct StatusTransfer {
+    peer: u32,
+    keys: u64,
+    all_keys: u64,
+    left_seconds: Option<f64>,
+}
+
+impl StatusTransfer {
     /// Returns the progress of the state transfer.
     fn shown(&self) -> String {
         // `all_keys` is only an estimate.
@@ -30,14 +90,34 @@ impl TransferFacts {
     }
 }
 
-impl fmt::Display for ClusterAnswer {
+#[derive(Clone, Debug, Deserialize)]
+struct StatusLink {
+    to: Option<u32>,
+    address: Option<String>,
+    away_since: Option<String>,
+    why: Option<String>,
+    heard: Option<String>,
+    ops_to_ship: u64,
+    bytes_to_ship: u64,
+    oldest_waiting: Option<String>,
+    state_transfer: Option<StatusTransfer>,
+    latency_ms: Option<StatusLatency>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct StatusLatency {
+    p50: f64,
+    p99: f64,
+}
+
+impl fmt::Display for StatusAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "cluster '{}' as node {} knows it, {}\n", shown(&self.cluster), self.node, self.at)?;
         write!(f, "{}\n\n{}", self.nodes(), self.links())?;
         if let lines @ [_, ..] = &self.ordering()[..] {
             write!(f, "\n\n{}", lines.join("\n"))?;
         }
-        let damage = |node: &ClusterNode| Some((name(node.node), node.facts.as_ref()?.damage.as_ref()?.shown()));
+        let damage = |node: &StatusNode| Some((name(node.node), node.facts.as_ref()?.damage.as_ref()?.shown()));
         for (number, (node, damage)) in self.nodes.iter().filter_map(damage).enumerate() {
             let apart = if number == 0 { "\n\n" } else { "\n" };
             write!(f, "{apart}{BAD}node {node} is DAMAGED: {damage}{BAD:#}")?;
@@ -46,12 +126,12 @@ impl fmt::Display for ClusterAnswer {
     }
 }
 
-impl ClusterAnswer {
+impl StatusAnswer {
     fn nodes(&self) -> Table {
         let head = ["NODE", "STATE", "VERSION", "KEYS", "CONFLICTS", "DISK", "BUFFER", "REQUESTS", "FACTS", "ADDRESS"];
         let mut table = Table::new(&head);
         for node in &self.nodes {
-            let fact = |fact: fn(&NodeFacts) -> String| Cell::from(node.facts.as_ref().map_or("-".to_owned(), fact));
+            let fact = |fact: fn(&StatusReport) -> String| Cell::from(node.facts.as_ref().map_or("-".to_owned(), fact));
             let address = node.address.as_deref().unwrap_or(if node.is_self { "(this one)" } else { "-" });
             table.row(vec![
                 name(node.node).into(),
@@ -70,14 +150,14 @@ impl ClusterAnswer {
     }
 
     /// Returns the state of a node as the asked node knows it.
-    fn node_state(&self, node: &ClusterNode) -> Cell {
+    fn node_state(&self, node: &StatusNode) -> Cell {
         match (&node.facts, self.link_to(node)) {
             _ if self.has_duplicate_id(node) => Cell::styled("two processes", BAD),
-            (_, Some(LinkFacts { away_since: Some(since), .. })) => self.away(since),
+            (_, Some(StatusLink { away_since: Some(since), .. })) => self.away(since),
             (Some(facts), _) if facts.read_only => Cell::styled("read-only", BAD),
             (Some(facts), _) if facts.draining == Some(true) => Cell::styled("draining", WAITING),
             (_, None) if !node.is_self => Cell::styled("unknown", WAITING),
-            (Some(NodeFacts { catching_up: Some(transfer), .. }), _) => {
+            (Some(StatusReport { catching_up: Some(transfer), .. }), _) => {
                 Cell::styled(format!("catching up from {}, {}", transfer.peer, transfer.shown()), WAITING)
             }
             _ => Cell::styled("up", GOOD),
@@ -85,19 +165,19 @@ impl ClusterAnswer {
     }
 
     /// Whether any node reports that two running processes have this node's id.
-    fn has_duplicate_id(&self, node: &ClusterNode) -> bool {
+    fn has_duplicate_id(&self, node: &StatusNode) -> bool {
         let heard = self.nodes.iter().filter(|other| !self.is_old(other)).filter_map(|other| other.facts.as_ref());
         node.node.is_some_and(|id| heard.into_iter().any(|facts| facts.twins.contains(&id)))
     }
 
     /// Returns the link from the asked node to this one.
-    fn link_to(&self, node: &ClusterNode) -> Option<&LinkFacts> {
+    fn link_to(&self, node: &StatusNode) -> Option<&StatusLink> {
         let own = self.nodes.iter().find(|own| own.is_self && !node.is_self)?.facts.as_ref()?;
         own.links.iter().find(|link| link.address == node.address || (link.to.is_some() && link.to == node.node))
     }
 
     /// Whether the node's report is out of date, for example because the node can't be reached.
-    fn is_old(&self, node: &ClusterNode) -> bool {
+    fn is_old(&self, node: &StatusNode) -> bool {
         self.link_to(node).is_some_and(|link| link.away_since.is_some()) || node.age_ms.is_none_or(|ms| ms >= OLD_MS)
     }
 
@@ -130,7 +210,7 @@ impl ClusterAnswer {
         table
     }
 
-    fn link_state(&self, from: &ClusterNode, link: &LinkFacts) -> Cell {
+    fn link_state(&self, from: &StatusNode, link: &StatusLink) -> Cell {
         match (&link.away_since, &link.heard) {
             (Some(since), _) => self.away(since),
             (None, None) => Cell::styled("not heard yet", WAITING),
@@ -141,7 +221,7 @@ impl ClusterAnswer {
     }
 
     /// Whether the link in the other direction is known to be down.
-    fn is_away_back(&self, from: &ClusterNode, link: &LinkFacts) -> bool {
+    fn is_away_back(&self, from: &StatusNode, link: &StatusLink) -> bool {
         let other = self.nodes.iter().find(|node| node.node.is_some() && node.node == link.to);
         let other = other.filter(|other| !self.is_old(other));
         let back = other.and_then(|other| other.facts.as_ref()?.links.iter().find(|back| back.to == from.node));

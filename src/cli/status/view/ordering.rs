@@ -2,13 +2,29 @@
 
 use std::collections::BTreeMap;
 
-use super::name;
-use crate::cluster::{ClusterAnswer, ClusterNode, NodeFacts, OrderedFacts};
+use serde::Deserialize;
+
+use super::{StatusAnswer, StatusNode, StatusReport, name};
 use crate::output::{BAD, WAITING, counted, shown};
 
 const ALL_DATABASES: usize = 16;
 
-impl OrderedFacts {
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(super) struct StatusOrdered {
+    databases: Vec<u32>,
+    majority: bool,
+    two_primaries: Option<StatusTwoPrimaries>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct StatusTwoPrimaries {
+    writes: u64,
+    nodes: Vec<u32>,
+    first_written: String,
+    last_written: String,
+}
+
+impl StatusOrdered {
     fn settings(&self) -> String {
         let databases = match self.databases.len() {
             0 => return "none".to_owned(),
@@ -19,12 +35,13 @@ impl OrderedFacts {
     }
 }
 
-impl ClusterAnswer {
+impl StatusAnswer {
     /// Returns no lines for a cluster that has neither a primary nor ordered databases.
     pub(super) fn ordering(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if self.current_reports().any(|(_, report)| report.primary.is_some() || !report.ordered.databases.is_empty()) {
-            let primary = |report: &NodeFacts| report.primary.map_or("none".to_owned(), |node| format!("node {node}"));
+            let primary =
+                |report: &StatusReport| report.primary.map_or("none".to_owned(), |node| format!("node {node}"));
             lines.push(self.compare("primary", primary));
             lines.push(self.compare("ordered databases", |report| report.ordered.settings()));
         }
@@ -32,12 +49,12 @@ impl ClusterAnswer {
         lines
     }
 
-    fn current_reports(&self) -> impl Iterator<Item = (u32, &NodeFacts)> {
+    fn current_reports(&self) -> impl Iterator<Item = (u32, &StatusReport)> {
         self.nodes.iter().filter(|node| !self.is_old(node)).filter_map(|node| node.node.zip(node.facts.as_ref()))
     }
 
     /// Shows the value on which all nodes agree, or else each value with its nodes.
-    fn compare(&self, label: &str, value_of: fn(&NodeFacts) -> String) -> String {
+    fn compare(&self, label: &str, value_of: fn(&StatusReport) -> String) -> String {
         let mut groups = BTreeMap::<String, Vec<u32>>::new();
         for (node, report) in self.current_reports() {
             groups.entry(value_of(report)).or_default().push(node);
@@ -50,7 +67,7 @@ impl ClusterAnswer {
     }
 }
 
-fn two_primaries(node: &ClusterNode) -> Option<String> {
+fn two_primaries(node: &StatusNode) -> Option<String> {
     let report = node.facts.as_ref()?.ordered.two_primaries.as_ref()?;
     Some(format!(
         "{WAITING}two primaries have written ({}): node {} got {}, most recently those from {} to {}{WAITING:#}",

@@ -37,7 +37,7 @@ fn tables(way_back: Option<&str>) -> Vec<String> {
             {"node": null, "address": "http://node2:7000", "self": false, "age_ms": null, "facts": null},
         ],
     });
-    let cluster: ClusterAnswer = serde_json::from_value(cluster).unwrap();
+    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
     let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
     text.lines()
         .map(|line| line.split("  ").filter(|part| !part.is_empty()).map(str::trim).collect::<Vec<_>>())
@@ -89,7 +89,7 @@ fn state_transfer_is_shown_on_sender_and_receiver() {
             {"node": 1, "address": "http://node1:7000", "self": false, "age_ms": 20, "facts": filled},
         ],
     });
-    let cluster: ClusterAnswer = serde_json::from_value(cluster).unwrap();
+    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
     let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
     assert!(text.contains("  catching up from 0, 25 %  "), "{text}");
     assert!(text.contains("  whole state, 25 %, 90 s left  "), "{text}");
@@ -104,7 +104,7 @@ fn reason_for_a_stalled_link_is_shown() {
             {"node": 0, "address": null, "self": true, "age_ms": 0, "facts": facts(&[way])},
         ],
     });
-    let cluster: ClusterAnswer = serde_json::from_value(cluster).unwrap();
+    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
     let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
     assert!(text.trim_end().ends_with("  upgrade it"), "{text}");
 }
@@ -126,7 +126,7 @@ fn damage_is_shown_per_node() {
             {"node": 3, "address": "http://node3:7000", "self": false, "age_ms": 20, "facts": facts(&[])},
         ],
     });
-    let cluster: ClusterAnswer = serde_json::from_value(cluster).unwrap();
+    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
     let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
     let told: Vec<&str> = text.lines().filter(|line| line.contains("DAMAGED")).collect();
     assert_eq!(
@@ -150,7 +150,7 @@ fn duplicate_id_is_shown_from_any_fresh_report() {
         ],
     });
     let states = |cluster: &Value| {
-        let cluster: ClusterAnswer = serde_json::from_value(cluster.clone()).unwrap();
+        let cluster: StatusAnswer = serde_json::from_value(cluster.clone()).unwrap();
         let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
         let state = |line: &str| line.split("  ").filter(|part| !part.is_empty()).nth(1).unwrap().trim().to_owned();
         text.lines().skip(3).take(2).map(state).collect::<Vec<_>>()
