@@ -5,11 +5,9 @@ use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Required, Schema};
 
-/// Defines `$name` as a list of parameters, which an operation names in its `params(...)`.
+/// Makes `$name` a list of parameters, which an operation names in its `params(...)`.
 macro_rules! parameters {
     ($name:ident, $($parameter:expr),+ $(,)?) => {
-        pub(crate) struct $name;
-
         impl utoipa::IntoParams for $name {
             fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
                 vec![$($parameter),+]
@@ -22,20 +20,24 @@ const CONTEXT: &str = "What the client has seen: the context of its last answer,
     from a state that includes it.";
 const PREFER: &str = "`wait=SECONDS`: how long to wait for that state, and for acknowledgements (default 2, at most \
     30; fractions are allowed). Other preferences are ignored.";
+pub(crate) struct SessionHeaders;
 parameters!(
     SessionHeaders,
     optional(Header, "Causal-Context", CONTEXT, text().format(Some(SchemaFormat::Custom("causal-context".to_owned())))),
     optional(Header, "Prefer", PREFER, text().examples(["wait=0.5"])),
 );
 
+pub(crate) struct IfNoneMatch;
 parameters!(
     IfNoneMatch,
     optional(Header, "If-None-Match", "The answer is `304` if its body has one of these `ETag`s.", text())
 );
 
 const ACKS: &str = "How many of the configured nodes must have it on disk before the answer; default 1.";
+pub(crate) struct Acks;
 parameters!(Acks, optional(Query, "acks", ACKS, bounded("Acks")));
 
+pub(crate) struct PageOfKeys;
 parameters!(
     PageOfKeys,
     optional(Query, "prefix", "Only keys with this prefix", text()),
@@ -45,6 +47,7 @@ parameters!(
 
 const COLLECTION_TYPE: &str = "Which collection to read if concurrent writes left several; default: the newest one";
 const BASE64_ELEMENTS: &str = "`base64`: all names and values are in base64, whether they are text or not.";
+pub(crate) struct PageOfElements;
 parameters!(
     PageOfElements,
     required(Query, "key", "The key", text().min_length(Some(1)).examples(["user/7"])),
@@ -56,18 +59,22 @@ parameters!(
 
 const REPLACES: &str = "`held`: all that this node holds for these keys; the default without `Causal-Context`. \
     `seen`: only what the client has seen; needs `Causal-Context`, and is then the default";
+pub(crate) struct ReplacesParam;
 parameters!(ReplacesParam, optional(Query, "replaces", REPLACES, one_of(["held", "seen"])));
 
+pub(crate) struct TtlParam;
 parameters!(
     TtlParam,
     optional(Query, "ttl", "The value expires after so many seconds; by default, never.", bounded("Ttl"))
 );
 
 const BASE64_VALUES: &str = "`base64`: the answer is JSON, and has all values in base64, whether they are text or not.";
+pub(crate) struct Base64Values;
 parameters!(Base64Values, optional(Query, "values", BASE64_VALUES, one_of(["base64"])));
 
 const LISTED_VALUES: &str =
     "`true`: list one value of each key, in base64 if it is not text. `base64`: always in base64.";
+pub(crate) struct ListedValues;
 parameters!(
     ListedValues,
     optional(Query, "values", LISTED_VALUES, one_of(["false", "true", "base64"])),
@@ -75,22 +82,28 @@ parameters!(
 );
 
 const KEY_IN_PATH: &str = "The key, percent-encoded. Slashes need no encoding, and `+` is a plus sign.";
+pub(crate) struct KeyInPath;
 parameters!(KeyInPath, required(Path, "key", KEY_IN_PATH, text().min_length(Some(1)).examples(["greeting"])));
 
+pub(crate) struct DotInPath;
 parameters!(DotInPath, required(Path, "dot", "The write's name, as `PATCH /set` answered it.", bounded("Dot")));
 
 const IDEMPOTENCY_KEY: &str = "A name for this write. A repeated request with the same name writes nothing.";
+pub(crate) struct IdempotencyKey;
 parameters!(IdempotencyKey, optional(Header, "Idempotency-Key", IDEMPOTENCY_KEY, bounded("IdempotencyKey")));
 
 const AFTER_EVENT: &str = "The `id` of the last event that came; `0` for the first op of the log.";
+pub(crate) struct Cursors;
 parameters!(
     Cursors,
     optional(Query, "after", AFTER_EVENT, bounded("Cursor")),
     optional(Header, "Last-Event-ID", "Like `after`, and takes precedence over it.", bounded("Cursor")),
 );
 
+pub(crate) struct BucketParam;
 parameters!(BucketParam, optional(Query, "bucket", "Lists the keys of this bucket, one of 256.", bounded("Bucket")));
 
+pub(crate) struct PeerParam;
 parameters!(PeerParam, required(Query, "peer", "The peer's id.", bounded("NodeId")));
 
 fn required(place: ParameterIn, name: &str, description: &str, schema: impl Into<RefOr<Schema>>) -> Parameter {
