@@ -20,20 +20,20 @@ use proptest::test_runner::{Config, TestRunner};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::local::{Node, Setup};
+use crate::local::{Node, Setup, checked};
 
 #[tokio::test]
 async fn a_key_without_a_value_is_a_plain_404() {
     let node = Node::alone(Setup::default()).await;
     let reply = node.get("/read?key=key1").await;
-    assert_eq!((reply.status.as_u16(), &*reply.body), (404, "key not found"));
+    assert_eq!((reply.status, &*reply.body), (404, "key not found"));
     assert_eq!(reply.header("content-type"), Some("text/plain; charset=utf-8"));
     assert_eq!(reply.header("cache-control"), Some("no-store"));
     assert_eq!(reply.header("causeway-siblings"), Some("0"));
     assert!(reply.header("causal-context").is_some());
     // The body is the same with `resolve=all`.
     let reply = node.get("/read?key=key1&resolve=all").await;
-    assert_eq!((reply.status.as_u16(), &*reply.body), (404, "key not found"));
+    assert_eq!((reply.status, &*reply.body), (404, "key not found"));
 }
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn value_is_read_back_byte_for_byte() {
     assert_eq!((dot.origin.node.0, dot.counter), (0, 1));
 
     let reply = node.get("/read?key=key1").await;
-    assert_eq!((reply.status.as_u16(), &*reply.body), (200, "value1"));
+    assert_eq!((reply.status, &*reply.body), (200, "value1"));
     assert_eq!(reply.header("content-type"), Some("text/plain; charset=utf-8"));
     assert_eq!(reply.header("content-length"), Some("6"));
     assert_eq!(reply.header("cache-control"), Some("no-store"));
@@ -63,7 +63,7 @@ async fn head_matches_get_without_the_body() {
     node.put("key1", "value1").await;
     for path in ["/read?key=key1", "/read?key=none", "/read?key=key1&resolve=all", "/keys", "/fingerprint"] {
         let get = node.get(path).await;
-        let head = crate::local::Reply::of(node.request(Method::HEAD, path)).await;
+        let head = checked(node.request(Method::HEAD, path)).await;
         assert_eq!((head.status, &*head.body), (get.status, ""), "{path}");
         for header in ["content-type", "content-length", "etag", "causal-context", "causeway-siblings"] {
             assert_eq!(head.header(header), get.header(header), "{path}: {header}");
@@ -78,14 +78,14 @@ async fn write_is_atomic_and_null_deletes() {
     assert_eq!(reply.status, 200);
     // One invalid entry prevents the whole write.
     let reply = node.set("", json!({"a": "changed", "b": null, "c": 3}), &[]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (422, "wrong-type"));
+    assert_eq!((reply.status, &*reply.problem()), (422, "wrong-type"));
     assert_eq!(node.get("/read?key=a").await.body, "1");
     assert_eq!(node.get("/read?key=b").await.body, "2");
 
     node.set("", json!({"a": null, "c": ""}), &[]).await;
     assert_eq!(node.get("/read?key=a").await.status, 404);
     let empty = node.get("/read?key=c").await;
-    assert_eq!((empty.status.as_u16(), &*empty.body), (200, ""));
+    assert_eq!((empty.status, &*empty.body), (200, ""));
     let keys = node.get("/keys").await.json()["keys"].clone();
     assert_eq!(keys, json!([{"key": "b", "siblings": 1}, {"key": "c", "siblings": 1}]));
 }
@@ -98,7 +98,7 @@ async fn matching_etag_gets_304() {
     let tag = first.header("etag").unwrap().to_owned();
     for given in [tag.clone(), "*".to_owned(), format!("\"other\", {tag}"), format!("W/{tag}")] {
         let reply = node.get_with("/read?key=key", &[("If-None-Match", &given)]).await;
-        assert_eq!((reply.status.as_u16(), &*reply.body), (304, ""), "{given}");
+        assert_eq!((reply.status, &*reply.body), (304, ""), "{given}");
         assert_eq!(reply.header("etag"), Some(&*tag));
         assert_eq!(reply.header("causeway-siblings"), Some("1"));
         assert!(reply.header("causal-context").is_some());
@@ -108,7 +108,7 @@ async fn matching_etag_gets_304() {
     assert_eq!(node.get_with("/read?key=key", &[("If-None-Match", &tag)]).await.status, 304);
     node.put("key", "changed").await;
     let reply = node.get_with("/read?key=key", &[("If-None-Match", &tag)]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.body), (200, "changed"));
+    assert_eq!((reply.status, &*reply.body), (200, "changed"));
     // JSON and plain text have different tags.
     let json = node.get_with("/read?key=key", &[("Accept", "application/json")]).await;
     assert_ne!(json.header("etag"), reply.header("etag"));
@@ -161,7 +161,7 @@ async fn data_survives_a_restart() {
     let directory = node.stop().await;
     let node = Node::on(directory, 0, 1, Setup::default()).await;
     let reply = node.get_with("/read?key=key", &[("Causal-Context", &context), ("Prefer", "wait=0")]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.body), (200, "value"));
+    assert_eq!((reply.status, &*reply.body), (200, "value"));
     let status = node.get("/status").await.json();
     assert_eq!((&status["keys"], &status["siblings"], &status["conflicts"]), (&json!(1), &json!(1), &json!(0)));
 }
@@ -172,7 +172,7 @@ async fn health_and_status_describe_the_node() {
     let node = Node::alone(Setup { http, ..Setup::default() }).await;
     for (path, body) in [("/livez", "ok"), ("/readyz", "ok")] {
         let reply = node.get(path).await;
-        assert_eq!((reply.status.as_u16(), &*reply.body), (200, body));
+        assert_eq!((reply.status, &*reply.body), (200, body));
     }
     node.put("key", "value").await;
     let status = node.get("/status").await.json();
@@ -223,7 +223,7 @@ fn any_text_round_trips() {
     let outcome = runner.run(&texts, |(key, value)| {
         runtime.block_on(async {
             let reply = node.set("", json!({ &*key: value }), &[]).await;
-            prop_assert_eq!(reply.status.as_u16(), 200, "{}", reply.body);
+            prop_assert_eq!(reply.status, 200, "{}", reply.body);
             let query: String =
                 percent_encoding::utf8_percent_encode(&key, percent_encoding::NON_ALPHANUMERIC).collect();
             let reply = node.get(&format!("/read?key={query}")).await;

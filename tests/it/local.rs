@@ -16,10 +16,10 @@ use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, SendOrder};
 use causeway_storage::{BatchLimit, DiskStorage, OpenError, Storage, StoreIdentity};
-use causeway_testkit::api::client;
+use causeway_testkit::api::{Answer, client, send};
 use causeway_testkit::document::Document;
 use causeway_testkit::until;
-use reqwest::{Method, StatusCode};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -127,22 +127,22 @@ impl Node {
         (Self { directory: Some(directory), ..node }, storage)
     }
 
-    pub(crate) fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
+    pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
         self.client.request(method, format!("http://{}{path}", self.address)).timeout(DEADLINE)
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Reply {
-        Reply::of(self.request(Method::GET, path)).await
+    pub(crate) async fn get(&self, path: &str) -> Answer {
+        checked(self.request(Method::GET, path)).await
     }
 
-    pub(crate) async fn get_with(&self, path: &str, headers: &[(&str, &str)]) -> Reply {
-        Reply::of(with(self.request(Method::GET, path), headers)).await
+    pub(crate) async fn get_with(&self, path: &str, headers: &[(&str, &str)]) -> Answer {
+        checked(with(self.request(Method::GET, path), headers)).await
     }
 
-    pub(crate) async fn set(&self, query: &str, values: Value, headers: &[(&str, &str)]) -> Reply {
+    pub(crate) async fn set(&self, query: &str, values: Value, headers: &[(&str, &str)]) -> Answer {
         let body = serde_json::json!({ "values": values }).to_string();
         let request = self.request(Method::PATCH, &format!("/set{query}")).body(body);
-        Reply::of(with(request.header("content-type", "application/json"), headers)).await
+        checked(with(request.header("content-type", "application/json"), headers)).await
     }
 
     /// Writes one key, expects success, and returns the context.
@@ -152,10 +152,10 @@ impl Node {
         reply.context()
     }
 
-    pub(crate) async fn read_many(&self, query: &str, keys: Value) -> Reply {
+    pub(crate) async fn read_many(&self, query: &str, keys: Value) -> Answer {
         let body = serde_json::json!({ "keys": keys }).to_string();
         let request = self.request(Method::POST, &format!("/read{query}")).body(body);
-        Reply::of(request.header("content-type", "application/json")).await
+        checked(request.header("content-type", "application/json")).await
     }
 
     /// Returns the values of a key; the last one to arrive comes first.
@@ -179,51 +179,22 @@ impl Node {
     }
 }
 
-fn with(mut request: reqwest::RequestBuilder, headers: &[(&str, &str)]) -> reqwest::RequestBuilder {
+fn with(mut request: RequestBuilder, headers: &[(&str, &str)]) -> RequestBuilder {
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
     request
 }
 
-#[derive(Debug)]
-pub(crate) struct Reply {
-    pub(crate) status: StatusCode,
-    pub(crate) headers: reqwest::header::HeaderMap,
-    pub(crate) body: String,
-}
-
-impl Reply {
-    pub(crate) async fn of(request: reqwest::RequestBuilder) -> Self {
-        let (client, request) = request.build_split();
-        let request = request.unwrap();
-        let (method, path) = (request.method().clone(), request.url().path().to_owned());
-        let response = client.execute(request).await.unwrap();
-        let (status, headers) = (response.status(), response.headers().clone());
-        let reply = Self { status, headers, body: response.text().await.unwrap() };
-        let header = |name: &str| reply.header(name).map(str::to_owned);
-        document().await.check(method.as_str(), &path, status.as_u16(), header, &reply.body);
-        reply
-    }
-
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).map(|value| value.to_str().unwrap())
-    }
-
-    pub(crate) fn context(&self) -> String {
-        self.header("causal-context").unwrap().to_owned()
-    }
-
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.body))
-    }
-
-    /// Returns the last part of the problem's type.
-    pub(crate) fn problem(&self) -> String {
-        assert_eq!(self.header("content-type"), Some("application/problem+json"), "{}", self.body);
-        let kind = self.json()["type"].as_str().unwrap().to_owned();
-        kind.strip_prefix("/problems/").unwrap().to_owned()
-    }
+/// Sends a request, and checks that the OpenAPI document allows its answer.
+pub(crate) async fn checked(request: RequestBuilder) -> Answer {
+    let (client, request) = request.build_split();
+    let request = request.unwrap();
+    let (method, path) = (request.method().clone(), request.url().path().to_owned());
+    let answer = send(RequestBuilder::from_parts(client, request)).await.unwrap();
+    let header = |name: &str| answer.header(name).map(str::to_owned);
+    document().await.check(method.as_str(), &path, answer.status, header, &answer.body);
+    answer
 }
 
 /// Returns the OpenAPI document of a node.

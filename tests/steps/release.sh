@@ -51,7 +51,7 @@ step_static() {
   need_static_binary
   need_haproxy
   need_nextest
-  CAUSEWAY_BINARY=$binary CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 cargo nextest run --locked --run-ignored all \
+  CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 cargo nextest run --locked --run-ignored all \
     --filterset "(binary_id(causeway::it) | binary_id(causeway-client::nodes)) - ($own_steps | $others | $(without_shared))"
 }
 

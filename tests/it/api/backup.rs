@@ -63,7 +63,7 @@ async fn backup_is_a_snapshot_at_request_time() {
     let reply = node.request(Method::HEAD, "/backup").send().await.unwrap();
     assert_eq!((reply.status().as_u16(), &reply.headers()["content-type"]), (200, &response.headers()["content-type"]));
     let reply = node.get("/backup?key=k").await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (400, "unknown-parameter"));
+    assert_eq!((reply.status, &*reply.problem()), (400, "unknown-parameter"));
 }
 
 #[tokio::test]
@@ -72,7 +72,7 @@ async fn third_concurrent_request_is_refused_until_a_client_leaves() {
     let first = backup(&node).send().await.unwrap();
     let second = backup(&node).send().await.unwrap();
     let reply = node.get("/backup").await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem(), reply.header("retry-after")), (503, "overloaded", Some("1")));
+    assert_eq!((reply.status, &*reply.problem(), reply.header("retry-after")), (503, "overloaded", Some("1")));
     assert_eq!(reply.json()["limit"], 2);
     drop(first);
     let taken = async || (backup(&node).send().await.unwrap().status() == 200).then_some(());

@@ -144,9 +144,9 @@ async fn truncated_or_altered_context_gets_400() {
     }
     for token in tokens {
         let reply = node.get_with("/read?key=kept", &[("Causal-Context", &token)]).await;
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (400, "bad-context"), "{token}");
+        assert_eq!((reply.status, &*reply.problem()), (400, "bad-context"), "{token}");
         let reply = node.set("", json!({"kept": "changed"}), &[("Causal-Context", &token)]).await;
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (400, "bad-context"), "{token}");
+        assert_eq!((reply.status, &*reply.problem()), (400, "bad-context"), "{token}");
     }
     assert_eq!(state(&node).await, before);
 }

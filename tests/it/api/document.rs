@@ -38,11 +38,11 @@ async fn head_matches_the_documented_get() {
 async fn document_is_revalidated_by_etag() {
     let node = Node::alone(Setup::default()).await;
     let reply = node.get("/openapi.json").await;
-    assert_eq!((reply.status.as_u16(), reply.header("content-type")), (200, Some("application/json")));
+    assert_eq!((reply.status, reply.header("content-type")), (200, Some("application/json")));
     assert_eq!(reply.header("cache-control"), Some("no-store"));
     assert_eq!(reply.json()["openapi"], "3.1.0");
     let again = node.get_with("/openapi.json", &[("If-None-Match", reply.header("etag").unwrap())]).await;
-    assert_eq!((again.status.as_u16(), &*again.body), (304, ""));
+    assert_eq!((again.status, &*again.body), (304, ""));
     assert_eq!(again.header("etag"), reply.header("etag"));
     assert_eq!(node.get("/openapi.json?pretty=1").await.problem(), "unknown-parameter");
 }
@@ -75,6 +75,6 @@ async fn peer_fields_match_the_document() {
     let cluster = Cluster::of(3).await;
     for path in ["/status", "/cluster", "/fingerprint"] {
         let reply = cluster.nodes[0].get(path).await;
-        assert_eq!(reply.status.as_u16(), 200, "{path}: {}", reply.body);
+        assert_eq!(reply.status, 200, "{path}: {}", reply.body);
     }
 }

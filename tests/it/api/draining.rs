@@ -7,11 +7,11 @@ use causeway_testkit::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::local::{Node, Reply, Setup};
+use crate::local::{Node, Setup, checked};
 
 async fn put(node: &Node, draining: bool) -> Value {
     let request = node.request(Method::PUT, "/draining").header("content-type", "application/json");
-    let reply = Reply::of(request.body(json!({"draining": draining}).to_string())).await;
+    let reply = checked(request.body(json!({"draining": draining}).to_string())).await;
     assert_eq!(reply.status, StatusCode::OK, "{}", reply.body);
     reply.json()
 }
@@ -29,7 +29,7 @@ async fn drain_finishes_pending_writes_and_refuses_new_ones() {
     let answer = put(&node, true).await;
     assert_eq!((&answer["draining"], &answer["drain"]["writes_under_way"]), (&json!(true), &json!(1)), "{answer}");
     let reply = node.set("", json!({"key": "later"}), &[]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (503, "draining"));
+    assert_eq!((reply.status, &*reply.problem()), (503, "draining"));
     assert_eq!(reply.header("retry-after"), Some("1"));
     assert_eq!(node.get("/readyz").await.problem(), "draining");
     assert!(!under_way.is_finished());

@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::local::{DEADLINE, Node, Reply, Setup};
+use crate::local::{DEADLINE, Node, Setup, checked};
 
 #[tokio::test]
 async fn unreadable_record_is_never_a_missing_key() {
@@ -24,7 +24,7 @@ async fn unreadable_record_is_never_a_missing_key() {
         node.read_many("", json!(["key"])).await,
         node.read_many("?resolve=all", json!(["key"])).await,
     ] {
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (500, "storage-unreadable"), "{}", reply.body);
+        assert_eq!((reply.status, &*reply.problem()), (500, "storage-unreadable"), "{}", reply.body);
         assert!(reply.json()["detail"].as_str().unwrap().contains("checksum"));
         assert!(reply.json().get("trace_id").is_none(), "there is no trace");
     }
@@ -36,7 +36,7 @@ async fn read_failure_refuses_only_the_affected_write() {
     node.put("key", "value").await;
     storage.fail_reads.store(true, Ordering::SeqCst);
     let reply = node.set("", json!({"key": "changed"}), &[]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (500, "storage-unreadable"));
+    assert_eq!((reply.status, &*reply.problem()), (500, "storage-unreadable"));
     assert_eq!(node.get("/read?key=key").await.problem(), "storage-unreadable");
     storage.fail_reads.store(false, Ordering::SeqCst);
     assert_eq!(node.siblings("key").await, ["value"]);
@@ -49,12 +49,12 @@ async fn failed_commit_is_reported_as_read_only() {
     node.put("key", "value").await;
     storage.fail_commits.store(true, Ordering::SeqCst);
     let reply = node.set("", json!({"key": "unknown"}), &[]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (500, "outcome-unknown"));
+    assert_eq!((reply.status, &*reply.problem()), (500, "outcome-unknown"));
     storage.fail_commits.store(false, Ordering::SeqCst);
     let reply = node.set("", json!({"key": "refused"}), &[]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (503, "read-only"));
+    assert_eq!((reply.status, &*reply.problem()), (503, "read-only"));
     let reply = node.get("/readyz").await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (503, "read-only"));
+    assert_eq!((reply.status, &*reply.problem()), (503, "read-only"));
     // The node is still alive and answers reads and `/status`.
     assert_eq!(node.get("/livez").await.status, 200);
     assert_eq!(node.get("/read?key=key").await.body, "value");
@@ -67,7 +67,7 @@ async fn panic_fails_only_its_own_request() {
     node.put("key", "value").await;
     storage.panic_on_reads.store(true, Ordering::SeqCst);
     for reply in [node.get("/read?key=key").await, node.get("/keys").await, node.read_many("", json!(["key"])).await] {
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (500, "internal"));
+        assert_eq!((reply.status, &*reply.problem()), (500, "internal"));
         assert!(!reply.body.contains("told to panic"), "what is inside stays inside: {}", reply.body);
     }
     storage.panic_on_reads.store(false, Ordering::SeqCst);
@@ -92,7 +92,7 @@ async fn writes_over_the_queue_limit_get_503() {
     };
     let (first, second) = tokio::join!(first, second);
     assert_eq!(first.status, 200);
-    assert_eq!((second.status.as_u16(), &*second.problem()), (503, "overloaded"));
+    assert_eq!((second.status, &*second.problem()), (503, "overloaded"));
     assert_eq!(second.header("retry-after"), Some("1"));
     assert_eq!(node.get("/read?key=second").await.status, 404);
 }
@@ -125,8 +125,8 @@ async fn connection_over_the_limit_gets_503() {
     for _ in 0..2 {
         held.push(TcpStream::connect(node.address).await.unwrap());
     }
-    let reply = Reply::of(node.request(Method::GET, "/read?key=key")).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (503, "overloaded"));
+    let reply = checked(node.request(Method::GET, "/read?key=key")).await;
+    assert_eq!((reply.status, &*reply.problem()), (503, "overloaded"));
     assert_eq!(reply.header("retry-after"), Some("1"));
     held.pop();
     // The server needs a moment to notice the closed connection.

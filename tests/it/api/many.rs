@@ -112,7 +112,7 @@ fn pages_are_complete() {
     let outcome = runner.run(&input, |(keys, prefix, limit)| {
         runtime.block_on(async {
             let values: serde_json::Map<String, Value> = keys.iter().map(|key| (key.clone(), json!("v"))).collect();
-            prop_assert_eq!(node.set("", Value::Object(values), &[]).await.status.as_u16(), 200);
+            prop_assert_eq!(node.set("", Value::Object(values), &[]).await.status, 200);
             held.borrow_mut().extend(keys);
             let mut found = Vec::new();
             let mut query = format!("prefix={prefix}&limit={limit}");

@@ -3,9 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use causeway_testkit::api::Answer;
 use serde_json::json;
 
-use crate::local::{Cluster, DEADLINE, Node, Reply, Setup};
+use crate::local::{Cluster, DEADLINE, Node, Setup};
 
 const KEY: &str = "Idempotency-Key";
 const REPLAYED: &str = "idempotency-replayed";
@@ -14,7 +15,7 @@ const REPLAYED: &str = "idempotency-replayed";
 async fn repeated_write_is_applied_once() {
     let node = Node::alone(Setup::default()).await;
     let first = node.set("", json!({"a": "1", "b": "2", "c": null}), &[(KEY, "order-1")]).await;
-    assert_eq!((first.status.as_u16(), first.header(REPLAYED)), (200, None), "{}", first.body);
+    assert_eq!((first.status, first.header(REPLAYED)), (200, None), "{}", first.body);
     node.put("a", "newer").await;
 
     // Another order of keys, or another `acks`, does not make it a different write.
@@ -22,7 +23,7 @@ async fn repeated_write_is_applied_once() {
         [("", json!({"a": "1", "b": "2", "c": null})), ("?acks=all", json!({"c": null, "b": "2", "a": "1"}))]
     {
         let again = node.set(query, values, &[(KEY, "order-1")]).await;
-        assert_eq!((again.status.as_u16(), again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
+        assert_eq!((again.status, again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
         assert_eq!(again.json()["dot"], first.json()["dot"]);
         assert_eq!(again.json()["durable_on"], json!([0]));
         assert_eq!(again.json()["context"], again.context());
@@ -31,7 +32,7 @@ async fn repeated_write_is_applied_once() {
 
     // A different idempotency key makes it a new write.
     let other = node.set("", json!({"a": "1", "b": "2", "c": null}), &[(KEY, "order-2")]).await;
-    assert_eq!((other.status.as_u16(), other.header(REPLAYED)), (200, None));
+    assert_eq!((other.status, other.header(REPLAYED)), (200, None));
     assert_ne!(other.json()["dot"], first.json()["dot"]);
     assert_eq!(node.siblings("a").await, ["1"]);
 }
@@ -49,7 +50,7 @@ async fn idempotency_key_is_valid_for_one_write() {
         json!({"a1": "", "b": null}),
     ] {
         let reply = node.set("", values.clone(), &[(KEY, "order-1")]).await;
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (422, "idempotency-key-reused"), "{values}");
+        assert_eq!((reply.status, &*reply.problem()), (422, "idempotency-key-reused"), "{values}");
         assert_eq!(reply.json()["dot"], first.json()["dot"], "{values}");
     }
     assert_eq!(node.get("/keys").await.json()["keys"], json!([{"key": "a", "siblings": 1}]));
@@ -57,7 +58,7 @@ async fn idempotency_key_is_valid_for_one_write() {
     let reply = node.set("", json!({"a": 1}), &[(KEY, "order-2")]).await;
     assert_eq!(reply.status, 422);
     let reply = node.set("", json!({"a": "2"}), &[(KEY, "order-2")]).await;
-    assert_eq!((reply.status.as_u16(), reply.header(REPLAYED)), (200, None));
+    assert_eq!((reply.status, reply.header(REPLAYED)), (200, None));
 }
 
 /// The client's next write with this context must replace its first write, but no value that the client never saw.
@@ -89,11 +90,11 @@ async fn a_repeat_is_known_where_the_write_has_arrived() {
     let first = cluster.nodes[0].set("?acks=all", json!({"a": "1"}), &headers).await;
     assert_eq!(first.json()["durable_on"], json!([0, 1]));
     let again = cluster.nodes[1].set("?acks=all", json!({"a": "1"}), &headers).await;
-    assert_eq!((again.status.as_u16(), again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
+    assert_eq!((again.status, again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
     assert_eq!(again.json()["dot"], first.json()["dot"]);
     assert_eq!(again.json()["durable_on"], json!([0, 1]));
     let other = cluster.nodes[1].set("", json!({"a": "2"}), &headers).await;
-    assert_eq!((other.status.as_u16(), &*other.problem()), (422, "idempotency-key-reused"));
+    assert_eq!((other.status, &*other.problem()), (422, "idempotency-key-reused"));
     for node in &cluster.nodes {
         assert_eq!(node.siblings("a").await, ["1"]);
     }
@@ -107,16 +108,16 @@ async fn a_repeat_is_known_after_a_restart() {
     for _ in 0..3 {
         node = Node::on(node.stop().await, 0, 1, Setup::default()).await;
         let again = node.set("", json!({"a": "1"}), &[(KEY, "order-1")]).await;
-        assert_eq!((again.status.as_u16(), again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
+        assert_eq!((again.status, again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
         assert_eq!(again.json()["dot"], first.json()["dot"]);
         let other = node.set("", json!({"a": null}), &[(KEY, "order-1")]).await;
-        assert_eq!((other.status.as_u16(), &*other.problem()), (422, "idempotency-key-reused"));
+        assert_eq!((other.status, &*other.problem()), (422, "idempotency-key-reused"));
         assert_eq!(node.siblings("a").await, ["newer"]);
     }
 }
 
 /// Sends a write twice, the second time before the first is durable; returns both answers.
-async fn sent_twice_at_once(fails: bool) -> [Reply; 2] {
+async fn sent_twice_at_once(fails: bool) -> [Answer; 2] {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     storage.hold_commits.store(true, Ordering::SeqCst);
     let write = || async { node.set("", json!({"a": "1"}), &[(KEY, "order-1")]).await };
@@ -138,7 +139,7 @@ async fn sent_twice_at_once(fails: bool) -> [Reply; 2] {
 #[tokio::test]
 async fn a_repeat_waits_for_the_commit_of_the_first() {
     let [first, second] = sent_twice_at_once(false).await;
-    assert_eq!((first.status.as_u16(), second.status.as_u16()), (200, 200));
+    assert_eq!((first.status, second.status), (200, 200));
     assert_eq!(first.json()["dot"], second.json()["dot"]);
     let replayed = [first.header(REPLAYED), second.header(REPLAYED)];
     assert!(replayed.contains(&None) && replayed.contains(&Some("true")), "{replayed:?}");
@@ -147,6 +148,6 @@ async fn a_repeat_waits_for_the_commit_of_the_first() {
 #[tokio::test]
 async fn repeat_of_a_failed_commit_has_unknown_outcome() {
     for reply in sent_twice_at_once(true).await {
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (500, "outcome-unknown"));
+        assert_eq!((reply.status, &*reply.problem()), (500, "outcome-unknown"));
     }
 }

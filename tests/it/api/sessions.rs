@@ -36,7 +36,7 @@ async fn lagging_node_waits_then_lists_missing_ops() {
         node.set("", json!({"key": "other"}), &headers).await,
         node.set("?replaces=held", json!({"key": "other"}), &headers).await,
     ] {
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (503, "context-not-reached"));
+        assert_eq!((reply.status, &*reply.problem()), (503, "context-not-reached"));
         assert_eq!(reply.header("retry-after"), Some("1"));
         let lacking = reply.json()["lacking"].clone();
         assert_eq!(lacking.as_array().unwrap().len(), 1, "{lacking}");
@@ -65,7 +65,7 @@ async fn a_wait_ends_as_soon_as_the_context_is_reached() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         cluster.link(0, 1, true);
     });
-    assert_eq!((reply.status.as_u16(), &*reply.body), (200, "value"));
+    assert_eq!((reply.status, &*reply.body), (200, "value"));
 }
 
 #[tokio::test]
@@ -77,7 +77,7 @@ async fn lost_ops_are_reported_as_unobtainable() {
     let deadline = Instant::now() + DEADLINE;
     loop {
         let reply = node.get_with("/read?key=key", &[("Causal-Context", &context), ("Prefer", "wait=0")]).await;
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (503, "context-not-reached"));
+        assert_eq!((reply.status, &*reply.problem()), (503, "context-not-reached"));
         let problem = reply.json();
         assert_eq!(problem["lacking"][0]["origin"], "1.000000000000dead");
         // Before the node has heard from its peer, it can't know that the peer lacks the op, too.
@@ -98,7 +98,7 @@ async fn future_context_is_reported_as_not_reached() {
     let future = context::encode(&CausalContext::of_state([last.origin.dot(last.counter + 1)].into_iter().collect()));
     let headers = [("Causal-Context", &*future), ("Prefer", "wait=0")];
     let reply = node.get_with("/read?key=key", &headers).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (503, "context-not-reached"));
+    assert_eq!((reply.status, &*reply.problem()), (503, "context-not-reached"));
     assert_eq!(reply.json()["lacking"][0]["have"], 1);
 }
 

@@ -139,7 +139,7 @@ async fn sibling_limit_refuses_writes_until_resolved() {
         assert_eq!(node.set("", json!({"key": value}), &with_nothing).await.status, 200);
     }
     let reply = node.set("", json!({"key": "three"}), &with_nothing).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (409, "too-many-siblings"));
+    assert_eq!((reply.status, &*reply.problem()), (409, "too-many-siblings"));
     let problem = reply.json();
     assert_eq!((&problem["key"], &problem["siblings"], &problem["limit"]), (&json!("key"), &json!(2), &json!(2)));
     assert_eq!(node.siblings("key").await, ["two", "one"]);
@@ -188,14 +188,14 @@ async fn acknowledgements_are_waited_for_as_long_as_asked() {
     let wait = format!("wait={}", DEADLINE.as_secs());
     let patient = [("Prefer", &*wait)];
     let reply = node.set("?acks=all", json!({"key": "everywhere"}), &patient).await;
-    assert_eq!((reply.status.as_u16(), &reply.json()["durable_on"]), (200, &json!([0, 1, 2])));
+    assert_eq!((reply.status, &reply.json()["durable_on"]), (200, &json!([0, 1, 2])));
 
     cluster.link(0, 2, false);
     cluster.link(1, 2, false);
     let reply = node.set("?acks=majority", json!({"key": "on two"}), &patient).await;
-    assert_eq!((reply.status.as_u16(), &reply.json()["durable_on"]), (200, &json!([0, 1])));
+    assert_eq!((reply.status, &reply.json()["durable_on"]), (200, &json!([0, 1])));
     let reply = node.set("?acks=2", json!({"key": "on two"}), &patient).await;
-    assert_eq!((reply.status.as_u16(), &reply.json()["durable_on"]), (200, &json!([0, 1])));
+    assert_eq!((reply.status, &reply.json()["durable_on"]), (200, &json!([0, 1])));
 
     // The node answers when the time is up, and continues to replicate.
     let reply = node.set("?acks=all", json!({"key": "late"}), &[("Prefer", "wait=0.3")]).await;
@@ -209,6 +209,6 @@ async fn acknowledgements_are_waited_for_as_long_as_asked() {
     assert_eq!(cluster.nodes[2].get("/read?key=key").await.body, "late");
 
     let reply = node.set("?acks=4", json!({"key": "nowhere"}), &[]).await;
-    assert_eq!((reply.status.as_u16(), &*reply.problem()), (422, "too-many-acks"));
+    assert_eq!((reply.status, &*reply.problem()), (422, "too-many-acks"));
     assert_eq!(reply.json()["limit"], 3);
 }

@@ -3,34 +3,35 @@
 mod counters;
 mod prefixes;
 
+use causeway_testkit::api::Answer;
 use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::local::{Cluster, Node, Reply, Setup};
+use crate::local::{Cluster, Node, Setup, checked};
 
 /// Sends `PATCH /set` with a whole body, and expects success.
-pub(super) async fn patch(node: &Node, body: Value, headers: &[(&str, &str)]) -> Reply {
+pub(super) async fn patch(node: &Node, body: Value, headers: &[(&str, &str)]) -> Answer {
     let request = node.request(Method::PATCH, "/set").header("content-type", "application/json");
     succeed(request.body(body.to_string()), headers).await
 }
 
-async fn succeed(request: reqwest::RequestBuilder, headers: &[(&str, &str)]) -> Reply {
-    let reply = Reply::of(headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))).await;
+async fn succeed(request: reqwest::RequestBuilder, headers: &[(&str, &str)]) -> Answer {
+    let reply = checked(headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))).await;
     assert_eq!(reply.status, 200, "{}", reply.body);
     reply
 }
 
-async fn put(node: &Node, path: &str, value: &[u8], headers: &[(&str, &str)]) -> Reply {
+async fn put(node: &Node, path: &str, value: &[u8], headers: &[(&str, &str)]) -> Answer {
     succeed(node.request(Method::PUT, path).body(value.to_vec()), headers).await
 }
 
-async fn delete(node: &Node, path: &str, headers: &[(&str, &str)]) -> Reply {
+async fn delete(node: &Node, path: &str, headers: &[(&str, &str)]) -> Answer {
     succeed(node.request(Method::DELETE, path), headers).await
 }
 
 /// Returns `Causeway-Expires` in milliseconds.
-fn expiry(reply: &Reply) -> u64 {
+fn expiry(reply: &Answer) -> u64 {
     let at = humantime::parse_rfc3339(reply.header("causeway-expires").unwrap()).unwrap();
     at.duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as u64
 }

@@ -4,7 +4,6 @@ mod faults;
 mod mirror;
 mod values;
 
-use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,45 +12,26 @@ use causeway_net::listen::ListenOptions;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_storage::{BatchLimit, Storage};
-use causeway_testkit::sse::{Event, Events};
+use causeway_testkit::command::copy_directory;
+use causeway_testkit::sse::Events;
 use causeway_testkit::until;
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
-use crate::local::{Cluster, DEADLINE, Node, Reply, Setup};
+use crate::local::{Cluster, DEADLINE, Node, Setup, checked};
 
-struct Watch(Events);
+/// Opens a watch. `query` starts with `?` or is empty.
+async fn open(node: &Node, query: &str) -> Events {
+    open_with(node, query, None).await
+}
 
-impl Watch {
-    /// Opens a watch. `query` starts with `?` or is empty.
-    async fn open(node: &Node, query: &str) -> Self {
-        Self::open_with(node, query, None).await
+async fn open_with(node: &Node, query: &str, last_event_id: Option<&str>) -> Events {
+    let mut request = node.request(Method::GET, &format!("/watch{query}")).timeout(3 * DEADLINE);
+    if let Some(id) = last_event_id {
+        request = request.header("last-event-id", id);
     }
-
-    async fn open_with(node: &Node, query: &str, last_event_id: Option<&str>) -> Self {
-        let mut request = node.request(Method::GET, &format!("/watch{query}")).timeout(3 * DEADLINE);
-        if let Some(id) = last_event_id {
-            request = request.header("last-event-id", id);
-        }
-        match Events::open(request).await.unwrap() {
-            Ok(events) => Self(events),
-            Err(response) => panic!("{response:?}"),
-        }
-    }
-
-    /// Returns the next event and checks its name.
-    async fn next(&mut self, name: &str) -> Event {
-        let event = timeout(DEADLINE, self.0.next()).await.expect("an event in time").unwrap();
-        let event = event.unwrap_or_else(|| panic!("the end, not {name}"));
-        assert_eq!(event.name, name, "{event:?}");
-        event
-    }
-
-    async fn end(&mut self) {
-        assert_eq!(timeout(DEADLINE, self.0.next()).await.expect("an end in time").unwrap(), None);
-    }
+    Events::open(request).await.unwrap().unwrap()
 }
 
 /// Starts a node whose watches send a `cursor` event after this time without other events.
@@ -76,13 +56,13 @@ async fn watch_streams_new_changes_of_its_prefix() {
     let node = Node::alone(Setup::default()).await;
     let before = node.set("", json!({"a/1": "before"}), &[]).await.json();
     let first = before["dot"].as_str().unwrap();
-    let mut watch = Watch::open(&node, "?prefix=a/").await;
-    let start = watch.next("start").await;
+    let mut watch = open(&node, "?prefix=a/").await;
+    let start = watch.expect("start").await;
     assert_eq!(start.json(), json!({"node": 0, "context": before["context"]}));
     assert_eq!(start.cursor(), cursor(&node, 1, first));
 
     let second = dot(&node, json!({"a/1": "changed"})).await;
-    let change = watch.next("change").await;
+    let change = watch.expect("change").await;
     let written_at = node.get("/read?key=a/1&resolve=all").await.json()["siblings"][0]["written_at"].clone();
     let entry = json!({"key": "a/1", "value": "changed", "replaces": [first]});
     let expected = json!({"dot": second, "node": 0, "written_at": written_at, "trace_id": null, "entries": [entry]});
@@ -92,7 +72,7 @@ async fn watch_streams_new_changes_of_its_prefix() {
     // A watch reports only the keys with its prefix, and nothing for writes without such keys.
     dot(&node, json!({"b": "x", "a": "x"})).await;
     let several = dot(&node, json!({"a/2": "2", "b": "y", "a/1": null, "a/3": ""})).await;
-    let change = watch.next("change").await;
+    let change = watch.expect("change").await;
     let entries = json!([
         {"key": "a/1", "value": null, "replaces": [second]},
         {"key": "a/2", "value": "2", "replaces": []},
@@ -105,25 +85,25 @@ async fn watch_streams_new_changes_of_its_prefix() {
 #[tokio::test]
 async fn change_names_replaced_dots_and_trace() {
     let node = Node::alone(Setup::default()).await;
-    let mut watch = Watch::open(&node, "").await;
-    assert_eq!(watch.next("start").await.cursor(), "0");
+    let mut watch = open(&node, "").await;
+    assert_eq!(watch.expect("start").await.cursor(), "0");
     let empty = node.get("/read?key=k").await.context();
     let mut siblings = Vec::new();
     for value in ["one", "two"] {
         let reply = node.set("", json!({"k": value}), &[("causal-context", &empty)]).await;
         siblings.push(reply.json()["dot"].clone());
-        assert_eq!(watch.next("change").await.json()["entries"][0]["replaces"], json!([]));
+        assert_eq!(watch.expect("change").await.json()["entries"][0]["replaces"], json!([]));
     }
     let trace = "0af7651916cd43dd8448eb211c80319c";
     let traced = [("traceparent", &*format!("00-{trace}-b7ad6b7169203331-01"))];
     node.set("", json!({"k": "\"both\"\nline\u{2028}\r"}), &traced).await;
-    let change = watch.next("change").await.json();
+    let change = watch.expect("change").await.json();
     assert_eq!(change["entries"][0]["replaces"], json!(siblings));
     assert_eq!(change["entries"][0]["value"], "\"both\"\nline\u{2028}\r");
     assert_eq!(change["trace_id"], trace);
     let not_recorded = [("traceparent", &*format!("00-{trace}-b7ad6b7169203331-00"))];
     let reply = node.set("", json!({"k": "v"}), &not_recorded).await;
-    assert_eq!(watch.next("change").await.json()["trace_id"], Value::Null);
+    assert_eq!(watch.expect("change").await.json()["trace_id"], Value::Null);
     let path = format!("/writes/{}", reply.json()["dot"].as_str().unwrap());
     assert_eq!(node.get(&path).await.json()["trace_id"], Value::Null);
 }
@@ -131,28 +111,28 @@ async fn change_names_replaced_dots_and_trace() {
 #[tokio::test]
 async fn watch_resumes_from_cursor_across_restarts() {
     let mut node = Node::alone(Setup::default()).await;
-    let mut watch = Watch::open(&node, "?prefix=k").await;
-    let mut ids = vec![watch.next("start").await.cursor().to_owned()];
+    let mut watch = open(&node, "?prefix=k").await;
+    let mut ids = vec![watch.expect("start").await.cursor().to_owned()];
     let mut told = Vec::new();
     for number in 0..6 {
         dot(&node, json!({ format!("k{number}"): "v", "other": "v" })).await;
-        let change = watch.next("change").await;
+        let change = watch.expect("change").await;
         ids.push(change.cursor().to_owned());
         told.push(change);
     }
     for restarted in [false, true] {
         for (index, id) in ids.iter().enumerate() {
-            let by_query = Watch::open(&node, &format!("?prefix=k&after={id}")).await;
-            let by_header = Watch::open_with(&node, "?prefix=k", Some(id)).await;
-            let by_both = Watch::open_with(&node, "?prefix=k&after=0", Some(id)).await;
+            let by_query = open(&node, &format!("?prefix=k&after={id}")).await;
+            let by_header = open_with(&node, "?prefix=k", Some(id)).await;
+            let by_both = open_with(&node, "?prefix=k&after=0", Some(id)).await;
             for mut watch in [by_query, by_header, by_both] {
-                assert_eq!(watch.next("start").await.cursor(), id);
+                assert_eq!(watch.expect("start").await.cursor(), id);
                 for expected in &told[index..] {
-                    assert_eq!(watch.next("change").await, *expected, "after {id}, restarted: {restarted}");
+                    assert_eq!(watch.expect("change").await, *expected, "after {id}, restarted: {restarted}");
                 }
             }
         }
-        drop(Watch::open(&node, "").await);
+        drop(open(&node, "").await);
         node = Node::on(node.stop().await, 0, 1, Setup::default()).await;
     }
 }
@@ -168,17 +148,17 @@ async fn watch_replays_a_long_log_then_follows() {
         written.extend(join_all((first..first + 100).map(write)).await);
     }
     written.sort();
-    let (mut all, mut some) = (Watch::open(&node, "?after=0").await, Watch::open(&node, "?after=0&prefix=k").await);
-    let mut new = Watch::open(&node, "?prefix=k").await;
+    let (mut all, mut some) = (open(&node, "?after=0").await, open(&node, "?after=0&prefix=k").await);
+    let mut new = open(&node, "?prefix=k").await;
     for watch in [&mut all, &mut some, &mut new] {
-        watch.next("start").await;
+        watch.expect("start").await;
     }
     for number in 1500..1530 {
         written.push(write(number).await);
     }
     for (watch, prefix, from) in [(&mut all, "", 0), (&mut some, "k", 0), (&mut new, "k", 1500)] {
         for (dot, key) in written[from..].iter().filter(|(_, key)| key.starts_with(prefix)) {
-            let change = watch.next("change").await.json();
+            let change = watch.expect("change").await.json();
             assert_eq!((&change["dot"], &change["entries"][0]["key"]), (&json!(dot.to_string()), &json!(key)));
         }
     }
@@ -187,18 +167,18 @@ async fn watch_replays_a_long_log_then_follows() {
 #[tokio::test]
 async fn idle_watch_gets_cursor_events() {
     let node = keeping_alive(Duration::from_millis(20)).await;
-    let mut watch = Watch::open(&node, "?prefix=k").await;
-    watch.next("start").await;
-    let silent = watch.next("cursor").await;
+    let mut watch = open(&node, "?prefix=k").await;
+    watch.expect("start").await;
+    let silent = watch.expect("cursor").await;
     assert_eq!((silent.cursor(), &*silent.data), ("0", "{}"));
     let last = dot(&node, json!({"other": "v"})).await;
     let cursor = cursor(&node, 1, &last);
-    while watch.next("cursor").await.cursor() != cursor {}
+    while watch.expect("cursor").await.cursor() != cursor {}
     // A watch that resumes at this cursor need not read that op again.
     dot(&node, json!({"k": "v"})).await;
-    let mut resumed = Watch::open(&node, &format!("?prefix=k&after={cursor}")).await;
-    assert_eq!(resumed.next("start").await.cursor(), cursor);
-    assert!(resumed.next("change").await.cursor().starts_with("2-"));
+    let mut resumed = open(&node, &format!("?prefix=k&after={cursor}")).await;
+    assert_eq!(resumed.expect("start").await.cursor(), cursor);
+    assert!(resumed.expect("change").await.cursor().starts_with("2-"));
 }
 
 #[tokio::test]
@@ -206,12 +186,12 @@ async fn head_returns_at_once_and_uses_no_watch_slot() {
     let http = HttpOptions { limits: HttpLimits { watchers: 1, ..HttpLimits::default() }, ..HttpOptions::default() };
     let node = Node::alone(Setup { http, ..Setup::default() }).await;
     for _ in 0..3 {
-        let head = Reply::of(node.request(Method::HEAD, "/watch?prefix=k")).await;
-        assert_eq!((head.status.as_u16(), head.header("content-type")), (200, Some("text/event-stream")));
+        let head = checked(node.request(Method::HEAD, "/watch?prefix=k")).await;
+        assert_eq!((head.status, head.header("content-type")), (200, Some("text/event-stream")));
         assert_eq!((head.header("cache-control"), head.header("content-length")), (Some("no-store"), None));
         assert_eq!(head.header("x-accel-buffering"), Some("no"), "nginx passes events on at once");
     }
-    Watch::open(&node, "").await.next("start").await;
+    open(&node, "").await.expect("start").await;
 }
 
 #[tokio::test]
@@ -219,15 +199,15 @@ async fn past_the_limit_a_watch_is_refused_until_another_ends() {
     let limits = HttpLimits { watchers: 2, ..HttpLimits::default() };
     let http = HttpOptions { limits, watch_keep_alive: Duration::from_millis(10), ..HttpOptions::default() };
     let node = Node::alone(Setup { http, ..Setup::default() }).await;
-    let (mut kept, dropped) = (Watch::open(&node, "").await, Watch::open(&node, "").await);
+    let (mut kept, dropped) = (open(&node, "").await, open(&node, "").await);
     let refused = node.get("/watch").await;
-    assert_eq!((refused.status.as_u16(), &*refused.problem()), (503, "overloaded"));
+    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
     assert_eq!((&refused.json()["limit"], refused.header("retry-after")), (&json!(2), Some("1")));
     drop(dropped);
     // The node notices the closed connection when it sends something.
     let request = || node.request(Method::GET, "/watch").timeout(DEADLINE);
-    let opened = until(async || Events::open(request()).await.unwrap().ok(), async || "no room".to_owned()).await;
-    assert_eq!(Watch(opened).next("start").await.cursor(), kept.next("start").await.cursor());
+    let mut opened = until(async || Events::open(request()).await.unwrap().ok(), async || "no room".to_owned()).await;
+    assert_eq!(opened.expect("start").await.cursor(), kept.expect("start").await.cursor());
 }
 
 #[tokio::test]
@@ -240,15 +220,14 @@ async fn cursor_of_another_log_is_gone() {
     gone.extend([cursor(&node, 1, &of_other), cursor(&other, 1, &of_other), cursor(&other, 1, &first)]);
     for cursor in gone {
         let reply = node.get(&format!("/watch?after={cursor}")).await;
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (410, "cursor-gone"), "{cursor}");
+        assert_eq!((reply.status, &*reply.problem()), (410, "cursor-gone"), "{cursor}");
         let reply = node.get_with("/watch?after=0", &[("last-event-id", &cursor)]).await;
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (410, "cursor-gone"), "{cursor}");
+        assert_eq!((reply.status, &*reply.problem()), (410, "cursor-gone"), "{cursor}");
     }
     // The same holds for a volume that was restored from a copy and has received other writes since.
     let directory = node.stop().await;
     let copy = tempfile::tempdir().unwrap();
-    let status = Command::new("cp").arg("-r").arg(directory.path().join(".")).arg(copy.path()).status().unwrap();
-    assert!(status.success());
+    copy_directory(directory.path(), copy.path());
     let node = Node::on(directory, 0, 1, Setup::default()).await;
     let lost = dot(&node, json!({"k": "2"})).await;
     node.stop().await;
@@ -257,7 +236,7 @@ async fn cursor_of_another_log_is_gone() {
     assert_eq!(node.get(&known).await.problem(), "cursor-gone");
     dot(&node, json!({"k": "other"})).await;
     assert_eq!(node.get(&known).await.problem(), "cursor-gone");
-    Watch::open(&node, &format!("?after={}", cursor(&node, 1, &first))).await.next("start").await;
+    open(&node, &format!("?after={}", cursor(&node, 1, &first))).await.expect("start").await;
 }
 
 /// Both nodes first wrote a key and then received the same op, so it has the same position in both logs.
@@ -278,17 +257,17 @@ async fn foreign_cursor_is_gone_despite_a_matching_op() {
         cluster.link(2, to, true);
         node.handle.views().reached(&context.wait, DEADLINE).await.unwrap();
         cluster.link(2, to, false);
-        let mut watch = Watch::open(node, "?after=0&prefix=k").await;
-        watch.next("start").await;
-        let cursor = watch.next("change").await.cursor().to_owned();
+        let mut watch = open(node, "?after=0&prefix=k").await;
+        watch.expect("start").await;
+        let cursor = watch.expect("change").await.cursor().to_owned();
         assert!(cursor.starts_with(&format!("2-{same}")), "{cursor}");
         cursors.push(cursor);
     }
     for (node, cursor) in [(0, &cursors[1]), (1, &cursors[0])] {
         let reply = cluster.nodes[node].get(&format!("/watch?after={cursor}")).await;
-        assert_eq!((reply.status.as_u16(), &*reply.problem()), (410, "cursor-gone"), "{cursor} at {node}");
+        assert_eq!((reply.status, &*reply.problem()), (410, "cursor-gone"), "{cursor} at {node}");
         let own = &cursors[node];
-        assert_eq!(Watch::open(&cluster.nodes[node], &format!("?after={own}")).await.next("start").await.cursor(), own);
+        assert_eq!(open(&cluster.nodes[node], &format!("?after={own}")).await.expect("start").await.cursor(), own);
     }
 }
 
@@ -298,16 +277,16 @@ async fn stop_closes_watches_with_a_reason() {
     let node = Node::alone(Setup { listen, ..Setup::default() }).await;
     let mut watches = Vec::new();
     for _ in 0..5 {
-        let mut watch = Watch::open(&node, "").await;
-        watch.next("start").await;
+        let mut watch = open(&node, "").await;
+        watch.expect("start").await;
         watches.push(watch);
     }
     // `stop` waits for the watches, and panics if connections must be cut.
     let stopped = tokio::spawn(node.stop());
     for watch in &mut watches {
-        let closed = watch.next("closed").await;
+        let closed = watch.expect("closed").await;
         assert_eq!((closed.json(), closed.id), (json!({"reason": "stopping"}), None));
-        watch.end().await;
+        watch.expect_end().await;
     }
     stopped.await.unwrap();
 }
@@ -327,12 +306,12 @@ async fn slow_watcher_is_closed_and_can_resume() {
     }
     let mut pause = Duration::from_millis(200);
     loop {
-        let mut watch = Watch::open(&node, "?after=0").await;
+        let mut watch = open(&node, "?after=0").await;
         tokio::time::sleep(pause).await;
-        let start = watch.next("start").await;
+        let start = watch.expect("start").await;
         let (mut told, mut last) = (0, start.cursor().to_owned());
         let mut closed = None;
-        while let (true, Some(event)) = (closed.is_none() && told < VALUES, watch.0.next().await.unwrap()) {
+        while let (true, Some(event)) = (closed.is_none() && told < VALUES, watch.next().await.unwrap()) {
             match &*event.name {
                 "change" => (told, last) = (told + 1, event.cursor().to_owned()),
                 "closed" => closed = Some(event),
@@ -346,12 +325,12 @@ async fn slow_watcher_is_closed_and_can_resume() {
             continue;
         };
         assert_eq!(closed.json(), json!({"reason": "too-slow"}));
-        watch.end().await;
+        watch.expect_end().await;
         // The client can resume there without a gap.
         let key = told.to_string();
-        let mut resumed = Watch::open(&node, &format!("?prefix={key}&after={last}")).await;
-        resumed.next("start").await;
-        assert_eq!(resumed.next("change").await.json()["entries"][0]["key"], key);
+        let mut resumed = open(&node, &format!("?prefix={key}&after={last}")).await;
+        resumed.expect("start").await;
+        assert_eq!(resumed.expect("change").await.json()["entries"][0]["key"], key);
         return;
     }
 }
@@ -365,10 +344,10 @@ async fn no_event_is_ahead_of_the_keys() {
     let watching = async {
         let is_logged = async || storage.disk().ops_after(1, BatchLimit { ops: 1, bytes: 1 }).unwrap().pop();
         until(is_logged, async || "the second op is not in the log".into()).await;
-        let mut watch = Watch::open(&node, "?after=0").await;
+        let mut watch = open(&node, "?after=0").await;
         let mut names = Vec::new();
         for _ in 0..3 {
-            names.push(watch.0.next().await.unwrap().unwrap().name);
+            names.push(watch.next().await.unwrap().unwrap().name);
         }
         storage.hold_written_commits.store(false, Ordering::SeqCst);
         names

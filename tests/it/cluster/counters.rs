@@ -1,7 +1,6 @@
 //! Many clients add to one counter on three processes, through partitions, kills and a restored volume.
 
 use std::fs;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -9,6 +8,7 @@ use std::time::Duration;
 
 use causeway_testkit::api::{Api, send};
 use causeway_testkit::cluster::Cluster;
+use causeway_testkit::command::copy_directory;
 use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::json;
@@ -65,7 +65,7 @@ async fn inject_faults(cluster: &mut Cluster, clients: &[Arc<Client>]) {
     let copy = volume.with_extension("copy");
     until_all_added(clients).await;
     cluster.nodes[2].crash();
-    assert!(Command::new("cp").arg("-a").args([&volume, &copy]).status().unwrap().success());
+    copy_directory(&volume, &copy);
     cluster.restart(2).await;
 
     for node in 0..3 {

@@ -3,12 +3,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use causeway_testkit::HANG_TIMEOUT;
 use causeway_testkit::api::{Answer, Api};
 use causeway_testkit::clocks::{Clocks, cluster_time, until_cluster_time, until_removal_ran};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::process::Process;
 use causeway_testkit::sse::Events;
-use causeway_testkit::{HANG_TIMEOUT, until};
 use reqwest::Method;
 use serde_json::json;
 
@@ -37,10 +37,6 @@ async fn until_stored(nodes: &[Process], keys: u32) {
     }
 }
 
-async fn until_logged(node: &Process, text: &str) {
-    until(async || node.log().contains(text).then_some(()), async || format!("'{text}' is not logged")).await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn one_wrong_clock_is_logged_and_loses_nothing() {
@@ -52,7 +48,7 @@ async fn one_wrong_clock_is_logged_and_loses_nothing() {
         [(2 * HOUR, "s ahead of the median"), (-22 * HOUR, "s behind the median"), (0, "members' clocks again")];
     for (offset, line) in jumps {
         clocks.set(2, offset);
-        until_logged(&cluster.nodes[2], line).await;
+        cluster.nodes[2].until_logged(line).await;
         for (id, Process { api, .. }) in cluster.nodes.iter().enumerate() {
             let is_own_offset = |shown: f64| (shown - if id == 2 { offset as f64 } else { 0.0 }).abs() < 60.0;
             api.until_metric("causeway_clock_offset_seconds", is_own_offset).await;
@@ -74,7 +70,7 @@ async fn one_wrong_clock_is_logged_and_loses_nothing() {
         }
     }
     for (_, line) in jumps {
-        let counts: Vec<_> = cluster.nodes.iter().map(|node| node.log().matches(line).count()).collect();
+        let counts: Vec<_> = cluster.nodes.iter().map(|node| node.times_logged(line)).collect();
         assert_eq!(counts, [0, 0, 1], "{line}");
     }
     // A slow clock does not keep values, either.

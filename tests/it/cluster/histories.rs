@@ -120,7 +120,7 @@ impl Chaos {
             Fault::Nothing => {}
         }
         self.moment(800).await;
-        self.cluster.links.values().for_each(|link| link.heal());
+        self.cluster.heal();
         // Sometimes the next cut comes before all nodes have the same ops.
         self.moment(1_200).await;
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::{Api, send_ok};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::sse::Events;
 use causeway_testkit::until;
@@ -28,15 +28,6 @@ fn node(cluster: &Value, id: usize) -> &Value {
 fn link(cluster: &Value, from: usize, to: u32) -> &Value {
     let links = node(cluster, from)["facts"]["links"].as_array().unwrap();
     links.iter().find(|link| link["to"] == to).unwrap()
-}
-
-/// Cuts or heals all links from and to a node.
-fn set_cut(cluster: &Cluster, node: usize, cut: bool) {
-    for ((from, to), link) in &cluster.links {
-        if *from == node || *to == node {
-            if cut { link.cut() } else { link.heal() }
-        }
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,7 +59,7 @@ async fn partition_shows_backlog_and_heal_preview() {
     cluster.api(0).set("before", "v").await;
     cluster.until_equal(1).await;
     until_shows(cluster.api(0), "/cluster", |seen| node(seen, 2)["facts"]["keys"] == 1).await;
-    set_cut(&cluster, 2, true);
+    cluster.cut_off(2);
     let dot = cluster.api(0).set("during", "v").await.json()["dot"].as_str().unwrap().to_owned();
     cluster.api(0).set("during", "again").await;
     cluster.api(2).set("during", "there").await;
@@ -94,7 +85,7 @@ async fn partition_shows_backlog_and_heal_preview() {
     assert!(node(&receipt, 0)["visible_at"].is_string() && node(&receipt, 1)["visible_at"].is_string(), "{receipt}");
     assert_eq!((&node(&receipt, 2)["has"], &node(&receipt, 2)["blocked_by"]["kind"]), (&json!(false), &json!("away")));
 
-    set_cut(&cluster, 2, false);
+    cluster.heal();
     cluster.until_equal(4).await;
     let path = format!("/writes/{dot}");
     let receipt = until_shows(cluster.api(1), &path, |receipt| node(receipt, 2)["visible_at"].is_string()).await;
@@ -108,8 +99,7 @@ async fn partition_shows_backlog_and_heal_preview() {
     // A write with the context of that answer resolves the conflict on all nodes.
     let seen = cluster.api(1).get("/conflicts").await;
     let write = cluster.api(1).patch("?acks=all", &json!({"during": "settled"}));
-    let settled = send(write.header("causal-context", seen.header("causal-context").unwrap())).await.unwrap();
-    assert_eq!(settled.status, 200);
+    send_ok(write.header("causal-context", seen.header("causal-context").unwrap())).await;
     for id in 0..3 {
         assert_eq!(cluster.api(id).get("/conflicts").await.json()["keys"], json!([]));
     }
@@ -159,7 +149,11 @@ async fn cluster_events_report_cut_and_heal() {
     let request = cluster.api(0).request(Method::GET, "/cluster/events").timeout(Duration::from_secs(60));
     let mut events = Events::open(request).await.unwrap().unwrap();
     for cut in [false, true, false] {
-        set_cut(&cluster, 1, cut);
+        if cut {
+            cluster.cut_off(1);
+        } else {
+            cluster.heal();
+        }
         loop {
             let event = tokio::time::timeout(Duration::from_secs(20), events.next()).await.expect("an event in time");
             let event = event.unwrap().expect("it goes on");
@@ -178,12 +172,12 @@ async fn receipt_lookup_lists_unreachable_nodes() {
     let cluster = Cluster::linked().await;
     cluster.api(0).set("before", "v").await;
     cluster.until_equal(1).await;
-    set_cut(&cluster, 2, true);
+    cluster.cut_off(2);
     let dot = cluster.api(0).set("during", "v").await.json()["dot"].as_str().unwrap().to_owned();
     let answer = cluster.api(2).get(&format!("/writes/{dot}")).await;
     assert_eq!((answer.status, &answer.json()["type"]), (404, &json!("/problems/unknown-write")));
     assert_eq!(answer.json()["not_asked"].as_array().unwrap().len(), 2, "{}", answer.body);
-    set_cut(&cluster, 2, false);
+    cluster.heal();
     until_shows(cluster.api(2), &format!("/writes/{dot}"), |receipt| node(receipt, 2)["has"] == true).await;
     let (origin, _) = dot.rsplit_once('.').unwrap();
     let answer = cluster.api(2).get(&format!("/writes/{origin}.999")).await;

@@ -51,7 +51,7 @@ async fn nothing_is_missing_after_all_were_cut_from_each_other() {
     let cluster = Cluster::linked().await;
     cluster.api(0).set("before", "the cut").await;
     cluster.until_equal(1).await;
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     let shared = |number| format!("key-{number}");
     let writers: Vec<_> = (0..3)
         .map(|node| tokio::spawn(write_many(cluster.api(node).clone(), WRITES, shared, format!("of node{node}"))))
@@ -62,7 +62,7 @@ async fn nothing_is_missing_after_all_were_cut_from_each_other() {
     for node in 0..3 {
         assert_eq!(cluster.api(node).siblings("key-0").await.len(), 1, "nothing came through the cut");
     }
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
     cluster.until_equal(3 * WRITES as u64 + 1).await;
 
     let expected: BTreeSet<String> = (0..3).map(|node| format!("of node{node}")).collect();

@@ -14,8 +14,7 @@ async fn pair(directory: &TempDir) -> [Process; 2] {
         |id: u32| Launch::by_arguments(&directory.path().join(id.to_string()), id, 8000 + id as u16, &[8000, 8001]);
     let nodes = [launch(0).start_ready().await, launch(1).start_ready().await];
     for node in &nodes {
-        let met = async || (node.api.status().await["peers"][0]["node"].is_u64()).then_some(());
-        until(met, async || format!("the nodes don't know each other: {}", node.log())).await;
+        node.api.until_status(|status| status["peers"][0]["node"].is_u64()).await;
     }
     nodes
 }

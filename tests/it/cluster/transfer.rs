@@ -6,13 +6,11 @@ mod extended;
 use std::collections::BTreeMap;
 use std::fs;
 
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::Api;
 use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::SHORT_LOG_BYTES;
 use causeway_testkit::until;
-use serde_json::{Value, json};
-
-/// The maximum size of each node's log: the smallest allowed value.
-const LOG_BYTES: u64 = 4 << 20;
+use serde_json::Value;
 
 /// Four writes of this size fill a segment of the log.
 const VALUE_BYTES: usize = 256 << 10;
@@ -21,7 +19,7 @@ const VALUE_BYTES: usize = 256 << 10;
 async fn cluster(bytes_per_second: u64) -> Cluster {
     Cluster::mesh_with(|_, launch| {
         launch
-            .with("CAUSEWAY_LOG_MAX_BYTES", &LOG_BYTES.to_string())
+            .with("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())
             .with("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", &bytes_per_second.to_string())
             .with("CAUSEWAY_MIN_FREE_BYTES", "0")
     })
@@ -39,8 +37,7 @@ impl Written {
     }
 
     async fn delete(&mut self, api: &Api, key: &str) {
-        let answer = send(api.patch("", &json!({ key: null }))).await.unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.body);
+        api.delete(key).await;
         self.0.insert(key.to_owned(), None);
     }
 
@@ -90,7 +87,7 @@ async fn leave_behind(cluster: &mut Cluster, node: usize, written: &mut Written)
     cluster.nodes.remove(node).kill();
     written.many(cluster.api(0), "meanwhile", 40).await;
     for api in [cluster.api(0), cluster.api(1)] {
-        api.until_trimmed(LOG_BYTES).await;
+        api.until_trimmed(SHORT_LOG_BYTES).await;
     }
 }
 
@@ -98,19 +95,10 @@ async fn start(cluster: &mut Cluster, node: usize) {
     cluster.nodes.insert(node, cluster.launches[node].start_ready().await);
 }
 
-async fn kill(cluster: &mut Cluster, node: usize) {
-    cluster.nodes.remove(node).kill();
-    start(cluster, node).await;
-}
-
 /// Waits until a node has received a few keys of a state transfer, but not all; returns the sender's id.
 async fn until_filling(api: &Api) -> usize {
-    let filling = async || {
-        let status = api.status().await;
-        let keys = status["catching_up"]["keys"].as_u64()?;
-        (keys > 2).then(|| status["catching_up"]["peer"].as_u64().unwrap() as usize)
-    };
-    until(filling, async || api.status().await.to_string()).await
+    let status = api.until_status(|status| status["catching_up"]["keys"].as_u64() > Some(2)).await;
+    status["catching_up"]["peer"].as_u64().unwrap() as usize
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,7 +158,7 @@ async fn wiped_node_catches_up_and_accepts_writes() {
     written.set(cluster.api(0), "another", "after").await;
     written.until_on_all(&cluster).await;
     // The received state is on disk, so it survives a kill.
-    kill(&mut cluster, 2).await;
+    cluster.restart(2).await;
     written.until_on_all(&cluster).await;
 }
 
@@ -186,11 +174,11 @@ async fn kill_during_state_transfer_loses_nothing() {
 
     until_filling(cluster.api(2)).await;
     written.set(cluster.api(2), "before the first kill", "there").await;
-    kill(&mut cluster, 2).await;
+    cluster.restart(2).await;
     let giver = until_filling(cluster.api(2)).await;
     written.set(cluster.api(2), "before the second kill", "there").await;
     written.set(cluster.api(giver), "at the giver", "before it is killed").await;
-    kill(&mut cluster, giver).await;
+    cluster.restart(giver).await;
     written.set(cluster.api(2), "after the kills", "there").await;
     written.until_on_all(&cluster).await;
 }

@@ -1,29 +1,15 @@
 //! Duplicate node ids: two running processes with the same id.
 
-use std::fs;
-use std::path::Path;
-use std::time::Instant;
-
 use causeway_testkit::api::Api;
+use causeway_testkit::command::copy_directory;
 use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, until_within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const OWN: &str = "another running process has the id of this node, 0";
 const OTHERS: &str = "two running processes have the id 0";
 const OVER: &str = "no two processes have the id 0 any more";
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let target = to.join(entry.file_name());
-        match entry.file_type().unwrap().is_dir() {
-            true => copy(&entry.path(), &target),
-            false => drop(fs::copy(entry.path(), target).unwrap()),
-        }
-    }
-}
 
 async fn twins(api: &Api) -> Vec<u64> {
     let status = api.status().await;
@@ -33,17 +19,9 @@ async fn twins(api: &Api) -> Vec<u64> {
 }
 
 async fn until_twins_are(node: &Process, expected: &[u64]) {
-    let began = Instant::now();
     let told = async || (twins(&node.api).await == expected).then_some(());
     // Nodes report a duplicate node id for `PROOF_MS` after its end. Wait longer than that.
-    while began.elapsed() < HANG_TIMEOUT && told().await.is_none() {
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    until(told, async || format!("not {expected:?}: {}", node.api.status().await)).await;
-}
-
-fn times(node: &Process, line: &str) -> usize {
-    node.log().matches(line).count()
+    until_within(2 * HANG_TIMEOUT, told, async || format!("not {expected:?}: {}", node.api.status().await)).await;
 }
 
 /// Someone copies a volume and starts both copies. The peers know the addresses of both.
@@ -63,20 +41,20 @@ async fn copied_volume_is_detected_and_loses_no_writes() {
     node0.api.set("before", "value").await;
     node1.api.until_reads("before", "value").await;
     assert_eq!(node0.terminate().await.code(), Some(0));
-    copy(&original.data_dir(0), &copied.data_dir(0));
+    copy_directory(&original.data_dir(0), &copied.data_dir(0));
 
     let node0 = original.start_ready().await;
     // A restart of the same node is not a duplicate.
     node0.api.set("alone", "value").await;
     node2.api.until_reads("alone", "value").await;
-    assert_eq!(times(&node1, OTHERS) + times(&node2, OTHERS), 0);
+    assert_eq!(node1.times_logged(OTHERS) + node2.times_logged(OTHERS), 0);
     let twin = copied.start_ready().await;
     let nodes = [&node0, &twin, &node1, &node2];
     for node in nodes {
         until_twins_are(node, &[0]).await;
     }
-    assert_eq!([times(&node0, OWN), times(&twin, OWN)], [1, 1]);
-    assert_eq!([times(&node1, OTHERS), times(&node2, OTHERS)], [1, 1]);
+    assert_eq!([node0.times_logged(OWN), twin.times_logged(OWN)], [1, 1]);
+    assert_eq!([node1.times_logged(OTHERS), node2.times_logged(OTHERS)], [1, 1]);
     assert_eq!(twin.api.metric("causeway_twins{of=\"self\"}").await, Some(1.0));
     assert_eq!(node1.api.metric("causeway_twins{of=\"others\"}").await, Some(1.0));
     let cluster = node1.api.get("/cluster").await.json();
@@ -94,7 +72,7 @@ async fn copied_volume_is_detected_and_loses_no_writes() {
     assert_eq!(twin.terminate().await.code(), Some(0));
     for node in [&node0, &node1, &node2] {
         until_twins_are(node, &[]).await;
-        assert_eq!(times(node, OVER), 1, "{}", node.log());
+        assert_eq!(node.times_logged(OVER), 1, "{}", node.log());
     }
     assert_eq!(node0.api.metric("causeway_twins{of=\"self\"}").await, Some(0.0));
     let vector = async |node: &Process| -> Value { node.api.status().await["vector"].clone() };

@@ -17,5 +17,3 @@ mod readme;
 mod sites;
 mod soak;
 mod traces;
-
-pub(crate) use cluster::docker;

@@ -6,7 +6,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use causeway_testkit::free_ports;
 use causeway_testkit::process::Launch;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -214,8 +213,7 @@ fn containers_have_minimal_privileges() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_leaves_no_core_dump() {
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
+    let node = Launch::alone(directory.path()).start_ready().await;
     let limits = fs::read_to_string(format!("/proc/{}/limits", node.id())).unwrap();
     let core = limits.lines().find_map(|line| line.strip_prefix("Max core file size")).unwrap();
     let core: Vec<u64> = core.split_whitespace().take(2).map(|limit| limit.parse().unwrap()).collect();

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_testkit::api::{Api, send};
+use causeway_testkit::command::docker;
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::{setting, until};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::deploy::compose::docker;
 use crate::deploy::upgrade::read_back;
 
 const NODES: usize = 3;

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
 use causeway_protocol::format::identity;
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::{Api, send, send_ok};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::history::{Recorder, Sent, unanswered, written};
 use causeway_testkit::load::{Load, Plan, read_all};
@@ -255,9 +255,7 @@ pub(crate) async fn read_back(api: &Api, expected: &BTreeMap<String, String>) ->
     let keys: Vec<&String> = expected.keys().collect();
     let mut shown = BTreeMap::new();
     for keys in keys.chunks(KEYS_A_READ) {
-        let request = api.request(Method::POST, "/read").header("content-type", "application/json");
-        let answer = send(request.body(json!({ "keys": keys }).to_string())).await.unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.body);
+        let answer = send_ok(api.json_request(Method::POST, "/read", &json!({ "keys": keys }))).await;
         let values = answer.json()["values"].as_object().unwrap().clone();
         shown.extend(values.into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))));
     }

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use causeway_net::security::auth::{Keyring, RequestSigner, Secrets, digest};
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
-use causeway_testkit::api::{Answer, Api, send};
+use causeway_testkit::api::{Answer, Api, send_ok};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::command::ask;
 use causeway_testkit::process::{Launch, Process};
@@ -225,10 +225,9 @@ async fn secret_mismatch_is_reported_on_both_nodes() {
     ];
     for (node, why, logged) in views {
         node.api.set("key", "value").await;
-        let said = async || (node.api.status().await["peers"][0]["why"] == *why).then_some(());
-        until(said, async || node.api.status().await.to_string()).await;
-        until(async || node.log().contains(logged).then_some(()), async || node.log()).await;
-        assert_eq!(node.log().matches(logged).count(), 1);
+        node.api.until_status(|status| status["peers"][0]["why"] == *why).await;
+        node.until_logged(logged).await;
+        assert_eq!(node.times_logged(logged), 1);
         assert!(!node.log().contains(SECRET));
     }
     for port in ports {
@@ -316,7 +315,7 @@ async fn secret_rotation_fails_no_write() {
     for (step, lines) in steps.into_iter().enumerate().skip(1) {
         for (node, path) in cluster.nodes.iter().zip(&paths) {
             fs::write(path, lines.join("\n")).unwrap();
-            let taken = async || (node.log().matches("secrets were reloaded").count() == step).then_some(());
+            let taken = async || (node.times_logged("secrets were reloaded") == step).then_some(());
             until(taken, async || format!("step {step}: {}", node.log())).await;
             writers.go_on().await;
         }
@@ -325,10 +324,10 @@ async fn secret_rotation_fails_no_write() {
     // An invalid secret is ignored and logged once.
     fs::write(&paths[0], "short").unwrap();
     let said = "the file with the cluster's secrets has a secret of 5 characters in line 1";
-    until(async || cluster.nodes[0].log().contains(said).then_some(()), async || cluster.nodes[0].log()).await;
+    cluster.nodes[0].until_logged(said).await;
     assert_eq!(cluster.api(0).metric("causeway_secret_file_bad").await, Some(1.0));
     spread(&cluster, steps.len()).await;
-    assert_eq!(cluster.nodes[0].log().matches(said).count(), 1);
+    assert_eq!(cluster.nodes[0].times_logged(said), 1);
 
     let written = writers.stop().await;
     cluster.until_equal(written).await;
@@ -351,9 +350,7 @@ async fn nodes_with_a_secret_replicate_and_exchange_reports() {
     }
     cluster.until_equal(3).await;
     cluster.until_acknowledged().await;
-    let all =
-        send(cluster.api(0).patch("?acks=all", &json!({"acks": "all"})).header("prefer", "wait=10")).await.unwrap();
-    assert_eq!(all.status, 200, "{}", all.body);
+    send_ok(cluster.api(0).patch("?acks=all", &json!({"acks": "all"})).header("prefer", "wait=10")).await;
     let known = async || {
         let seen = cluster.api(0).get("/cluster").await.json();
         (0..3).all(|id| seen["nodes"][id]["facts"]["keys"] == 4).then_some(())

@@ -4,11 +4,11 @@
 //! sets the number of kills under load; `CAUSEWAY_TEST_SEED` repeats the random choices.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use causeway_checker::history::{Volume, What};
 use causeway_testkit::api::Api;
+use causeway_testkit::command::copy_directory;
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan, read_all};
 use causeway_testkit::process::Launch;
@@ -142,8 +142,7 @@ async fn a_volume_that_lost_writes_is_found() {
             std::fs::remove_dir_all(&data).unwrap();
             std::fs::rename(&copy, &data).unwrap();
         } else {
-            let copied = Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap();
-            assert!(copied.success());
+            copy_directory(&data, &copy);
         }
     }
     let violations = recorder.report().violations;

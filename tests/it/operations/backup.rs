@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_protocol::format::backup::{BackupPart, BackupReader};
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::{Api, send_ok};
 use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::{Run, ask};
-use causeway_testkit::process::causeway;
+use causeway_testkit::command::{self, ask, back_up};
+use causeway_testkit::redis::SHORT_LOG_BYTES;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -19,45 +19,25 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-fn back_up(cluster: &Cluster, node: usize, to: &Path) {
-    ask(cluster.launches[node].port, &["backup", text(to)]).printed();
-}
-
 /// Replaces a node's directory with a backup, and starts the node.
 async fn restore(cluster: &mut Cluster, node: usize, from: &Path) {
     let data = cluster.launches[node].data_dir(node as u32);
     fs::remove_dir_all(&data).unwrap();
-    let mut command = causeway();
-    command.args(["restore", text(from), "--data-dir", text(&data), "--node-id", &node.to_string()]);
-    Run::of(command, b"").printed();
+    command::restore(from, &data, node as u32).printed();
     cluster.nodes.insert(node, cluster.launches[node].start_ready().await);
-}
-
-/// Waits until all nodes have the same ops, and checks that their data is then equal to the byte.
-fn verify(cluster: &Cluster) {
-    let ports: Vec<_> = cluster.launches.iter().map(|launch| launch.port.to_string()).collect();
-    let mut command = causeway();
-    command.args(["verify", "--wait", "30", "--node", &ports.join(",")]);
-    let printed = Run::of(command, b"").printed();
-    assert!(printed.starts_with("equal: 3 nodes"), "{printed}");
 }
 
 async fn values(api: &Api, key: &str) -> Vec<String> {
     api.siblings(key).await.into_iter().map(|(value, _)| value).collect()
 }
 
-async fn delete(api: &Api, key: &str) {
-    let answer = send(api.patch("", &json!({ key: null }))).await.unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.body);
-}
-
 /// These nodes write a key while none can reach another.
 async fn conflict(cluster: &Cluster, key: &str, nodes: &[usize]) {
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     for node in nodes {
         cluster.api(*node).set(key, &format!("by {node}")).await;
     }
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
 }
 
 /// Writes pairs until `stop` is set: `a/N` on one node, then `z/N` on another with the context of `a/N`.
@@ -70,7 +50,7 @@ async fn write_pairs(first: Api, second: Api, stop: Arc<AtomicBool>) -> usize {
         let context = answer.header("causal-context").unwrap();
         let effect = second.patch("", &json!({format!("z/{number:06}"): "effect"}));
         let effect = effect.header("causal-context", context).header("prefer", "wait=20");
-        assert_eq!(send(effect).await.unwrap().status, 200);
+        send_ok(effect).await;
     }
     unreachable!()
 }
@@ -132,13 +112,13 @@ async fn restored_node_catches_up_without_duplicates() {
     conflict(&cluster, "conflict", &[0, 1]).await;
     conflict(&cluster, "settled", &[1, 2]).await;
     cluster.until_equal(7).await;
-    back_up(&cluster, 1, &file);
+    back_up(cluster.launches[1].port, &file);
 
     // After the backup: writes of node 1 that reached others, writes of others, and one that only node 1 had.
     cluster.api(1).set("by itself", "since").await;
     cluster.api(1).set("changed", "by itself").await;
     cluster.api(0).set("by another", "since").await;
-    delete(cluster.api(2), "gone").await;
+    cluster.api(2).delete("gone").await;
     cluster.until_equal(11).await;
     cluster.api(0).set("settled", "at last").await;
     cluster.until_equal(12).await;
@@ -156,7 +136,7 @@ async fn restored_node_catches_up_without_duplicates() {
     restore(&mut cluster, 1, &file).await;
     // The restored node accepts writes at once, before it has heard from the others, in a new incarnation.
     let dot = cluster.api(1).set("at once", "after").await.json()["dot"].clone();
-    verify(&cluster);
+    cluster.verify(&["--wait", "30"]);
     let known = cluster.api(0).get(&format!("/writes/{}", dot.as_str().unwrap())).await;
     assert_eq!(known.status, 200, "{}", known.body);
     for node in 0..3 {
@@ -180,17 +160,14 @@ async fn restored_node_catches_up_without_duplicates() {
     }
     // Its writes replace the values that it shows.
     cluster.api(1).set("conflict", "settled").await;
-    verify(&cluster);
+    cluster.verify(&["--wait", "30"]);
     assert_eq!(values(cluster.api(0), "conflict").await, ["settled"]);
 }
-
-/// The smallest value allowed.
-const LOG_BYTES: u64 = 4 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_node_recovers_trimmed_writes() {
     let mut cluster = Cluster::mesh_with(|_, launch| {
-        launch.with("CAUSEWAY_LOG_MAX_BYTES", &LOG_BYTES.to_string()).with("CAUSEWAY_MIN_FREE_BYTES", "0")
+        launch.with("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string()).with("CAUSEWAY_MIN_FREE_BYTES", "0")
     })
     .await;
     let directory = TempDir::new().unwrap();
@@ -200,21 +177,21 @@ async fn restored_node_recovers_trimmed_writes() {
     }
     cluster.until_equal(3).await;
     // A backup of another node works as well.
-    back_up(&cluster, 0, &file);
+    back_up(cluster.launches[0].port, &file);
     cluster.api(1).set("by itself", "since").await;
     cluster.api(1).set("changed", "since").await;
-    delete(cluster.api(0), "gone").await;
+    cluster.api(0).delete("gone").await;
     cluster.until_equal(6).await;
     cluster.nodes.remove(1).kill();
     for number in 0..40 {
         cluster.api(0).set(&format!("large/{number}"), &"v".repeat(256 << 10)).await;
     }
     for api in [cluster.api(0), cluster.api(1)] {
-        api.until_trimmed(LOG_BYTES).await;
+        api.until_trimmed(SHORT_LOG_BYTES).await;
     }
     restore(&mut cluster, 1, &file).await;
     cluster.api(1).set("at once", "after").await;
-    verify(&cluster);
+    cluster.verify(&["--wait", "30"]);
     for node in 0..3 {
         let api = cluster.api(node);
         for (key, value) in [("kept", "before"), ("changed", "since"), ("by itself", "since"), ("at once", "after")] {
@@ -235,7 +212,7 @@ async fn a_whole_cluster_is_restored_from_one_backup() {
     cluster.api(0).set("key", "value").await;
     conflict(&cluster, "conflict", &[0, 2]).await;
     cluster.until_equal(3).await;
-    back_up(&cluster, 0, &file);
+    back_up(cluster.launches[0].port, &file);
     cluster.api(1).set("later", "forgotten").await;
     cluster.until_equal(4).await;
     let vector = |status: Value| status["vector"].clone();
@@ -246,7 +223,7 @@ async fn a_whole_cluster_is_restored_from_one_backup() {
     for node in 0..3 {
         restore(&mut cluster, node, &file).await;
     }
-    verify(&cluster);
+    cluster.verify(&["--wait", "30"]);
     let restored = vector(cluster.api(0).status().await);
     for node in 0..3 {
         assert_eq!(vector(cluster.api(node).status().await), restored);
@@ -256,7 +233,7 @@ async fn a_whole_cluster_is_restored_from_one_backup() {
     for node in 0..3 {
         cluster.api(node).set(&format!("by {node}"), "after").await;
         cluster.api(node).set("turns", &format!("of {node}")).await;
-        verify(&cluster);
+        cluster.verify(&["--wait", "30"]);
     }
     for node in 0..3 {
         assert_eq!(values(cluster.api(node), "turns").await, ["of 2"]);

@@ -49,7 +49,7 @@ async fn commands_follow_the_redirects_of_a_proxy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_conflicts_and_receipts_are_listed() {
     let (node, port, _directory) = alone().await;
-    let before = node.api.get("/read?key=none").await.header("causal-context").unwrap().to_owned();
+    let before = node.api.get("/read?key=none").await.context();
     let many = (0..1_001).map(|key| (format!("many/{key:04}"), json!("v"))).collect();
     node.api.patch("", &Value::Object(many)).send().await.unwrap();
     let listed = ask(port, &["keys", "many/"]).printed();
@@ -105,10 +105,10 @@ async fn get_prints_the_value_that_was_set() {
 async fn get_reports_and_lists_siblings() {
     let cluster = Cluster::linked().await;
     let ports: Vec<u16> = cluster.launches.iter().map(|launch| launch.port).collect();
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     ask(ports[0], &["set", "key", "first\n\u{1b}[2J"]).printed();
     ask(ports[1], &["set", "key", "second"]).printed();
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
     cluster.until_equal(2).await;
 
     let plain = ask(ports[0], &["get", "key"]);
@@ -141,7 +141,7 @@ async fn a_context_file_makes_a_session_across_nodes() {
     }
     cluster.until_equal(6).await;
     // `--context` takes the file's content. A node that lacks these writes refuses the request and says so.
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     ask(ports[0], &["set", "key", "unheard", "--context-file", file]).printed();
     let token = std::fs::read_to_string(file).unwrap();
     let message = ask(ports[1], &["get", "key", "--context", token.trim(), "--wait", "0.1"]).failed(3);

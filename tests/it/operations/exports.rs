@@ -1,11 +1,9 @@
 //! A process's logs and traces, as its environment configures them.
 
-use causeway_testkit::api::send;
 use causeway_testkit::authority::{Authority, TlsFiles};
 use causeway_testkit::otlp::Collector;
 use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
-use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -28,8 +26,7 @@ fn line(node: &Process, start: &str) -> Value {
 async fn log_lines_carry_their_span_id() {
     let (directory, collector) = (TempDir::new().unwrap(), Collector::bind("127.0.0.1:0").await);
     let mut node = launch(&directory, &[("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.endpoint())]).start_ready().await;
-    let request = node.api.request(Method::PUT, "/draining").header("content-type", "application/json");
-    assert_eq!(send(request.body(r#"{"draining": true}"#)).await.unwrap().status, 200);
+    node.api.set_draining(true).await;
     node.signal(Signal::TERM);
     assert!(node.ended().await.success());
     for (message, name) in

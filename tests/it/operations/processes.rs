@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::{Api, send, send_ok};
 use causeway_testkit::process::{Launch, causeway};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
+use causeway_testkit::{HANG_TIMEOUT, free_ports};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
@@ -45,8 +45,7 @@ async fn acknowledged_writes_survive_a_kill_without_peers() {
         let writers: Vec<_> = (start..start + 8)
             .map(|writer| tokio::spawn(write_until_gone(node.api.clone(), writer, gone.clone())))
             .collect();
-        let enough = async || (node.api.status().await["keys"].as_u64()? > 400 * (round as u64 + 1)).then_some(());
-        until(enough, async || "too few writes".to_owned()).await;
+        node.api.until_status(|status| status["keys"].as_u64() > Some(400 * (round as u64 + 1))).await;
         gone.store(true, Ordering::Relaxed);
         node.kill();
         for writer in writers {
@@ -82,11 +81,10 @@ async fn write_once(api: &Api, key: &str, nothing_seen: &str) -> (String, bool) 
 #[tokio::test(flavor = "multi_thread")]
 async fn retried_write_is_applied_once_across_kills() {
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
+    let launch = Launch::alone(directory.path());
     let mut node = launch.start_ready().await;
     // A write with this context replaces nothing, so a second write of the same key would add a sibling.
-    let nothing_seen = node.api.get("/read?key=none").await.header("causal-context").unwrap().to_owned();
+    let nothing_seen = node.api.get("/read?key=none").await.context();
     let mut answered = Vec::new();
     for round in 0..4 {
         let stop = Arc::new(AtomicBool::new(false));
@@ -104,8 +102,7 @@ async fn retried_write_is_applied_once_across_kills() {
                 })
             })
             .collect();
-        let enough = async || (node.api.status().await["keys"].as_u64()? > 200 * (round + 1)).then_some(());
-        until(enough, async || "too few writes".to_owned()).await;
+        node.api.until_status(|status| status["keys"].as_u64() > Some(200 * (round + 1))).await;
         node.kill();
         node = launch.start_ready().await;
         stop.store(true, Ordering::Relaxed);
@@ -282,8 +279,7 @@ async fn stop_is_bounded_and_second_signal_exits_at_once() {
         node.api.until_reads(&key, "value").await;
         node.signal(Signal::TERM);
         if signals == 2 {
-            let stopping = async || node.log().contains("stopping").then_some(());
-            until(stopping, async || node.log()).await;
+            node.until_logged("stopping").await;
             node.signal(Signal::TERM);
         }
         let status = node.ended().await;
@@ -298,12 +294,11 @@ async fn stop_is_bounded_and_second_signal_exits_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn signals_that_service_managers_send_stop_nothing() {
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
+    let node = Launch::alone(directory.path()).start_ready().await;
     for signal in [Signal::USR1, Signal::USR2, Signal::HUP] {
         node.signal(signal);
     }
-    until(async || node.log().contains("SIGHUP").then_some(()), async || node.log()).await;
+    node.until_logged("SIGHUP").await;
     node.api.set("key", "value").await;
     assert_eq!(node.terminate().await.code(), Some(0));
 }
@@ -312,10 +307,9 @@ async fn signals_that_service_managers_send_stop_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn largest_request_fits_despite_a_low_body_limit() {
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
+    let launch = Launch::alone(directory.path());
     let node =
         launch.with("CAUSEWAY_MAX_BODIES_BYTES", "1048576").with("CAUSEWAY_MAX_ENTRIES", "20000").start_ready().await;
     let values: serde_json::Map<_, _> = (0..20_000).map(|key| (key.to_string(), json!("value"))).collect();
-    assert_eq!(send(node.api.patch("", &values.into())).await.unwrap().status, 200);
+    send_ok(node.api.patch("", &values.into())).await;
 }

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use causeway_testkit::api::Api;
 use causeway_testkit::redis::client::Client;
-use causeway_testkit::{free_ports, setting, until};
+use causeway_testkit::{command, free_ports, setting};
 use serde_json::json;
 
 /// A large command may have to wait for many others.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// Runs `docker` with arguments that blanks separate.
 fn docker(arguments: &str) -> String {
-    let output = Command::new("docker").args(arguments.split(' ')).output().expect("this test needs Docker");
-    assert!(output.status.success(), "docker {arguments}: {output:?}");
-    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    command::docker(&Vec::from_iter(arguments.split(' ')))
 }
 
 /// A node that the kernel kills if it needs more than 1 GiB. Its container and volume are removed on drop.
@@ -29,7 +28,7 @@ impl CappedNode {
         let peer_ports = free_ports();
         let nodes = [0, 1, 2].map(|id| Self::start(id, peer_ports));
         for node in &nodes {
-            node.until_ready().await;
+            node.api.until_ready().await;
         }
         nodes
     }
@@ -58,10 +57,6 @@ impl CappedNode {
         client.stream.set_read_timeout(Some(REPLY_TIMEOUT)).unwrap();
         client
     }
-
-    async fn until_ready(&self) {
-        until(async || self.api.is_ready().await.then_some(()), async || "a node is not ready".into()).await;
-    }
 }
 
 impl Drop for CappedNode {
@@ -82,7 +77,7 @@ pub(super) async fn check_nodes_survive(nodes: &[CappedNode; 3], read: &str, exp
     for action in ["kill", "wait", "start"] {
         docker(&format!("{action} {}", nodes[1].container));
     }
-    nodes[1].until_ready().await;
+    nodes[1].api.until_ready().await;
     for node in nodes {
         node.client().expect(read, json!([expected]));
     }

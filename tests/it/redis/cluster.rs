@@ -7,8 +7,7 @@ mod messages_under_faults;
 mod readiness;
 
 use causeway_testkit::api::Api;
-use causeway_testkit::command::{Run, ask};
-use causeway_testkit::process::causeway;
+use causeway_testkit::command::back_up;
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::{
     RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
@@ -173,15 +172,12 @@ async fn all_types_survive_transfer_restart_and_backup() {
     for node in &cluster.nodes {
         assert_eq!(totals(&node.api).await, json!([8, 8, 0]));
     }
-    let nodes: Vec<_> = cluster.launches.iter().map(|launch| launch.port.to_string()).collect();
-    let mut verify = causeway();
-    verify.args(["verify", "--node", &nodes.join(",")]);
-    let report = Run::of(verify, b"").printed();
+    let report = cluster.verify(&[]);
     assert!(report.starts_with("equal: 3 nodes, 8 keys"), "{report}");
 
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("backup");
-    ask(cluster.launches[2].port, &["backup", file.to_str().unwrap()]).printed();
+    back_up(cluster.launches[2].port, &file);
     let restored = RedisNode::restored_from(&file).await;
     restored.client().expect(&reads, replies);
     assert_eq!(totals(&restored.process.api).await, json!([8, 8, 0]));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use causeway_testkit::api::Api;
-use causeway_testkit::command::ask;
+use causeway_testkit::command::back_up;
 use causeway_testkit::redis::client::{BINARY, Client, EMPTY, strings};
 use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere, until_newer};
 use causeway_testkit::until;
@@ -64,7 +64,7 @@ async fn hash_written_field_by_field_logs_each_field_once() {
 pub(crate) fn backup_bytes(port: u16) -> u64 {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("backup");
-    ask(port, &["backup", file.to_str().unwrap()]).printed();
+    back_up(port, &file);
     fs::metadata(file).unwrap().len()
 }
 

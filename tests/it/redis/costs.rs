@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use causeway_testkit::api::send;
-use causeway_testkit::command::Run;
-use causeway_testkit::process::{Process, causeway};
+use causeway_testkit::command::back_up;
+use causeway_testkit::process::Process;
 use causeway_testkit::redis::client::{Client, EMPTY};
 use causeway_testkit::redis::{RedisNode, cluster};
 use reqwest::Method;
@@ -53,9 +53,8 @@ async fn restored(source: &RedisNode, directory: &TempDir) -> RedisNode {
 }
 
 async fn restored_with(source: &RedisNode, directory: &TempDir, (setting, value): (&str, &str)) -> RedisNode {
-    let (backup, mut command) = (directory.path().join("backup"), causeway());
-    command.args(["backup", "--node", &source.process.api.url("")]).arg(&backup);
-    Run::of(command, b"").printed();
+    let backup = directory.path().join("backup");
+    back_up(source.launch.port, &backup);
     let mut node = RedisNode::restored_from(&backup).await;
     node.process.crash();
     node.process = node.launch.clone().with(setting, value).start_ready().await;

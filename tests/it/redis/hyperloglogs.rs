@@ -43,7 +43,7 @@ fn the_fuzz_target_passes_with_damaged_values() {
 /// Gives each key a HyperLogLog at node 0 and another at node 2, which count 1,191 together. At node 1, `mixed` gets a string.
 pub(crate) async fn add_concurrently(cluster: &Cluster, ports: [u16; 3], keys: &[&str]) {
     cluster.until_acknowledged().await;
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     for key in keys {
         add(&mut Client::connect(ports[0]), key, 0..600);
         add(&mut Client::connect(ports[2]), key, 600..1_200);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use causeway_protocol::types::key_name::{DATABASES, counted_bytes, database_of, name_of, stored_key, stored_prefix};
-use causeway_testkit::api::send;
+use causeway_testkit::api::{send, send_ok};
 use causeway_testkit::random::Random;
 use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::client::{assert_error, strings};
@@ -130,7 +130,7 @@ async fn the_limit_counts_the_bytes_of_the_name() {
         send(api.request(Method::PUT, &format!("{path}k"))).await.unwrap().json()["type"],
         "/problems/key-too-long"
     );
-    assert_eq!(send(api.request(Method::DELETE, &path)).await.unwrap().status, 200);
+    send_ok(api.request(Method::DELETE, &path)).await;
     assert_eq!(client.call("DBSIZE"), 0);
 }
 

@@ -37,7 +37,7 @@ async fn refusals_are_counted_and_logged_with_command_key_and_setting() {
         until(async || node.process.log().lines().any(is_it).then_some(()), async || node.process.log()).await;
     }
     node.client().pipeline(&["DEL a b c"; 500].join("; "));
-    assert!(node.process.log().matches("a limit refused").count() < 20);
+    assert!(node.process.times_logged("a limit refused") < 20);
 }
 
 #[tokio::test]

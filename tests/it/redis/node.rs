@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::thread;
 
-use causeway_testkit::api::send;
 use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::client::{Client, assert_error, encode};
 use causeway_testkit::until;
-use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -156,8 +154,7 @@ async fn a_draining_node_refuses_only_the_writes_of_a_pipeline() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     client.call("SELECT 1; SET a 1; SELECT 0");
-    let request = node.process.api.request(Method::PUT, "/draining").header("content-type", "application/json");
-    assert_eq!(send(request.body(r#"{"draining": true}"#)).await.unwrap().status, 200);
+    node.process.api.set_draining(true).await;
     let replies = client.pipeline("SELECT 1; SET a 2; GET a; MULTI; INCR a; EXEC; GET a");
     assert_error(&replies[1], "-READONLY");
     assert_error(&replies[5], "-READONLY");

@@ -9,7 +9,7 @@ mod queues;
 mod recovery;
 mod streams;
 
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::{Api, send_ok};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::{cluster, expect_everywhere, until_newer};
@@ -55,13 +55,12 @@ pub(crate) fn increment_fields(client: &mut Client, key: &str, fields: impl Iter
 }
 
 async fn context(api: &Api) -> String {
-    api.get("/keys").await.header("causal-context").unwrap().to_owned()
+    api.get("/keys").await.context()
 }
 
 async fn delete_with_context(api: &Api, key: &str, context: &str) {
     let request = api.request(Method::DELETE, &format!("/keys/{key}")).header("causal-context", context);
-    let answer = send(request).await.unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.body);
+    send_ok(request).await;
 }
 
 /// Cuts node 0 off once it has all ops, and writes at node 1. The next write of node 0 is newer.

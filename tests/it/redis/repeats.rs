@@ -4,13 +4,15 @@ use std::thread;
 
 use causeway_net::listen::WireProtocol;
 use causeway_testkit::api::send;
-use causeway_testkit::redis::RedisNode;
+use causeway_testkit::process::Launch;
 use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
+use causeway_testkit::redis::{RedisNode, with_port};
 use causeway_testkit::tokens::{self, issue};
-use causeway_testkit::until;
+use causeway_testkit::{free_ports, until};
 use causeway_util::budget::Budget;
 use reqwest::Method;
 use serde_json::json;
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, duplex};
 use tokio::sync::oneshot;
 
@@ -18,11 +20,6 @@ use super::access::{client_with, node_with};
 use super::faults::{connect, line};
 use crate::local::{Node, Setup};
 use crate::repo::corpus::redis::{IN_MEMORY, WIDE, exchange, server, server_with};
-
-pub(super) async fn set_draining(node: &RedisNode, draining: bool) {
-    let request = node.process.api.request(Method::PUT, "/draining").header("content-type", "application/json");
-    assert_eq!(send(request.body(json!({"draining": draining}).to_string())).await.unwrap().status, 200);
-}
 
 /// Sends two increments, the second without its end, and returns the reply of the first.
 fn begin_pipeline(client: &mut Client) -> serde_json::Value {
@@ -114,22 +111,19 @@ async fn readonly_means_that_no_write_of_the_pipeline_runs() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     assert_eq!(begin_pipeline(&mut client), 1);
-    set_draining(&node, true).await;
+    node.process.api.set_draining(true).await;
     assert_error(&end_pipeline(&mut client), "-ERR this node is being drained");
 
     assert_error(&begin_pipeline(&mut client), "-READONLY");
-    set_draining(&node, false).await;
+    node.process.api.set_draining(false).await;
     assert_error(&end_pipeline(&mut client), "-READONLY");
     assert_eq!(client.call("INCR n"), 2);
 }
 
 #[tokio::test]
 async fn a_full_disk_is_not_a_refusal_that_libraries_repeat() {
-    let (directory, [http, port]) = (tempfile::TempDir::new().unwrap(), causeway_testkit::free_ports());
-    let launch = causeway_testkit::redis::with_port(
-        causeway_testkit::process::Launch::by_arguments(directory.path(), 0, http, &[http]),
-        port,
-    );
+    let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
+    let launch = with_port(Launch::alone(directory.path()), port);
     let process = launch.with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string()).start();
     let live = async || send(process.api.request(Method::GET, "/livez")).await.ok();
     until(live, async || process.log()).await;

@@ -11,7 +11,6 @@ use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};
 
 use super::access::{client_with, node_with};
-use super::repeats::set_draining;
 
 /// Takes longer than a trial, on any machine.
 const SLOW: &str = "for _ = 1, 3e5 do end";
@@ -102,7 +101,7 @@ async fn a_token_holds_for_each_command_of_a_script() {
 async fn a_draining_node_runs_scripts_that_only_read() {
     let node = RedisNode::start(&[]).await;
     node.client().call("SET a 1");
-    set_draining(&node, true).await;
+    node.process.api.set_draining(true).await;
     let read = node.client().loaded(&format!("{SLOW} return redis.call('GET', 'a')"));
     node.client().expect(&format!("{read}; {}", read_only(&read)), json!(["1", "1"]));
     for script in ["return redis.pcall('INCR', 'a')", "#!lua\nreturn 1"] {
@@ -144,7 +143,6 @@ async fn a_script_leaves_nothing_for_the_next_and_reaches_nothing_outside() {
 async fn a_script_logs_few_lines() {
     let node = RedisNode::start(&[]).await;
     node.client().script("for line = 1, 100 do redis.log(redis.LOG_WARNING, 'line', line, 'of\\nmany') end");
-    let last = async || node.process.log().contains("line 16 of").then_some(());
-    causeway_testkit::until(last, async || node.process.log()).await;
+    node.process.until_logged("line 16 of").await;
     assert!(!node.process.log().contains("line 17 of"));
 }

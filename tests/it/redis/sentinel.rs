@@ -215,7 +215,7 @@ async fn draining_node_names_a_peer_and_sends_its_clients_there() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_with_one_address_warn_once() {
     let (cluster, _) = cluster(&[("CAUSEWAY_REDIS_ADVERTISE", "same:6379")]).await;
-    let warnings = || cluster.nodes[0].log().matches("the same CAUSEWAY_REDIS_ADVERTISE").count();
+    let warnings = || cluster.nodes[0].times_logged("the same CAUSEWAY_REDIS_ADVERTISE");
     assert_eq!(until(async || Some(warnings()).filter(|count| *count > 0), async || "no warning".into()).await, 1);
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use reqwest::header::HeaderMap;
-use reqwest::{Certificate, Client, ClientBuilder, Method, RequestBuilder};
+use reqwest::{Client, ClientBuilder, Method, RequestBuilder};
 use serde_json::{Value, json};
 
 use crate::{HANG_TIMEOUT, until};
@@ -23,14 +23,35 @@ impl Answer {
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
+
+    pub fn context(&self) -> String {
+        self.header("causal-context").unwrap().to_owned()
+    }
+
+    /// Returns the last part of the problem's type.
+    pub fn problem(&self) -> String {
+        assert_eq!(self.header("content-type"), Some("application/problem+json"), "{}", self.body);
+        let kind = self.json()["type"].as_str().unwrap().to_owned();
+        kind.strip_prefix("/problems/").unwrap().to_owned()
+    }
 }
 
 /// Configures an HTTP client. Over TLS, it trusts only certificates that one of these authorities issued.
 pub fn client(authorities: &[String]) -> ClientBuilder {
     // This fails if another call installed the provider already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let authorities = authorities.iter().map(|pem| Certificate::from_pem(pem.as_bytes()).unwrap());
-    Client::builder().no_proxy().tls_certs_only(authorities)
+    trusting(Client::builder().no_proxy(), authorities)
+}
+
+#[cfg(feature = "tls")]
+fn trusting(client: ClientBuilder, authorities: &[String]) -> ClientBuilder {
+    client.tls_certs_only(authorities.iter().map(|pem| reqwest::Certificate::from_pem(pem.as_bytes()).unwrap()))
+}
+
+#[cfg(not(feature = "tls"))]
+fn trusting(client: ClientBuilder, authorities: &[String]) -> ClientBuilder {
+    assert!(authorities.is_empty(), "the kit is built without its feature `tls`");
+    client
 }
 
 #[derive(Clone, Debug)]
@@ -70,15 +91,16 @@ impl Api {
 
     /// Sends `PATCH /set` with this body and expects `200`.
     pub async fn write(&self, body: Value) -> Answer {
-        let answer = send(self.patch_body("", &body)).await.unwrap();
-        assert_eq!(answer.status, 200, "{body} on {}: {}", self.base, answer.body);
-        answer
+        send_ok(self.patch_body("", &body)).await
     }
 
     /// Prepares `PATCH /set` with any body.
     pub fn patch_body(&self, query: &str, body: &Value) -> RequestBuilder {
-        let body = body.to_string();
-        self.request(Method::PATCH, &format!("/set{query}")).header("content-type", "application/json").body(body)
+        self.json_request(Method::PATCH, &format!("/set{query}"), body)
+    }
+
+    pub fn json_request(&self, method: Method, path: &str, body: &Value) -> RequestBuilder {
+        self.request(method, path).header("content-type", "application/json").body(body.to_string())
     }
 
     /// Sends a `GET` request and accepts any status.
@@ -107,9 +129,21 @@ impl Api {
 
     /// Writes one key and expects `200`.
     pub async fn set(&self, key: &str, value: &str) -> Answer {
-        let answer = send(self.patch("", &json!({ key: value }))).await.unwrap();
-        assert_eq!(answer.status, 200, "PATCH /set on {}: {}", self.base, answer.body);
-        answer
+        send_ok(self.patch("", &json!({ key: value }))).await
+    }
+
+    /// Writes one key within a trace of the client.
+    pub async fn set_traced(&self, key: &str, value: &str, trace_id: &str) -> Answer {
+        let parent = format!("00-{trace_id}-00000000000000c1-01");
+        send_ok(self.patch("", &json!({ key: value })).header("traceparent", parent)).await
+    }
+
+    pub async fn delete(&self, key: &str) {
+        send_ok(self.patch("", &json!({ key: null }))).await;
+    }
+
+    pub async fn set_draining(&self, draining: bool) -> Answer {
+        send_ok(self.json_request(Method::PUT, "/draining", &json!({ "draining": draining }))).await
     }
 
     /// Reads a key: returns the body of a `200`, or `None` for a `404`.
@@ -132,6 +166,15 @@ impl Api {
 
     pub async fn status(&self) -> Value {
         self.get("/status").await.json()
+    }
+
+    /// Waits until `/status` is as wanted, and returns it.
+    pub async fn until_status(&self, wanted: impl Fn(&Value) -> bool) -> Value {
+        until(async || Some(self.status().await).filter(&wanted), async || self.status().await.to_string()).await
+    }
+
+    pub async fn until_ready(&self) {
+        until(async || self.is_ready().await.then_some(()), async || format!("{} is not ready", self.base)).await;
     }
 
     /// Returns whether the node is ready for requests.
@@ -157,4 +200,31 @@ pub async fn send(request: RequestBuilder) -> Result<Answer, reqwest::Error> {
     let response = request.send().await?;
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     Ok(Answer { status, headers, body: response.text().await? })
+}
+
+/// Sends a request and expects `200`.
+pub async fn send_ok(request: RequestBuilder) -> Answer {
+    let (client, request) = request.build_split();
+    let request = request.unwrap();
+    let (method, url) = (request.method().clone(), request.url().clone());
+    let answer = send(RequestBuilder::from_parts(client, request)).await.unwrap();
+    assert_eq!(answer.status, 200, "{method} {url}: {}", answer.body);
+    answer
+}
+
+/// Waits until these nodes have the same version vector, with at least `ops` ops in it.
+pub async fn until_equal(apis: &[&Api], ops: u64) {
+    let vectors = async || {
+        let mut vectors = Vec::new();
+        for api in apis {
+            vectors.push(api.status().await["vector"].take());
+        }
+        vectors
+    };
+    let equal = async || {
+        let vectors = vectors().await;
+        let count: u64 = vectors[0].as_object()?.values().filter_map(Value::as_u64).sum();
+        (count >= ops && vectors.iter().all(|vector| *vector == vectors[0])).then_some(())
+    };
+    until(equal, async || format!("not equal: {:?}", vectors().await)).await;
 }

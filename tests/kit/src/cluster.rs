@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::api::Api;
+use crate::api::{Api, until_equal};
+use crate::command::run;
 use crate::link::Link;
 use crate::process::{Launch, Process};
 use crate::{free_ports, until};
@@ -90,6 +91,10 @@ impl Cluster {
         of_node.for_each(|(_, link)| link.cut());
     }
 
+    pub fn cut_all(&self) {
+        self.links.values().for_each(Link::cut);
+    }
+
     pub fn heal(&self) {
         self.links.values().for_each(Link::heal);
     }
@@ -98,6 +103,21 @@ impl Cluster {
     pub async fn restart(&mut self, node: usize) {
         self.nodes.remove(node).kill();
         self.nodes.insert(node, self.launches[node].start_ready().await);
+    }
+
+    /// Kills a node and deletes its data.
+    pub fn wipe(&mut self, node: usize) {
+        self.nodes[node].crash();
+        std::fs::remove_dir_all(self.launches[node].data_dir(node as u32)).unwrap();
+    }
+
+    /// Runs `causeway verify`, which must find the nodes equal, and returns its verdict.
+    #[track_caller]
+    pub fn verify(&self, options: &[&str]) -> String {
+        let ports = Vec::from_iter(self.launches.iter().map(|launch| launch.port.to_string())).join(",");
+        let verdict = run(&[&["verify", "--node", &ports], options].concat()).printed();
+        assert!(verdict.starts_with("equal: 3 nodes"), "{verdict}");
+        verdict
     }
 
     /// Waits until all nodes have the same ops, and checks that they store the same data.
@@ -122,7 +142,7 @@ impl Cluster {
 
     /// Returns how often a node has found a peer away.
     pub fn times_away(&self) -> usize {
-        self.nodes.iter().map(|node| node.log().matches(" is away").count()).sum()
+        self.nodes.iter().map(|node| node.times_logged(" is away")).sum()
     }
 
     pub fn api(&self, node: usize) -> &Api {
@@ -131,22 +151,14 @@ impl Cluster {
 
     /// Waits until all nodes have the same version vector, with at least `ops` ops in it.
     pub async fn until_equal(&self, ops: u64) {
-        let equal = async || {
-            let vectors = self.vectors().await;
-            let count: u64 = vectors[0].as_object()?.values().filter_map(Value::as_u64).sum();
-            (count >= ops && vectors.iter().all(|vector| *vector == vectors[0])).then_some(())
-        };
-        until(equal, async || format!("not equal: {:?}", self.vectors().await)).await;
+        until_equal(&Vec::from_iter(self.nodes.iter().map(|node| &node.api)), ops).await;
     }
 
     /// Waits until every node knows that all its peers are up to date.
     pub async fn until_acknowledged(&self) {
         for node in &self.nodes {
-            let status = async || node.api.status().await;
-            let known = async || {
-                status().await["peers"].as_array()?.iter().all(|peer| peer["up_to_date"] == true).then_some(())
-            };
-            until(known, async || format!("something is not acknowledged: {}", status().await)).await;
+            let is_known = |peer: &Value| peer["up_to_date"] == true;
+            node.api.until_status(|status| status["peers"].as_array().unwrap().iter().all(is_known)).await;
         }
     }
 

@@ -1,7 +1,8 @@
 //! Commands that run to their end, and their output.
 
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
 
 use crate::process::causeway;
 
@@ -58,4 +59,35 @@ pub fn ask(port: u16, arguments: &[&str]) -> Run {
     let mut command = causeway();
     command.args(arguments).args(["--node", &port.to_string()]);
     Run::of(command, b"")
+}
+
+/// Writes a backup of the node at this port.
+#[track_caller]
+pub fn back_up(port: u16, file: &Path) {
+    ask(port, &["backup", file.to_str().unwrap()]).printed();
+}
+
+/// Runs `causeway restore` for a node with this id.
+pub fn restore(file: &Path, to: &Path, node: u32) -> Run {
+    run(&["restore", file.to_str().unwrap(), "--data-dir", to.to_str().unwrap(), "--node-id", &node.to_string()])
+}
+
+/// Runs any program, which must succeed.
+#[track_caller]
+pub fn succeed(command: &mut Command) -> Output {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    output
+}
+
+/// Runs `docker`, which must succeed, and returns its output.
+pub fn docker(arguments: &[&str]) -> String {
+    let output = succeed(Command::new("docker").args(arguments));
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
+/// Copies a directory with all that it contains. `to` is created if it is missing.
+pub fn copy_directory(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    succeed(Command::new("cp").arg("-a").arg(from.join(".")).arg(to));
 }

@@ -55,7 +55,8 @@ pub async fn until_within<T>(
         if let Some(value) = condition().await {
             return value;
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        // Each look costs the unoptimized node some milliseconds, so a long wait looks less often.
+        tokio::time::sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(40))).await;
     }
     panic!("gave up after {timeout:?}: {}", describe().await)
 }

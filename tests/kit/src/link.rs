@@ -1,11 +1,11 @@
-//! A link between two nodes that a test can cut without root: a proxy that stops forwarding.
+//! A link to a node that a test can cut without root: a proxy that stops forwarding.
 //!
 //! Like a cut network, a cut link sends no resets: connections fall silent, and new ones get no answer. After the heal,
 //! all of them continue, and bytes that were sent before the cut arrive, too.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,9 +13,9 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// One direction between two nodes: it carries the requests of one node, and their answers.
+/// One direction: it carries the requests of one node or client, and their answers.
 pub struct Link {
-    /// The port where the first node reaches the second.
+    /// The port where the caller reaches the node.
     pub port: u16,
     state: watch::Sender<State>,
     requests: Arc<Traffic>,
@@ -25,12 +25,14 @@ pub struct Link {
 struct Traffic {
     bytes: AtomicUsize,
     held: AtomicUsize,
+    writes: AtomicUsize,
 }
 
 #[derive(Clone, Copy)]
 struct State {
     open: bool,
     held_path: Option<&'static str>,
+    loses_answers: bool,
     target: u16,
     /// The number of breaks. Connections from before the last break never carry anything again.
     breaks: u64,
@@ -43,11 +45,21 @@ impl Link {
     pub async fn to(target: u16) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (state, gate) =
-            watch::channel(State { open: true, held_path: None, target, breaks: 0, byte_time: Duration::ZERO });
+        let (state, gate) = watch::channel(State {
+            open: true,
+            held_path: None,
+            loses_answers: false,
+            target,
+            breaks: 0,
+            byte_time: Duration::ZERO,
+        });
         let requests = Arc::<Traffic>::default();
         tokio::spawn(accept(listener, gate, requests.clone()));
         Self { port, state, requests }
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port)
     }
 
     pub fn cut(&self) {
@@ -65,6 +77,16 @@ impl Link {
 
     pub fn held_requests(&self) -> usize {
         self.requests.held.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether the link forwards each `PATCH /set`, but closes the connection instead of forwarding the answer.
+    pub fn lose_answers(&self, loses_answers: bool) {
+        self.state.send_modify(|state| state.loses_answers = loses_answers);
+    }
+
+    /// Returns how many `PATCH /set` the link has forwarded.
+    pub fn writes(&self) -> usize {
+        self.requests.writes.load(Ordering::Relaxed)
     }
 
     pub fn request_bytes(&self) -> usize {
@@ -104,12 +126,20 @@ async fn accept(listener: TcpListener, mut gate: Gate, requests: Arc<Traffic>) {
         let Ok(far) = TcpStream::connect((Ipv4Addr::LOCALHOST, target)).await else { continue };
         let (near_read, near_write) = near.into_split();
         let (far_read, far_write) = far.into_split();
-        tokio::spawn(carry(near_read, far_write, gate.clone(), requests.clone()));
-        tokio::spawn(carry(far_read, near_write, gate.clone(), Arc::default()));
+        let is_write = Arc::<AtomicBool>::default();
+        tokio::spawn(carry(near_read, far_write, gate.clone(), requests.clone(), is_write.clone()));
+        tokio::spawn(carry(far_read, near_write, gate.clone(), Arc::default(), is_write));
     }
 }
 
-async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: Gate, traffic: Arc<Traffic>) {
+/// Forwards one direction of a connection. `is_write` says whether the connection's last request was a write.
+async fn carry(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    mut gate: Gate,
+    traffic: Arc<Traffic>,
+    is_write: Arc<AtomicBool>,
+) {
     let mut buffer = vec![0; 64 << 10];
     let State { breaks, target, .. } = *gate.borrow();
     loop {
@@ -132,9 +162,16 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: Gate, 
             let _ = gate.wait_for(|_| false).await;
             return;
         }
+        if bytes.starts_with(b"PATCH /set") {
+            traffic.writes.fetch_add(1, Ordering::Relaxed);
+            is_write.store(true, Ordering::Relaxed);
+        } else if bytes.starts_with(b"GET /") || bytes.starts_with(b"POST /") {
+            is_write.store(false, Ordering::Relaxed);
+        }
+        let is_lost = gate.borrow().loses_answers && is_write.load(Ordering::Relaxed) && bytes.starts_with(b"HTTP/");
         match read {
             _ if gate.borrow().target != target => return,
-            Ok(1..) if to.write_all(bytes).await.is_ok() => {}
+            Ok(1..) if !is_lost && to.write_all(bytes).await.is_ok() => {}
             _ => return drop(to.shutdown().await),
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::api::Api;
-use crate::{build_directory, until, usage};
+use crate::{build_directory, free_port, until, usage};
 
 /// How to start a node; can be used repeatedly.
 #[derive(Clone, Debug)]
@@ -36,6 +36,12 @@ impl Launch {
         let directory = directory.to_owned();
         let (environment, wrapper, authorities) = (Vec::new(), Vec::new(), Vec::new());
         Self { port, arguments, environment, wrapper, program: None, authorities, directory }
+    }
+
+    /// Configures node 0 as the only node of its cluster, at a free port.
+    pub fn alone(directory: &Path) -> Self {
+        let port = free_port();
+        Self::by_arguments(directory, 0, port, &[port])
     }
 
     /// Configures the node by environment variables. `peers` has all nodes, and the ports where this one reaches them.
@@ -258,6 +264,14 @@ impl Process {
 
     pub fn log_of_this_start(&self) -> String {
         self.log().split_off(self.earlier_log_bytes)
+    }
+
+    pub fn times_logged(&self, text: &str) -> usize {
+        self.log().matches(text).count()
+    }
+
+    pub async fn until_logged(&self, text: &str) {
+        until(async || self.log().contains(text).then_some(()), async || format!("'{text}' is not logged")).await;
     }
 
     /// Returns the log of all starts so far.

@@ -11,11 +11,11 @@ use tempfile::TempDir;
 
 use self::client::Client;
 use crate::cluster::Cluster;
-use crate::command::Run;
+use crate::command::restore;
 use crate::free_ports;
-use crate::process::{Launch, Process, causeway};
+use crate::process::{Launch, Process};
 
-/// A size of the log that [`heal_by_state_transfer`] exceeds.
+/// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
 
 /// The only node of a cluster.
@@ -32,17 +32,15 @@ impl RedisNode {
     }
 
     pub async fn start_with(change: impl FnOnce(Launch) -> Launch) -> Self {
-        let (directory, [http, port]) = (TempDir::new().unwrap(), free_ports());
-        let launch = change(with_port(Launch::by_arguments(directory.path(), 0, http, &[http]), port));
+        let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
+        let launch = change(with_port(Launch::alone(directory.path()), port));
         Self { process: launch.start_ready().await, launch, port, directory }
     }
 
     /// Starts a node with the data of a backup, which is restored beside the file.
     pub async fn restored_from(backup: &Path) -> Self {
         let data = backup.with_extension("data");
-        let mut restore = causeway();
-        restore.arg("restore").arg(backup).args(["--node-id", "0", "--data-dir"]).arg(&data);
-        Run::of(restore, b"").printed();
+        restore(backup, &data, 0).printed();
         Self::start(&[("CAUSEWAY_DATA_DIR", data.to_str().unwrap())]).await
     }
 

@@ -2,6 +2,7 @@
 
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::HANG_TIMEOUT;
 
@@ -44,6 +45,18 @@ impl Events {
         assert_eq!(response.headers()["content-type"], "text/event-stream");
         assert_eq!(response.headers()["cache-control"], "no-store");
         Ok(Ok(Self { response, buffer: Vec::new(), looked_at: 0 }))
+    }
+
+    /// Returns the next event, which must come in time and have this name.
+    pub async fn expect(&mut self, name: &str) -> Event {
+        let event = timeout(HANG_TIMEOUT, self.next()).await.expect("an event in time").unwrap();
+        let event = event.unwrap_or_else(|| panic!("the end, not {name}"));
+        assert_eq!(event.name, name, "{event:?}");
+        event
+    }
+
+    pub async fn expect_end(&mut self) {
+        assert_eq!(timeout(HANG_TIMEOUT, self.next()).await.expect("an end in time").unwrap(), None);
     }
 
     /// Returns the next event, or `None` at the end of the stream. An event without an empty line after it is ignored.

@@ -3,15 +3,16 @@
 use std::process::{Output, Stdio};
 
 use causeway_client::{Client, Item};
+use causeway_testkit::build_directory;
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::nodes::{Cluster, built, until};
+use crate::nodes::{Cluster, until};
 
 fn example(name: &str, arguments: &[&str]) -> Command {
-    let program = built().join("examples").join(name);
+    let program = build_directory().join("examples").join(name);
     assert!(program.exists(), "{} is not there: cargo build --examples -p causeway-client", program.display());
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
@@ -66,7 +67,7 @@ async fn logout_survives_renewals_and_spares_other_sessions() {
         cookies.push(run("session_store", &["login", user, all[node]]).await);
         assert_eq!(pages(&cookies[node], &[all[(node + 1) % 3]]).await, [user]);
     }
-    cluster.until_equal().await;
+    cluster.until_equal(0).await;
     let before = items(here, "sessions/").await;
     assert_eq!(before.len(), 3, "one key for each session");
 
@@ -84,8 +85,8 @@ async fn logout_survives_renewals_and_spares_other_sessions() {
     assert_eq!(pages(&cookies[0], &[here]).await, ["logged out"]);
     assert_eq!(pages(&cookies[0], &[there, far]).await, ["ada"; 2], "the other side renews after the log-out");
 
-    cluster.heal(0);
-    cluster.until_equal().await;
+    cluster.heal();
+    cluster.until_equal(0).await;
     for node in all {
         let left = items(node, "sessions/").await;
         assert!(left.len() == 2 && left.iter().all(|session| renewals.contains(session)), "{left:?}");
@@ -103,15 +104,15 @@ async fn a_cart_survives_a_partition() {
     assert_eq!(cart(&["show", here]).await, "nothing");
     cart(&["add", "tea", here, there, far]).await;
     assert_eq!(cart(&["add", "milk", here]).await, "milk, tea");
-    cluster.until_equal().await;
+    cluster.until_equal(0).await;
     cluster.cut_off(0);
     // A removal covers what its side sees, not the milk that the other side adds.
     assert_eq!(cart(&["remove", "tea", here]).await, "milk");
     assert_eq!(cart(&["add", "milk", there]).await, "milk x2, tea");
     assert_eq!(cart(&["clear", here]).await, "nothing");
     run_at("shopping_cart", &["add", "jam"], &all.repeat(2)).await;
-    cluster.heal(0);
-    cluster.until_equal().await;
+    cluster.heal();
+    cluster.until_equal(0).await;
     assert_eq!(run_at("shopping_cart", &["show"], &all).await, ["jam x6, milk"; 3]);
     assert_eq!(cart(&["clear", far]).await, "nothing");
 }
@@ -125,14 +126,14 @@ async fn presence_expires_and_a_report_wins_against_leaving() {
     for name in ["ada", "alan", "grace"] {
         run_at("presence", &["say", name, "3600"], &all).await;
     }
-    cluster.until_equal().await;
+    cluster.until_equal(0).await;
     cluster.cut_off(0);
     presence(&["say", "alan", "1", here]).await;
     presence(&["say", "ada", "3600", here]).await;
     presence(&["leave", "ada", there]).await;
     assert_eq!(presence(&["who", there]).await, "alan, grace");
-    cluster.heal(0);
-    cluster.until_equal().await;
+    cluster.heal();
+    cluster.until_equal(0).await;
     let is_gone = async || (run_at("presence", &["who"], &all).await == ["ada, grace"; 3]).then_some(());
     until("the last report of alan expires", is_gone).await;
 }
@@ -144,13 +145,13 @@ async fn rate_limit_holds_per_side_and_counts_merge() {
     // The window is nine years long, so that it does not end during the test.
     let requests = async |nodes: &[&str]| run_at("rate_limit", &["ada", "5", "290000000"], nodes).await;
     assert_eq!(requests(&all).await, ["allowed"; 3]);
-    cluster.until_equal().await;
+    cluster.until_equal(0).await;
     cluster.cut_off(0);
     for node in [here, there] {
         assert_eq!(requests(&[node; 3]).await, ["allowed", "allowed", "denied"]);
     }
-    cluster.heal(0);
-    cluster.until_equal().await;
+    cluster.heal();
+    cluster.until_equal(0).await;
     let counter = items(far, "rates/").await.remove(0);
     assert_eq!((counter.text(), counter.expires_at.is_some()), (Some("9"), true));
     assert_eq!(requests(&all).await, ["denied"; 3]);
@@ -161,13 +162,13 @@ async fn the_stock_counts_the_sales_of_both_sides() {
     let cluster = Cluster::start().await;
     let all @ [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
     assert_eq!(run("stock", &["receive", "tea", "2", far]).await, "2");
-    cluster.until_equal().await;
+    cluster.until_equal(0).await;
     cluster.cut_off(0);
     for node in [here, there] {
         assert_eq!(run_at("stock", &["sell", "tea"], &[node; 4]).await, ["sold", "sold", "sold out", "sold out"]);
     }
-    cluster.heal(0);
-    cluster.until_equal().await;
+    cluster.heal();
+    cluster.until_equal(0).await;
     assert_eq!(run_at("stock", &["show", "tea"], &all).await, ["-2"; 3]);
     assert_eq!(run("stock", &["receive", "tea", "10", here]).await, "8");
 }
@@ -184,12 +185,12 @@ async fn flags_follow_and_off_wins() {
     set("search", "on", far).await;
     assert_eq!(lines.line().await, "on: checkout, search");
     // All nodes have both flags before the partition.
-    cluster.until_equal().await;
+    cluster.until_equal(0).await;
     cluster.cut_off(0);
     set("checkout", "off", here).await;
     set("checkout", "on", there).await;
     assert_eq!(lines.line().await, "on: checkout, search");
-    cluster.heal(0);
+    cluster.heal();
     assert_eq!(lines.line().await, "on: search");
     set("checkout", "on", far).await;
     assert_eq!(lines.line().await, "on: checkout, search");

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use causeway_client::{Acks, Client, Error, ProblemKind, Values, WriteOptions};
+use causeway_testkit::free_port;
+use causeway_testkit::link::Link;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use crate::nodes::{Cluster, free_port, until};
-use crate::relay::Relay;
+use crate::nodes::{Cluster, until};
 
 #[tokio::test]
 async fn a_session_goes_on_when_its_node_is_killed() {
@@ -16,13 +17,13 @@ async fn a_session_goes_on_when_its_node_is_killed() {
     let mut session = client.session();
     let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
     session.write(Values::new().set("k", "1"), all).await.unwrap();
-    cluster.nodes[0].kill();
+    cluster.nodes[0].crash();
     assert_eq!(session.read("k").await.unwrap().value(), Some("1"));
     assert_eq!(session.set("k", "2").await.unwrap().durable_on, [1]);
     // Other sessions begin at an available node.
     assert_eq!(client.session_from(session.context().unwrap()).read("k").await.unwrap().value(), Some("2"));
-    cluster.nodes[1].kill();
-    cluster.nodes[2].kill();
+    cluster.nodes[1].crash();
+    cluster.nodes[2].crash();
     let error = session.clone().with_timeout(Duration::from_millis(500)).read("k").await.unwrap_err();
     let Error::Unreachable { reasons } = error else { panic!("{error}") };
     assert_eq!(reasons.into_keys().collect::<Vec<_>>(), {
@@ -30,7 +31,7 @@ async fn a_session_goes_on_when_its_node_is_killed() {
         urls.sort();
         urls
     });
-    cluster.nodes[1].start().await;
+    cluster.restart(1).await;
     assert_eq!(session.with_timeout(Duration::from_secs(60)).read("k").await.unwrap().value(), Some("2"));
 }
 
@@ -43,7 +44,7 @@ async fn context_of_a_dead_node_can_be_deferred() {
     session.write(Values::new().set("k", "old"), all).await.unwrap();
     cluster.cut_off(0);
     session.set("k", "new").await.unwrap();
-    cluster.nodes[0].kill();
+    cluster.nodes[0].crash();
     let mut later = client.session_from(session.context().unwrap());
     assert_eq!(later.read("k").await.unwrap_err().kind(), Some(ProblemKind::ContextNotReached));
     assert_eq!(later.context(), session.context());
@@ -53,8 +54,8 @@ async fn context_of_a_dead_node_can_be_deferred() {
     // A session from this context sees both writes in the end.
     let mut last = client.session_from(later.context().unwrap());
     assert_eq!(last.read("meanwhile").await.unwrap().value(), Some("v"));
-    cluster.heal(0);
-    cluster.nodes[0].start().await;
+    cluster.heal();
+    cluster.restart(0).await;
     until("the write is back", async || (last.read("k").await.unwrap().value() == Some("new")).then_some(())).await;
     assert_eq!(last.read("meanwhile").await.unwrap().value(), Some("v"));
 }
@@ -62,18 +63,18 @@ async fn context_of_a_dead_node_can_be_deferred() {
 #[tokio::test]
 async fn session_survives_lost_answers_and_silent_nodes() {
     let cluster = Cluster::start().await;
-    let relay = Relay::to(cluster.nodes[0].port).await;
-    let urls = [relay.url(), cluster.url(1).to_owned()];
+    let link = Link::to(cluster.launches[0].port).await;
+    let urls = [link.url(), cluster.url(1).to_owned()];
 
     // A write whose answer was lost is made once.
     let client = Client::builder(&urls).timeout(Duration::from_secs(30)).build().unwrap();
     let mut session = client.session();
     session.read("once").await.unwrap();
-    relay.lose_answers(true);
-    let before = relay.writes();
+    link.lose_answers(true);
+    let before = link.writes();
     let heal = async {
-        until("the write is sent twice", async || (relay.writes() >= before + 2).then_some(())).await;
-        relay.lose_answers(false);
+        until("the write is sent twice", async || (link.writes() >= before + 2).then_some(())).await;
+        link.lose_answers(false);
     };
     let (written, ()) = futures_util::future::join(session.set("once", "v"), heal).await;
     let written = written.unwrap();
@@ -85,24 +86,24 @@ async fn session_survives_lost_answers_and_silent_nodes() {
     // If the outcome stays unknown, the error says so, and the write can go to another node.
     let mut session = client.session().with_timeout(Duration::from_secs(1));
     session.read("unknown").await.unwrap();
-    relay.lose_answers(true);
+    link.lose_answers(true);
     let error = session.set("unknown", "v").await.unwrap_err();
     let Error::OutcomeUnknown(unknown) = error else { panic!("{error}") };
-    assert_eq!((&unknown.node, &unknown.values), (&relay.url(), &Values::new().set("unknown", "v")));
+    assert_eq!((&unknown.node, &unknown.values), (&link.url(), &Values::new().set("unknown", "v")));
     let options = WriteOptions::new().idempotency_key(unknown.idempotency_key);
     let mut session = session.with_timeout(Duration::from_secs(10));
     let written = session.write(unknown.values, options).await.unwrap();
     // node1 may already have received the write from node0.
     assert_eq!(written.durable_on, [1]);
     assert!(session.read("unknown").await.unwrap().values().all(|value| value == "v"));
-    relay.lose_answers(false);
+    link.lose_answers(false);
 
     // The client leaves a silent node in time.
     let hasty = Client::builder(&urls).attempt_timeout(Duration::from_millis(300)).wait(Duration::from_millis(100));
     let mut session = hasty.timeout(Duration::from_secs(60)).build().unwrap().session();
     let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
     session.write(Values::new().set("silent", "v"), all).await.unwrap();
-    relay.cut();
+    link.cut();
     assert_eq!(session.read("silent").await.unwrap().value(), Some("v"));
 }
 

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use causeway_client::{Client, Error, Event, ProblemKind, Siblings};
+use causeway_testkit::link::Link;
 use futures_util::StreamExt;
 
 use crate::nodes::{Cluster, until};
-use crate::relay::Relay;
 
 const WRITERS: usize = 3;
 /// The minimum number of updates before and after each fault.
@@ -61,13 +61,13 @@ async fn write(urls: Vec<String>, writer: usize, progress: Arc<Progress>) -> Vec
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_or_doubled() {
     let mut cluster = Cluster::start().await;
-    let mut relays = Vec::new();
-    for node in &cluster.nodes {
-        relays.push(Relay::to(node.port).await);
+    let mut links = Vec::new();
+    for launch in &cluster.launches {
+        links.push(Link::to(launch.port).await);
     }
     let progress = Arc::new(Progress::default());
     let writers = (0..WRITERS).map(|writer| {
-        let mut urls: Vec<_> = relays.iter().map(Relay::url).collect();
+        let mut urls: Vec<_> = links.iter().map(Link::url).collect();
         urls.rotate_left(writer);
         tokio::spawn(write(urls, writer, progress.clone()))
     });
@@ -82,15 +82,14 @@ async fn nothing_acknowledged_is_lost_or_doubled() {
     for node in 0..cluster.nodes.len() {
         cluster.cut_off(node);
         // The node is cut off: no other node can know the writes whose answers are lost.
-        let before: usize = relays.iter().map(Relay::writes).sum();
-        relays[node].lose_answers(true);
-        until("answers are lost", async || (relays.iter().map(Relay::writes).sum::<usize>() > before).then_some(()))
+        let before: usize = links.iter().map(Link::writes).sum();
+        links[node].lose_answers(true);
+        until("answers are lost", async || (links.iter().map(Link::writes).sum::<usize>() > before).then_some(()))
             .await;
-        relays[node].lose_answers(false);
+        links[node].lose_answers(false);
         go_on().await;
-        cluster.heal(node);
-        cluster.nodes[node].kill();
-        cluster.nodes[node].start().await;
+        cluster.heal();
+        cluster.restart(node).await;
         go_on().await;
     }
     progress.has_ended.store(true, Ordering::SeqCst);
@@ -98,7 +97,7 @@ async fn nothing_acknowledged_is_lost_or_doubled() {
     for writer in writers {
         done.extend(writer.await.unwrap());
     }
-    cluster.until_equal().await;
+    cluster.until_equal(0).await;
     let items: BTreeSet<_> = done.iter().map(|(item, _)| item.clone()).collect();
     let dots: BTreeSet<_> = done.iter().map(|(_, dot)| dot.clone()).collect();
     assert_eq!((items.len(), dots.len()), (done.len(), done.len()));

@@ -6,7 +6,6 @@ mod failover;
 mod faults;
 mod nodes;
 mod readme;
-mod relay;
 mod sessions;
 #[cfg(feature = "rustls")]
 mod tls;

@@ -107,8 +107,8 @@ async fn readme_update_survives_concurrency_and_partition() {
     let mut wanted = try_join_all(writers(0)).await.unwrap();
     cluster.cut_off(0);
     wanted.extend(try_join_all(writers(4)).await.unwrap());
-    cluster.heal(0);
-    cluster.until_equal().await;
+    cluster.heal();
+    cluster.until_equal(0).await;
     let merged = cluster.client().session().resolve("cart", |carts| union(carts.values())).await.unwrap().unwrap();
     assert_eq!(merged.lines().map(str::to_owned).collect::<BTreeSet<_>>(), wanted.into_iter().flatten().collect());
 }

@@ -53,7 +53,7 @@ async fn session_reads_its_writes_at_any_node() {
     let error = other.read("b").await.unwrap_err();
     assert_eq!(error.kind(), Some(ProblemKind::ContextNotReached), "{error}");
     assert!(!error.problem().unwrap().lacking().is_empty());
-    cluster.heal(0);
+    cluster.heal();
 }
 
 #[tokio::test]

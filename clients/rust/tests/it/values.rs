@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use causeway_client::{Acks, Client, Element, Error, Event, Item, ProblemKind, Values, WriteOptions};
+use causeway_testkit::link::Link;
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::nodes::{Cluster, until};
-use crate::relay::Relay;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const BYTES: &[u8] = b"\xff\x00\xfe";
@@ -51,7 +51,7 @@ async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
     let client = Client::new([cluster.url(0)]).unwrap();
     let (mut session, mut watch) = (client.session(), client.watch_key("h"));
     assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
-    let mut redis = TcpStream::connect(("127.0.0.1", cluster.nodes[0].redis_port)).await.unwrap();
+    let mut redis = TcpStream::connect(("127.0.0.1", cluster.redis_ports[0])).await.unwrap();
     redis.write_all(b"HSET h f v\r\n").await.unwrap();
     let sibling = until("the hash is written", async || session.read_bytes("h").await.unwrap().siblings.pop()).await;
     assert_eq!((&sibling.value[..], sibling.map), (MAP, true));
@@ -68,7 +68,7 @@ async fn elements_of_several_pages_are_listed() {
     let mut session = client.session();
     let members: Vec<_> = (0..1_050).map(|member| format!("{member:04}")).collect();
     let commands = format!("HSET h&1 f v \"\\xff\" \"\\xfe\"\r\nSADD s {}\r\n", members.join(" "));
-    let mut redis = TcpStream::connect(("127.0.0.1", cluster.nodes[0].redis_port)).await.unwrap();
+    let mut redis = TcpStream::connect(("127.0.0.1", cluster.redis_ports[0])).await.unwrap();
     redis.write_all(commands.as_bytes()).await.unwrap();
     let set = until("the set is written", async || session.read_bytes("s").await.unwrap().siblings.pop()).await;
     assert_eq!((set.set, set.map, set.too_large), (true, false, false));
@@ -94,7 +94,7 @@ async fn sorted_sets_and_lists_are_listed_in_order() {
     assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
     // `serde_json` would round this number to its neighbour.
     let score = 51.248_178_375_505_404;
-    let mut redis = TcpStream::connect(("127.0.0.1", cluster.nodes[0].redis_port)).await.unwrap();
+    let mut redis = TcpStream::connect(("127.0.0.1", cluster.redis_ports[0])).await.unwrap();
     redis.write_all(format!("ZADD z inf a {score} b -inf c\r\nRPUSH q y \"\" y\r\n").as_bytes()).await.unwrap();
     let Some(Ok(Event::Change(change))) = watch.next().await else { panic!("the watch shows no change") };
     assert_eq!((change.entries[0].list, change.entries[0].zset), (true, false));
@@ -153,24 +153,23 @@ async fn a_prefix_of_several_pages_is_listed_and_deleted() {
 #[tokio::test]
 async fn an_add_whose_answer_is_lost_counts_once() {
     let mut cluster = Cluster::start().await;
-    let relay = Relay::to(cluster.nodes[0].port).await;
+    let link = Link::to(cluster.launches[0].port).await;
     // Node 1 does not get the add, so it would not recognize the idempotency key.
     cluster.cut_off(0);
-    relay.lose_answers(true);
+    link.lose_answers(true);
     let mut session =
-        Client::new([&relay.url(), cluster.url(1)]).unwrap().session().with_timeout(Duration::from_secs(2));
+        Client::new([&link.url(), cluster.url(1)]).unwrap().session().with_timeout(Duration::from_secs(2));
     let outcome = session.write(Values::new().add("k", 5), WriteOptions::new().ttl(HOUR)).await;
     let Err(Error::OutcomeUnknown(lost)) = outcome else { panic!("{outcome:?}") };
     let mut reader = cluster.client().session();
     until("node 0 has the add", async || reader.read("k").await.unwrap().value().map(drop)).await;
 
-    cluster.nodes[0].kill();
-    cluster.nodes[0].start().await;
-    relay.lose_answers(false);
+    cluster.restart(0).await;
+    link.lose_answers(false);
     let options = WriteOptions::new().idempotency_key(lost.idempotency_key);
     let written = Client::new([lost.node]).unwrap().session().write(lost.values, options).await.unwrap();
     assert_eq!((written.replayed, written.sums["k"]), (true, 5));
-    cluster.heal(0);
-    cluster.until_equal().await;
+    cluster.heal();
+    cluster.until_equal(0).await;
     assert_eq!(reader.read("k").await.unwrap().value(), Some("5"));
 }

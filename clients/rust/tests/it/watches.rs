@@ -39,12 +39,12 @@ async fn a_watch_goes_on_over_restarts_and_from_its_cursor() {
     let told = change(&mut watch).await;
     assert_eq!((&told.entries[0].value, &told.entries[0].replaces), (&None, &vec![first.dot.clone()]));
 
-    cluster.nodes[0].kill();
+    cluster.nodes[0].crash();
     let mut elsewhere = Client::new([cluster.url(1)]).unwrap().session();
     elsewhere.set("k", "3").await.unwrap();
     // Dropping a pending `next` loses no event.
     let _ = tokio::time::timeout(Duration::from_millis(100), watch.next()).await;
-    cluster.nodes[0].start().await;
+    cluster.restart(0).await;
     assert_eq!(value(&mut watch).await, "3");
 
     let mut again = client.watch("k").from_cursor(&told.cursor);
@@ -64,7 +64,7 @@ async fn watch_resets_when_its_node_stays_down() {
     let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
     session.write(Values::new().set("k", "1"), all).await.unwrap();
     assert_eq!(value(&mut watch).await, "1");
-    cluster.nodes[0].kill();
+    cluster.nodes[0].crash();
     assert_eq!(next(&mut watch).await, Event::Reset);
     let Event::Start { context, cursor } = next(&mut watch).await else { panic!("no start") };
     assert!(cursor.ends_with(cluster.url(1)) || cursor.ends_with(cluster.url(2)), "{cursor}");
@@ -74,12 +74,12 @@ async fn watch_resets_when_its_node_stays_down() {
     // If no node answers, the watch returns an error. It resumes when a node is back.
     let mut watch = watch.timeout(Duration::from_secs(2));
     let cursor = watch.cursor();
-    cluster.nodes[1].kill();
-    cluster.nodes[2].kill();
+    cluster.nodes[1].crash();
+    cluster.nodes[2].crash();
     assert!(watch.next().await.unwrap().is_err());
     assert_eq!(watch.cursor(), cursor);
-    for node in &mut cluster.nodes {
-        node.start().await;
+    for node in 0..3 {
+        cluster.restart(node).await;
     }
     let mut watch = watch.timeout(Duration::from_secs(60));
     session.with_timeout(Duration::from_secs(60)).set("k", "3").await.unwrap();

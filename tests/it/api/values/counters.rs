@@ -1,9 +1,10 @@
 //! Adds that meet a concurrent delete, write or touch.
 
+use causeway_testkit::api::Answer;
 use serde_json::{Value, json};
 
 use super::{delete, expiry, patch};
-use crate::local::{Cluster, Node, Reply};
+use crate::local::{Cluster, Node};
 
 /// Starts two nodes that both have an add of 100 to `n` by node 1.
 async fn counted() -> Cluster {
@@ -12,12 +13,12 @@ async fn counted() -> Cluster {
     cluster
 }
 
-async fn add(node: &Node, amount: i64) -> Reply {
+async fn add(node: &Node, amount: i64) -> Answer {
     patch(node, json!({"add": {"n": amount}}), &[]).await
 }
 
 /// Writes `body` at node 0 while node 1 adds 1. Returns the answer of node 0 when both nodes have both writes.
-async fn beside_an_add(cluster: &Cluster, body: Value) -> Reply {
+async fn beside_an_add(cluster: &Cluster, body: Value) -> Answer {
     cluster.link(0, 1, false);
     let (written, added) = (patch(&cluster.nodes[0], body, &[]).await, add(&cluster.nodes[1], 1).await);
     cluster.link(0, 1, true);

@@ -13,7 +13,7 @@ use causeway_protocol::causality::{self, Dot, NodeId};
 use causeway_protocol::format;
 use causeway_protocol::replica::{Op, OpRange};
 use causeway_storage::{BatchLimit, DiskStorage, LogId, StoreIdentity};
-use causeway_testkit::api::Api;
+use causeway_testkit::api::{Api, send_ok};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
@@ -65,7 +65,7 @@ async fn watches_see_changes_once_in_causal_order_under_faults() {
     // Marks the end for each watch. This write is not recorded, because the checker's history is complete.
     let prefixes: BTreeSet<&str> = watching.iter().map(|watch| &*watch.prefix).collect();
     let ends: Map<String, Value> = prefixes.iter().map(|prefix| (format!("{prefix}{END}"), "".into())).collect();
-    assert_eq!(causeway_testkit::api::send(api.patch("", &ends.into())).await.unwrap().status, 200);
+    send_ok(api.patch("", &ends.into())).await;
     let mut seen = Vec::new();
     for watch in watching {
         seen.push(watch.end().await);
@@ -238,7 +238,7 @@ impl Faults {
     }
 
     fn heal(&self) {
-        self.cluster.links.values().for_each(|link| link.heal());
+        self.cluster.heal();
     }
 
     /// Waits until `count` more requests have ended.

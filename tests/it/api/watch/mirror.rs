@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::Watch;
+use super::open;
 use crate::local::{Cluster, Node};
 
 /// A client's copy of a prefix: key → dot → value.
@@ -61,8 +61,8 @@ async fn read_plus_watch_mirrors_a_prefix() {
         cluster.link(0, 1, number % 4 < 2);
         write(number).await;
     }
-    let mut watch = Watch::open(node, "?prefix=k").await;
-    let start = watch.next("start").await;
+    let mut watch = open(node, "?prefix=k").await;
+    let start = watch.expect("start").await;
     let began = start.json()["context"].as_str().unwrap().to_owned();
     // The read may return a later state than the start of the watch. Then the changes between them arrive again.
     for number in 10..20 {
@@ -81,7 +81,7 @@ async fn read_plus_watch_mirrors_a_prefix() {
     }
     let mut dots = BTreeSet::new();
     while !mirror.0.get("kend").is_some_and(|end| end.values().any(|value| *value == other.address.to_string())) {
-        let change = watch.next("change").await.json();
+        let change = watch.expect("change").await.json();
         assert!(dots.insert(change["dot"].to_string()), "twice: {change}");
         mirror.apply(&change);
     }

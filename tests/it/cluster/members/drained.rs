@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use causeway_testkit::api::send;
 use causeway_testkit::command::ask;
 use causeway_testkit::until;
-use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::group::{Config, Group};
@@ -81,8 +80,7 @@ async fn a_node_alone_is_never_drained() {
     group.api(0).set("only", "here").await;
     let told = ask(group.port(0), &["drain"]).failed(1);
     assert!(told.contains("nobody else has what it has"), "{told}");
-    let request = group.api(0).request(Method::PUT, "/draining").header("content-type", "application/json");
-    let answer = send(request.body("{\"draining\": false}")).await.unwrap();
+    let answer = group.api(0).set_draining(false).await;
     assert_eq!(answer.json(), json!({"node": 0, "draining": false, "drain": null}));
     let several = ask(group.port(0), &["drain", "--node", "1"]).failed(2);
     assert!(several.contains("name one"), "{several}");

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use causeway_testkit::api::Api;
+use causeway_testkit::api::{Api, until_equal};
+use causeway_testkit::free_ports;
 use causeway_testkit::link::Link;
 use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{free_ports, until};
-use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::RwLock;
 
@@ -133,24 +132,12 @@ impl Group {
 
     /// Waits until all running nodes have the same version vector, and checks that they have all these keys.
     pub(super) async fn until_equal(&self, written: &BTreeSet<String>) {
-        let equal = async || {
-            let vectors = self.vectors().await;
-            vectors.iter().all(|vector| *vector == vectors[0]).then_some(())
-        };
-        until(equal, async || format!("not equal: {:?}", self.vectors().await)).await;
+        until_equal(&Vec::from_iter(self.nodes.values().map(|node| &node.api)), 0).await;
         for id in self.ids() {
             let keys = self.keys(id).await;
             let missing: Vec<&String> = written.difference(&keys).collect();
             assert!(missing.is_empty(), "node {id} lost what was acknowledged: {missing:?}");
         }
-    }
-
-    async fn vectors(&self) -> Vec<Value> {
-        let mut vectors = Vec::new();
-        for node in self.nodes.values() {
-            vectors.push(node.api.status().await["vector"].clone());
-        }
-        vectors
     }
 
     async fn keys(&self, id: u32) -> BTreeSet<String> {

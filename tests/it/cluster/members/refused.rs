@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use causeway_protocol::format::message;
 use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_replication::REPORT_CALL;
-use causeway_testkit::api::{Answer, Api};
+use causeway_testkit::api::{Answer, Api, send};
 use causeway_testkit::command::ask;
 use causeway_testkit::until;
 use reqwest::Method;
@@ -23,9 +23,7 @@ async fn peer(api: &Api, id: u32) -> Value {
 async fn asked_by(api: &Api, from: u32) -> Answer {
     let question = ReportRequest { cluster: "causeway".to_owned(), to: None, about: None, from: Some(from) };
     let request = api.request(Method::POST, REPORT_CALL).header("content-type", message::CONTENT_TYPE);
-    let response = request.body(report::encode_request(&question)).send().await.unwrap();
-    let (status, headers) = (response.status().as_u16(), response.headers().clone());
-    Answer { status, headers, body: String::from_utf8_lossy(&response.bytes().await.unwrap()).into_owned() }
+    send(request.body(report::encode_request(&question))).await.unwrap()
 }
 
 fn lines(log: &str, text: &str) -> usize {

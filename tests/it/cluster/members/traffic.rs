@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::Api;
 use causeway_testkit::random::Random;
 use causeway_testkit::until;
-use serde_json::json;
 use tokio::task::JoinHandle;
 
 use super::group::Doors;
@@ -58,8 +57,7 @@ async fn write(doors: Doors, seed: u64, writer: u64, stop: Arc<AtomicBool>) -> B
 }
 
 async fn write_one(api: &Api, key: &str) {
-    let answer = send(api.patch("", &json!({ key: key }))).await.unwrap();
-    assert_eq!(answer.status, 200, "{key}: {}", answer.body);
+    api.set(&key, &key).await;
     assert_eq!(api.read(key).await.as_deref(), Some(key));
 }
 

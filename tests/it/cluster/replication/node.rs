@@ -16,10 +16,9 @@ use causeway_protocol::replica::{
 };
 use causeway_replication::{EndpointOptions, SenderOptions};
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
-use causeway_testkit::api::{Answer, Api, send};
+use causeway_testkit::api::Api;
 use causeway_testkit::link::Link;
 use causeway_testkit::{HANG_TIMEOUT, until};
-use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -206,14 +205,6 @@ impl Node {
         self.senders.shutdown().await;
         self.telemetry.shutdown(timeout).await
     }
-}
-
-/// Writes one key within a trace of the client. The answer contains the op's dot.
-pub(super) async fn set_traced(api: &Api, key: &str, value: &str, trace_id: &str) -> Answer {
-    let parent = format!("00-{trace_id}-00000000000000c1-01");
-    let answer = send(api.patch("", &json!({ key: value })).header("traceparent", parent)).await.unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    answer
 }
 
 /// Records the error types of failed pushes, and passes all events on.

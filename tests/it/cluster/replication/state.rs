@@ -7,13 +7,12 @@ use std::time::Duration;
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskStorage, Storage};
 use causeway_testkit::otlp::{Collector, Span};
-use causeway_testkit::sse::{Event, Events};
+use causeway_testkit::sse::Events;
 use causeway_testkit::{HANG_TIMEOUT, until};
 use reqwest::Method;
 use serde_json::Value;
-use tokio::time::timeout;
 
-use super::node::{Node, Plan, set_traced};
+use super::node::{Node, Plan};
 
 const KEYS: usize = 200;
 const VALUE_BYTES: usize = 2 << 10;
@@ -52,11 +51,7 @@ async fn trim(storage: &DiskStorage, through: u64) {
 
 /// Waits until a node has received this many keys of a state transfer, but not all; returns what it reports.
 async fn until_filling(node: &Node, keys: u64) -> Value {
-    let filling = async || {
-        let status = node.api.status().await;
-        status["catching_up"]["keys"].as_u64().filter(|found| *found >= keys).map(|_| status["catching_up"].clone())
-    };
-    until(filling, async || node.api.status().await.to_string()).await
+    node.api.until_status(|status| status["catching_up"]["keys"].as_u64() >= Some(keys)).await["catching_up"].take()
 }
 
 /// Waits until both nodes have the same data, including this many other keys.
@@ -105,8 +100,7 @@ async fn node_behind_trimmed_logs_gets_state_while_serving() {
     let answer = filled.api.get("/read?key=key001").await;
     assert_eq!((answer.status, answer.header("causeway-catching-up")), (200, None));
     assert_eq!(filled.api.status().await["catching_up"], Value::Null);
-    let ended = async || giver.api.status().await["peers"][0]["state_transfer"].is_null().then_some(());
-    until(ended, async || giver.api.status().await.to_string()).await;
+    giver.api.until_status(|status| status["peers"][0]["state_transfer"].is_null()).await;
     let (sent, received) = (giver.handle.inspector().status().moved, filled.handle.inspector().status().moved);
     assert_eq!((sent.sent_keys, received.received_keys), (KEYS as u64, KEYS as u64));
     assert_eq!((sent.sent_bytes, received.received_bytes), (received.received_bytes, sent.sent_bytes));
@@ -223,7 +217,7 @@ async fn write_trace_records_state_transfer() {
         setup.senders.state_bytes_per_second = None;
     }
     let giver = plan.start_one(0).await;
-    set_traced(&giver.api, "traced", "value", TRACE).await;
+    giver.api.set_traced("traced", "value", TRACE).await;
     let nodes = [giver, plan.start_one(1).await];
     until_same(&nodes, 1).await;
     let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &[("node0", "replicate node1")]).await;
@@ -240,16 +234,6 @@ async fn watch(node: &Node, query: &str) -> Events {
     Events::open(request).await.unwrap().unwrap()
 }
 
-async fn next(events: &mut Events) -> Option<Event> {
-    timeout(HANG_TIMEOUT, events.next()).await.expect("an event in time").unwrap()
-}
-
-async fn next_named(events: &mut Events, name: &str) -> Event {
-    let event = next(events).await.unwrap_or_else(|| panic!("the end, not {name}"));
-    assert_eq!(event.name, name, "{event:?}");
-    event
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn state_transfer_resets_receiver_watches() {
     let plan = plan().await;
@@ -258,10 +242,10 @@ async fn state_transfer_resets_receiver_watches() {
     until_filling(filled, 1).await;
     filled.api.set("own", "1").await;
     let mut events = watch(filled, "").await;
-    let old = next_named(&mut events, "start").await;
-    let reset = next_named(&mut events, "reset").await;
+    let old = events.expect("start").await;
+    let reset = events.expect("reset").await;
     assert_eq!((reset.id.as_deref(), &*reset.data), (None, "{}"));
-    assert_eq!(next(&mut events).await, None, "it is the last");
+    events.expect_end().await;
 
     // After a state transfer, cursors of earlier watches are invalid.
     for cursor in ["0", old.cursor()] {
@@ -270,15 +254,15 @@ async fn state_transfer_resets_receiver_watches() {
     }
     // A new watch begins at the installed state, even if no op followed it yet, and can be resumed from there.
     let mut events = watch(filled, "").await;
-    let start = next_named(&mut events, "start").await;
+    let start = events.expect("start").await;
     let context = start.json()["context"].as_str().unwrap().to_owned();
     let read = filled.api.request(Method::GET, "/read?key=key100").header("causal-context", context);
     assert_eq!(read.send().await.unwrap().status(), 200);
     giver.api.set("after", "it").await;
     for events in [&mut events, &mut watch(filled, &format!("?after={}", start.cursor())).await] {
-        let mut change = next(events).await.unwrap();
+        let mut change = events.next().await.unwrap().unwrap();
         while change.name == "start" || change.json()["entries"][0]["key"] == "own" {
-            change = next(events).await.unwrap();
+            change = events.next().await.unwrap().unwrap();
         }
         assert_eq!(change.json()["entries"][0]["key"], "after", "{change:?}");
     }
@@ -291,9 +275,9 @@ async fn cursor_after_state_transfer_is_valid_until_restart() {
     let plan = plan().await;
     let nodes = plan.start().await;
     until_same(&nodes, 0).await;
-    let start = next_named(&mut watch(&nodes[1], "").await, "start").await;
+    let start = watch(&nodes[1], "").await.expect("start").await;
     let query = format!("?after={}", start.cursor());
-    next_named(&mut watch(&nodes[1], &query).await, "start").await;
+    watch(&nodes[1], &query).await.expect("start").await;
     for (index, node) in nodes.into_iter().enumerate() {
         if index == 1 {
             node.stop().await;
@@ -309,10 +293,10 @@ async fn cursor_of_trimmed_ops_is_gone() {
     plan.setups[0].disk.segment_bytes = 1;
     let node = plan.start_one(0).await;
     let mut events = watch(&node, "").await;
-    let mut cursors = vec![next_named(&mut events, "start").await];
+    let mut cursors = vec![events.expect("start").await];
     for key in ["a", "b", "c", "d"] {
         node.api.set(key, "1").await;
-        cursors.push(next_named(&mut events, "change").await);
+        cursors.push(events.expect("change").await);
     }
     trim(&node.storage, node.storage.log_sections()[1].last).await;
     let mut answers = Vec::new();
@@ -322,5 +306,5 @@ async fn cursor_of_trimmed_ops_is_gone() {
     }
     assert_eq!(answers, [410, 410, 410, 200, 200], "what comes behind `b` is there, `b` itself is not");
     node.api.set("e", "1").await;
-    assert_eq!(next_named(&mut events, "change").await.json()["entries"][0]["key"], "e", "who has come so far goes on");
+    assert_eq!(events.expect("change").await.json()["entries"][0]["key"], "e", "who has come so far goes on");
 }

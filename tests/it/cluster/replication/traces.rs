@@ -8,7 +8,7 @@ use causeway_testkit::process::Launch;
 use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use tempfile::TempDir;
 
-use super::node::{Node, Plan, set_traced, until_equal};
+use super::node::{Node, Plan, until_equal};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
@@ -61,7 +61,7 @@ async fn a_write_during_a_cut_is_one_trace() {
     nodes[0].until_away(0).await;
     nodes[0].until_away(1).await;
     let cut = Instant::now();
-    set_traced(&nodes[0].api, "key", "value", TRACE).await;
+    nodes[0].api.set_traced("key", "value", TRACE).await;
     let failed = nodes[0].tries.failed().len();
     while nodes[0].tries.failed().len() < failed + 4 {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -94,8 +94,8 @@ async fn push_span_links_to_all_its_writes() {
     let nodes = plan.start_linked().await;
     plan.cut_off(0);
     nodes[0].until_away(0).await;
-    set_traced(&nodes[0].api, "key", "value", TRACE).await;
-    set_traced(&nodes[0].api, "other", "value", OTHER).await;
+    nodes[0].api.set_traced("key", "value", TRACE).await;
+    nodes[0].api.set_traced("other", "value", OTHER).await;
     plan.heal();
     until_equal(&nodes, 3).await;
     // Wait for the span of the successful push: node1 has the ops, and may have acknowledged them, before the push is
@@ -116,7 +116,7 @@ async fn trace_survives_writer_restart() {
     let mut nodes = plan.start().await;
     until_equal(&nodes, 0).await;
     plan.cut_off(0);
-    let written = set_traced(&nodes[0].api, "key", "value", TRACE).await;
+    let written = nodes[0].api.set_traced("key", "value", TRACE).await;
     assert!(nodes.remove(0).stop().await);
     nodes.insert(0, plan.start_one(0).await);
     nodes[0].until_away(0).await;
@@ -151,9 +151,8 @@ async fn trace_survives_writer_crash() {
     other.api.until_reads("first", "1").await;
     way.cut();
     // Otherwise the first process may send the op before it is killed, and the link delivers it after the heal.
-    let is_away = async || process.api.status().await["peers"][0]["away_since"].is_string().then_some(());
-    until(is_away, async || format!("node1 is not away: {}", process.api.status().await)).await;
-    set_traced(&process.api, "key", "value", TRACE).await;
+    process.api.until_status(|status| status["peers"][0]["away_since"].is_string()).await;
+    process.api.set_traced("key", "value", TRACE).await;
     collector.until_trace_has(HANG_TIMEOUT, TRACE, &[("node0", "PATCH /set")]).await;
     process.kill();
     let process = writer.start_ready().await;
@@ -180,7 +179,7 @@ async fn forwarded_op_stays_in_its_trace() {
     let nodes = plan.start_linked().await;
     plan.way(0, 2).cut();
     plan.way(2, 0).cut();
-    set_traced(&nodes[0].api, "key", "value", TRACE).await;
+    nodes[0].api.set_traced("key", "value", TRACE).await;
     let there = [("node0", "replicate node1"), ("node1", "apply"), ("node2", "apply")];
     let trace = collector.until_trace_has(HANG_TIMEOUT, TRACE, &there).await;
     assert_eq!(one(&trace, "node2", "apply").attributes["causeway.from"], "1");
@@ -211,7 +210,7 @@ async fn without_its_collector_a_node_works_and_ends() {
     // The spans of the write must still be queued when a node stops.
     plan.setups.iter_mut().for_each(|setup| setup.spans_delay = Duration::from_secs(60));
     let nodes = plan.start().await;
-    set_traced(&nodes[0].api, "key", "value", TRACE).await;
+    nodes[0].api.set_traced("key", "value", TRACE).await;
     until_equal(&nodes, 1).await;
     for node in nodes {
         assert!(!node.stop_within(Duration::from_millis(200)).await, "says that spans are lost");

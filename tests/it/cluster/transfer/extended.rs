@@ -2,16 +2,17 @@
 
 use causeway_testkit::clocks::Clocks;
 use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::SHORT_LOG_BYTES;
 use serde_json::json;
 
-use super::{LOG_BYTES, Written};
+use super::Written;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
 async fn bytes_expiries_and_counters_of_both_sides_are_merged() {
     let clocks = Clocks::install();
     let mut cluster = Cluster::linked_with(|node, launch| {
-        clocks.attach(node, launch).with("CAUSEWAY_LOG_MAX_BYTES", &LOG_BYTES.to_string())
+        clocks.attach(node, launch).with("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())
     })
     .await;
     cluster.until_acknowledged().await;
@@ -30,7 +31,7 @@ async fn bytes_expiries_and_counters_of_both_sides_are_merged() {
     receiver.write(json!({"add": {"visits": 1_000}})).await;
     cluster.api(1).until_reads("short", "joe").await;
     for node in &cluster.nodes[..2] {
-        node.api.until_trimmed(LOG_BYTES).await;
+        node.api.until_trimmed(SHORT_LOG_BYTES).await;
     }
     cluster.heal();
     receiver.until_metric("causeway_state_transfer_adoptions_total", |transfers| transfers > 0.0).await;

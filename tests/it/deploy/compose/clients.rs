@@ -5,9 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_testkit::command::succeed;
 use causeway_testkit::setting;
+use reqwest::Method;
 
-use super::cluster::{ALL, Cluster, succeed};
+use super::cluster::{ALL, Cluster};
 
 /// The Rust example, which `cargo test` builds beside these tests.
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +31,7 @@ async fn the_cart_in_python_keeps_every_item() {
 }
 
 async fn keeps_every_item(cluster: &Cluster, program: &[&str]) {
-    let [here, there, far] = ALL.map(|node| cluster.url(node, ""));
+    let [here, there, far] = ALL.map(|node| cluster.apis[node].url(""));
     let cart = |arguments: &[&str]| {
         let mut command = Command::new(program[0]);
         command.args(&program[1..]).args(arguments);
@@ -57,12 +59,12 @@ async fn keeps_every_item(cluster: &Cluster, program: &[&str]) {
 async fn mapped_ports_do_not_serve_replication() {
     let cluster = Cluster::up();
     for node in ALL {
-        let before = cluster.status(node).await["vector"].clone();
+        let before = cluster.apis[node].status().await["vector"].clone();
         for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, HELLO_CALL] {
-            let request = cluster.http.post(cluster.url(node, path));
+            let request = cluster.apis[node].request(Method::POST, path);
             let answer = request.header("content-type", "application/cbor").body("x").send().await.unwrap();
             assert_eq!(answer.status().as_u16(), 404, "{path} on node{node}");
         }
-        assert_eq!(cluster.status(node).await["vector"], before);
+        assert_eq!(cluster.apis[node].status().await["vector"], before);
     }
 }

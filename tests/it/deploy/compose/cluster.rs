@@ -1,13 +1,14 @@
 //! The cluster of docker-compose.yml, started by Compose, and everything that the tests do to it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::process::{Command, Output};
+use std::collections::BTreeMap;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::client;
+use causeway_testkit::api::{Api, client, until_equal};
+use causeway_testkit::command::{docker, succeed};
 use causeway_testkit::{HANG_TIMEOUT, setting, until};
 use parking_lot::{Mutex, MutexGuard};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub(super) const NODES: [&str; 3] = ["node0", "node1", "node2"];
 pub(super) const ALL: [usize; 3] = [0, 1, 2];
@@ -29,7 +30,7 @@ fn alone() -> MutexGuard<'static, ()> {
 
 /// The running cluster. Every node is connected when a test starts and ends.
 pub(super) struct Cluster {
-    pub(super) http: reqwest::Client,
+    pub(super) apis: [Api; 3],
     /// The variables with which Compose has started the nodes.
     environment: Vec<(String, String)>,
     _alone: MutexGuard<'static, ()>,
@@ -118,9 +119,8 @@ impl Cluster {
     }
 
     fn connected(alone: MutexGuard<'static, ()>, environment: &[(&str, &str)]) -> Self {
-        let http = client(&[]).timeout(HANG_TIMEOUT).build().unwrap();
         let environment = environment.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        let cluster = Self { http, environment, _alone: alone };
+        let cluster = Self { apis: PORTS.map(Api::new), environment, _alone: alone };
         cluster.connect_all();
         cluster
     }
@@ -141,88 +141,19 @@ impl Cluster {
         }
     }
 
-    pub(super) fn url(&self, node: usize, path: &str) -> String {
-        format!("http://127.0.0.1:{}{path}", PORTS[node])
-    }
-
-    /// Writes one key, which must succeed. Returns the answer and how long it took.
-    pub(super) async fn set(&self, node: usize, key: &str, value: &str) -> (Value, Duration) {
-        self.set_with(node, key, value, None).await
-    }
-
-    pub(super) async fn set_with(
-        &self,
-        node: usize,
-        key: &str,
-        value: &str,
-        context: Option<&str>,
-    ) -> (Value, Duration) {
-        let began = Instant::now();
-        let mut request = self.http.patch(self.url(node, "/set")).header("content-type", "application/json");
-        if let Some(context) = context {
-            request = request.header("causal-context", context);
-        }
-        let body = json!({ "values": { key: value } }).to_string();
-        let response = request.body(body).send().await.unwrap();
-        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
-        assert_eq!(status, 200, "PATCH /set on {}: {text}", NODES[node]);
-        (serde_json::from_str(&text).unwrap(), began.elapsed())
-    }
-
     /// Reads a key. Returns the value (`None` for 404), and the number of siblings in the header.
     pub(super) async fn read(&self, node: usize, key: &str) -> (Option<String>, u64) {
-        let response = self.http.get(self.url(node, &format!("/read?key={key}"))).send().await.unwrap();
-        let siblings = response.headers().get("causeway-siblings").and_then(|value| value.to_str().ok()?.parse().ok());
-        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
-        match status {
-            200 => (Some(text), siblings.unwrap()),
+        let answer = self.apis[node].get(&format!("/read?key={key}")).await;
+        match answer.status {
+            200 => (Some(answer.body.clone()), answer.header("causeway-siblings").unwrap().parse().unwrap()),
             404 => (None, 0),
-            other => panic!("GET /read?key={key} on {}: {other} {text}", NODES[node]),
-        }
-    }
-
-    /// All siblings of a key, as a set of (value, dot), and the context of the read.
-    pub(super) async fn siblings(&self, node: usize, key: &str) -> (BTreeSet<(String, String)>, String) {
-        let url = self.url(node, &format!("/read?key={key}&resolve=all"));
-        let body: Value =
-            serde_json::from_str(&self.http.get(url).send().await.unwrap().text().await.unwrap()).unwrap();
-        let text = |value: &Value| value.as_str().unwrap().to_owned();
-        let siblings = body["siblings"].as_array().into_iter().flatten();
-        (siblings.map(|sibling| (text(&sibling["value"]), text(&sibling["dot"]))).collect(), text(&body["context"]))
-    }
-
-    pub(super) async fn status(&self, node: usize) -> Value {
-        let text = self.http.get(self.url(node, "/status")).send().await.unwrap().text().await.unwrap();
-        serde_json::from_str(&text).unwrap()
-    }
-
-    /// Waits until a plain read shows `value`; returns how long that took.
-    pub(super) async fn until_reads(&self, node: usize, key: &str, value: &str) -> Duration {
-        let began = Instant::now();
-        loop {
-            let (read, _) = self.read(node, key).await;
-            if read.as_deref() == Some(value) {
-                return began.elapsed();
-            }
-            assert!(began.elapsed() < HANG_TIMEOUT, "{key} on {} reads {read:?}, not {value}", NODES[node]);
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            other => panic!("GET /read?key={key} on {}: {other} {}", NODES[node], answer.body),
         }
     }
 
     /// Waits until all nodes have the same version vector.
-    pub(super) async fn until_equal(&self) -> Duration {
-        let began = Instant::now();
-        loop {
-            let mut vectors = Vec::new();
-            for node in ALL {
-                vectors.push(self.status(node).await["vector"].clone());
-            }
-            if vectors.iter().all(|vector| *vector == vectors[0]) {
-                return began.elapsed();
-            }
-            assert!(began.elapsed() < HANG_TIMEOUT, "not equal: {vectors:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    pub(super) async fn until_equal(&self) {
+        until_equal(&self.apis.each_ref(), 0).await;
     }
 }
 
@@ -283,22 +214,10 @@ pub(super) fn address(container: &str) -> String {
     docker(&["inspect", "-f", format, container])
 }
 
-/// Runs `docker`, which must succeed, and returns its output.
-pub(crate) fn docker(arguments: &[&str]) -> String {
-    let output = succeed(Command::new("docker").args(arguments));
-    String::from_utf8(output.stdout).unwrap().trim().to_owned()
-}
-
 /// Runs `iptables` inside a container's network namespace.
 pub(super) fn iptables(container: &str, arguments: &[&str]) {
     let pid = docker(&["inspect", "-f", "{{.State.Pid}}", container]);
     succeed(Command::new("nsenter").args(["-t", &pid, "-n", "iptables"]).args(arguments));
-}
-
-pub(super) fn succeed(command: &mut Command) -> Output {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    output
 }
 
 pub(super) fn median(mut times: Vec<Duration>) -> Duration {

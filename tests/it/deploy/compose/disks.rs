@@ -8,10 +8,11 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use causeway_testkit::api::Api;
+use causeway_testkit::command::{docker, succeed};
 use causeway_testkit::until;
 use serde_json::{Value, json};
 
-use super::cluster::{ALL, Cluster, NODES, docker, succeed, volume_at};
+use super::cluster::{Cluster, NODES, volume_at};
 
 /// The log limit in short-logs.yml.
 const LOG_BYTES: u64 = 4 << 20;
@@ -34,7 +35,7 @@ enum Volume {
 #[ignore = "needs Docker"]
 async fn volume_faults_reuse_no_dot_and_lose_nothing_replicated() {
     let cluster = Cluster::with_short_logs();
-    let mut disks = Disks { cluster, apis: ALL.map(|node| Api::new(8000 + node as u16)), written: Written::default() };
+    let mut disks = Disks { cluster, written: Written::default() };
     for volume in [Volume::Wiped, Volume::Older, Volume::Kept] {
         for cut in [false, true] {
             let began = Instant::now();
@@ -44,14 +45,13 @@ async fn volume_faults_reuse_no_dot_and_lose_nothing_replicated() {
     }
     let began = Instant::now();
     disks.check_duplicate_on_copied_volume().await;
-    disks.written.is_on_all(&disks.apis).await;
+    disks.written.is_on_all(&disks.cluster.apis).await;
     let Written { keys, dots, .. } = &disks.written;
     println!("started twice: {:?}; in the end {} keys, {} writes", began.elapsed(), keys.len(), dots.len());
 }
 
 struct Disks {
     cluster: Cluster,
-    apis: [Api; 3],
     written: Written,
 }
 
@@ -61,23 +61,23 @@ impl Disks {
     async fn comes_back(&mut self, volume: Volume, cut: bool) {
         let name = format!("{volume:?}-{cut}");
         let key = |of: &str| format!("{name}/{of}");
-        let [node0, node1, node2] = self.apis.clone();
+        let [node0, node1, node2] = self.cluster.apis.clone();
         let written = &mut self.written;
-        for (node, api) in self.apis.iter().enumerate() {
+        for (node, api) in self.cluster.apis.iter().enumerate() {
             written.set(api, &key(&format!("before-{node}")), "before").await;
         }
         for of in ["seen", "both"] {
             written.set(&node1, &key(of), "before").await;
         }
-        written.until_on_all(&self.apis).await;
+        written.until_on_all(&self.cluster.apis).await;
         let copy = (volume == Volume::Older).then(|| copy_of_stopped("node0"));
         docker(&["start", "node0"]);
-        until_ready(&node0).await;
+        node0.until_ready().await;
         written.set(&node0, &key("since"), "the copy").await;
         for of in ["seen", "both"] {
             written.set(&node0, &key(of), "since the copy").await;
         }
-        written.until_on_all(&self.apis).await;
+        written.until_on_all(&self.cluster.apis).await;
 
         self.cluster.disconnect(0);
         written.set(&node0, &key("only-there"), "lost with the volume").await;
@@ -87,7 +87,7 @@ impl Disks {
             api.until_trimmed(LOG_BYTES).await;
         }
         self.replace(volume, copy.as_deref(), cut);
-        until_ready(&node0).await;
+        node0.until_ready().await;
         if volume != Volume::Kept {
             self.written.is_lost(&key("only-there"));
         }
@@ -103,7 +103,7 @@ impl Disks {
 
     /// Checks what node0 shows, and what its writes replace, while it knows only its volume.
     async fn check_isolated_reads_and_writes(&mut self, volume: Volume, key: &impl Fn(&str) -> String) {
-        let node0 = &self.apis[0];
+        let node0 = &self.cluster.apis[0];
         let (before, since, only_there) = match volume {
             Volume::Kept => (Some("before"), Some("the copy"), Some("lost with the volume")),
             Volume::Older => (Some("before"), None, None),
@@ -132,11 +132,11 @@ impl Disks {
 
     /// All nodes have everything, also after more writes.
     async fn end(&mut self, key: &str) {
-        self.written.until_on_all(&self.apis).await;
-        for (node, api) in self.apis.iter().enumerate() {
+        self.written.until_on_all(&self.cluster.apis).await;
+        for (node, api) in self.cluster.apis.iter().enumerate() {
             self.written.set(api, &format!("{key}-{node}"), "after").await;
         }
-        self.written.until_on_all(&self.apis).await;
+        self.written.until_on_all(&self.cluster.apis).await;
         let nodes = NODES.map(|node| format!("http://{node}.edge:8000")).join(",");
         let verdict = docker(&["exec", "node1", "/causeway", "verify", "--node", &nodes]);
         assert!(verdict.starts_with(&format!("equal: 3 nodes, {} keys", self.written.keys.len())), "{verdict}");
@@ -144,22 +144,22 @@ impl Disks {
 
     /// Copies the volume of node0 and starts the copy beside the original: a duplicate node id.
     async fn check_duplicate_on_copied_volume(&mut self) {
-        let [node0, node1, node2] = self.apis.clone();
+        let [node0, node1, node2] = self.cluster.apis.clone();
         let written = &mut self.written;
         written.set(&node1, "twins/shared", "before").await;
-        written.until_on_all(&self.apis).await;
+        written.until_on_all(&self.cluster.apis).await;
         let copy = copy_of_stopped("node0");
         docker(&["start", "node0"]);
-        until_ready(&node0).await;
+        node0.until_ready().await;
         written.set(&node0, "twins/since", "the copy").await;
         written.many(&node1, "twins/meanwhile").await;
-        written.until_on_all(&self.apis).await;
+        written.until_on_all(&self.cluster.apis).await;
         for api in [&node1, &node2] {
             api.until_trimmed(LOG_BYTES).await;
         }
 
         let twin = Twin::start(&copy);
-        until_ready(&twin.api).await;
+        twin.api.until_ready().await;
         written.set(&twin.api, "twins/twin", "at its start").await;
         written.set(&node0, "twins/original", "beside its twin").await;
         for (name, api) in [("node0", &node0), (TWIN, &twin.api), ("node1", &node1), ("node2", &node2)] {
@@ -186,7 +186,7 @@ impl Disks {
         written.until_on_all(&others).await;
         drop(twin);
         docker(&["start", "node0"]);
-        until_ready(&node0).await;
+        node0.until_ready().await;
         self.end("twins/after").await;
     }
 }
@@ -252,10 +252,6 @@ fn put_back(copy: &[u8], container: &str) {
 fn log(container: &str) -> String {
     let output = succeed(Command::new("docker").args(["logs", container]));
     [output.stdout, output.stderr].iter().map(|text| String::from_utf8_lossy(text)).collect()
-}
-
-async fn until_ready(api: &Api) {
-    until(async || api.is_ready().await.then_some(()), async || "a node is not ready".to_owned()).await;
 }
 
 async fn until_twins_are(api: &Api, expected: &[u64]) {

@@ -2,7 +2,9 @@
 
 use std::process::Command;
 
-use super::cluster::{Cluster, compose, docker, succeed, volume_at};
+use causeway_testkit::command::{docker, succeed};
+
+use super::cluster::{Cluster, compose, volume_at};
 
 /// An image with a volume at this path, like Prometheus' own. Its program is never started.
 const IMAGE: &str = "causeway-test:with-a-volume";

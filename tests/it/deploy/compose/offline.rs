@@ -7,9 +7,9 @@ use super::cluster::{ALL, Cluster, until_jaeger_has};
 #[ignore = "needs Docker"]
 async fn deploy_up_needs_no_registry() {
     let cluster = Cluster::without_registry();
-    cluster.set(0, "offline", "value").await;
+    cluster.apis[0].set("offline", "value").await;
     for node in ALL {
-        cluster.until_reads(node, "offline", "value").await;
+        cluster.apis[node].until_reads("offline", "value").await;
     }
     until_jaeger_has("/", "<title>Jaeger UI</title>").await;
     until_jaeger_has("/api/traces?service=node0&operation=PATCH%20%2Fset&limit=20", "\"replicate node1\"").await;

@@ -107,7 +107,7 @@ async fn until_primaries(cluster: &Cluster, count: usize) -> Vec<usize> {
     let primaries = async || {
         let mut primaries = Vec::new();
         for node in ALL {
-            let metrics = cluster.http.get(cluster.url(node, "/metrics")).send().await.unwrap().text().await.unwrap();
+            let metrics = cluster.apis[node].get("/metrics").await.body;
             if metrics.lines().any(|line| line == "causeway_primary 1") {
                 primaries.push(node);
             }

@@ -3,9 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use causeway_testkit::api::send_ok;
+use causeway_testkit::command::docker;
 use causeway_testkit::{HANG_TIMEOUT, until};
+use reqwest::Method;
+use serde_json::json;
 
-use super::cluster::{ALL, Cluster, NODES, address, docker, iptables, median};
+use super::cluster::{ALL, Cluster, NODES, address, iptables, median};
 
 /// Cuts off node0 ten times. Every node keeps answering, and the other two get each other's writes. After the heal, all
 /// nodes have everything, also if node0 comes back with another address.
@@ -20,14 +24,15 @@ async fn partitioned_node_serves_and_catches_up() {
         let before = address("node0");
         cluster.disconnect(0);
         for node in ALL {
-            let (_, took) = cluster.set(node, &key(NODES[node]), "value").await;
-            answers.push(took);
+            let began = Instant::now();
+            cluster.apis[node].set(&key(NODES[node]), "value").await;
+            answers.push(began.elapsed());
             let began = Instant::now();
             assert_eq!(cluster.read(node, &key(NODES[node])).await, (Some("value".to_owned()), 1));
             answers.push(began.elapsed());
         }
-        cluster.until_reads(2, &key("node1"), "value").await;
-        cluster.until_reads(1, &key("node2"), "value").await;
+        cluster.apis[2].until_reads(&key("node1"), "value").await;
+        cluster.apis[1].until_reads(&key("node2"), "value").await;
         assert_eq!(cluster.read(0, &key("node1")).await.0, None, "node0 is cut off");
         assert_eq!(cluster.read(1, &key("node0")).await.0, None, "node0 is cut off");
         let squatter = (round % 2 == 1).then(Squatter::settle);
@@ -36,7 +41,7 @@ async fn partitioned_node_serves_and_catches_up() {
         assert!(squatter.is_none() || address("node0") != before, "node0 came back with its old address");
         for node in ALL {
             for writer in NODES {
-                cluster.until_reads(node, &key(writer), "value").await;
+                cluster.apis[node].until_reads(&key(writer), "value").await;
             }
         }
         heals.push(healed.elapsed());
@@ -77,22 +82,23 @@ async fn equal_keys_become_siblings_that_a_context_settles() {
     let cluster = Cluster::up();
     let key = unique("equal");
     cluster.disconnect(0);
-    cluster.set(1, &key, "value0").await;
-    cluster.set(0, &key, "value1").await;
+    cluster.apis[1].set(&key, "value0").await;
+    cluster.apis[0].set(&key, "value1").await;
     cluster.connect(0);
-    cluster.until_reads(0, &key, "value0").await;
-    cluster.until_reads(1, &key, "value1").await;
+    cluster.apis[0].until_reads(&key, "value0").await;
+    cluster.apis[1].until_reads(&key, "value1").await;
     cluster.until_equal().await;
     assert_eq!(cluster.read(0, &key).await, (Some("value0".to_owned()), 2), "each shows what reached it last");
     assert_eq!(cluster.read(1, &key).await, (Some("value1".to_owned()), 2));
-    let (siblings, context) = cluster.siblings(0, &key).await;
+    let siblings = cluster.apis[0].siblings(&key).await;
+    let context = cluster.apis[0].get(&format!("/read?key={key}&resolve=all")).await.context();
     assert_eq!(siblings.iter().map(|(value, _)| value.as_str()).collect::<Vec<_>>(), ["value0", "value1"]);
     for node in [1, 2] {
-        assert_eq!(cluster.siblings(node, &key).await.0, siblings);
+        assert_eq!(cluster.apis[node].siblings(&key).await, siblings);
     }
-    cluster.set_with(2, &key, "settled", Some(&context)).await;
+    send_ok(cluster.apis[2].patch("", &json!({ &key: "settled" })).header("causal-context", context)).await;
     for node in ALL {
-        cluster.until_reads(node, &key, "settled").await;
+        cluster.apis[node].until_reads(&key, "settled").await;
         assert_eq!(cluster.read(node, &key).await.1, 1);
     }
 }
@@ -110,7 +116,7 @@ async fn three_islands_with_a_thousand_writes_each_come_together() {
             let shared = index % 2 == 0;
             let key = if shared { format!("{run}-{index}") } else { format!("{run}-{index}-{}", NODES[node]) };
             let value = format!("{}-{index}", NODES[node]);
-            cluster.set(node, &key, &value).await;
+            cluster.apis[node].set(&key, &value).await;
             expected.entry(key).or_default().insert(value);
         }
     }
@@ -120,7 +126,7 @@ async fn three_islands_with_a_thousand_writes_each_come_together() {
     println!("3 × 1,000 writes apart: equal {:?} after the heal", healed.elapsed());
     for node in ALL {
         for (key, values) in &expected {
-            let (siblings, _) = cluster.siblings(node, key).await;
+            let siblings = cluster.apis[node].siblings(key).await;
             assert_eq!(
                 &siblings.into_iter().map(|(value, _)| value).collect::<BTreeSet<_>>(),
                 values,
@@ -138,17 +144,15 @@ async fn killed_node_recovers_acknowledged_writes_alone() {
     let cluster = Cluster::up();
     let run = unique("kill");
     cluster.disconnect(0);
-    let before = cluster.status(0).await["keys"].as_u64().unwrap();
+    let before = cluster.apis[0].status().await["keys"].as_u64().unwrap();
     let writers: Vec<_> = (0..8)
         .map(|writer| {
-            let (http, url, run) = (cluster.http.clone(), cluster.url(0, "/set"), run.clone());
+            let (api, run) = (cluster.apis[0].clone(), run.clone());
             tokio::spawn(async move {
                 let mut acknowledged = Vec::new();
                 for index in 0..100_000 {
                     let key = format!("{run}-{writer}-{index}");
-                    let body = serde_json::json!({ "values": { &key: "v" } }).to_string();
-                    let request = http.patch(&url).header("content-type", "application/json").body(body);
-                    match request.send().await {
+                    match api.patch("", &json!({ &key: "v" })).send().await {
                         Ok(response) if response.status() == 200 => acknowledged.push(key),
                         _ => break,
                     }
@@ -158,7 +162,7 @@ async fn killed_node_recovers_acknowledged_writes_alone() {
         })
         .collect();
     // Waits for some hundred writes; the exact number does not matter.
-    while cluster.status(0).await["keys"].as_u64().unwrap() < before + 500 {
+    while cluster.apis[0].status().await["keys"].as_u64().unwrap() < before + 500 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     docker(&["kill", "-s", "KILL", "node0"]);
@@ -180,7 +184,7 @@ async fn killed_node_recovers_acknowledged_writes_alone() {
 
 async fn until_answers(cluster: &Cluster, node: usize) {
     let began = Instant::now();
-    while cluster.http.get(cluster.url(node, "/readyz")).send().await.is_err() {
+    while cluster.apis[node].request(Method::GET, "/readyz").send().await.is_err() {
         assert!(began.elapsed() < HANG_TIMEOUT, "{} doesn't answer", NODES[node]);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -197,8 +201,10 @@ async fn writes_are_forwarded_through_a_third_node() {
     let mut times = Vec::new();
     for round in 0..10 {
         let key = format!("{run}-{round}");
-        cluster.set(0, &key, "value").await;
-        times.push(cluster.until_reads(2, &key, "value").await);
+        cluster.apis[0].set(&key, "value").await;
+        let began = Instant::now();
+        cluster.apis[2].until_reads(&key, "value").await;
+        times.push(began.elapsed());
     }
     println!("through a third node: median {:?}, slowest {:?}", median(times.clone()), times.iter().max().unwrap());
     drop(cut);
@@ -239,14 +245,14 @@ async fn a_healthy_mesh_sends_each_op_about_once() {
     let redundant = async || {
         let mut counts = Vec::new();
         for node in ALL {
-            counts.push(cluster.status(node).await["received_ops"]["redundant"].as_u64().unwrap());
+            counts.push(cluster.apis[node].status().await["received_ops"]["redundant"].as_u64().unwrap());
         }
         counts
     };
     let round = async || {
         let before = redundant().await;
         for index in 0..300 {
-            cluster.set(index % 3, &format!("{run}-{index}"), "v").await;
+            cluster.apis[index % 3].set(&format!("{run}-{index}"), "v").await;
         }
         cluster.until_equal().await;
         (redundant().await == before).then_some(())

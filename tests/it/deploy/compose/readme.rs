@@ -8,10 +8,11 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
+use causeway_testkit::command::{docker, succeed};
 use causeway_testkit::{setting, until};
 use serde_json::Value;
 
-use super::cluster::{NODES, docker, succeed, until_healthy, until_jaeger_has, volume_at};
+use super::cluster::{NODES, until_healthy, until_jaeger_has, volume_at};
 use crate::repo::readme::{README, Shell, TUTORIAL};
 
 const FAILOVER: &str = include_str!("../../../../docs/redis/failover.md");

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use causeway_testkit::command::succeed;
 use causeway_testkit::{free_ports, setting, until};
 
-use super::cluster::{compose, succeed};
+use super::cluster::compose;
 use crate::deploy::sites::SITES;
 use crate::operations::commands::init::InitDirectory;
 use crate::repo::readme::lines_to_type;

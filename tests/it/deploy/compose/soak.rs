@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use causeway_checker::history::{NodeId, Volume, What};
 use causeway_testkit::api::{Api, reading, send};
+use causeway_testkit::command::docker;
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
 use causeway_testkit::random::Random;
-use causeway_testkit::until;
 
-use super::cluster::{ALL, Cluster, NODES, assert_never_crashed, docker};
+use super::cluster::{ALL, Cluster, NODES, assert_never_crashed};
 
 /// The log limit in short-logs.yml.
 const LOG_BYTES: f64 = (4 << 20) as f64;
@@ -65,7 +65,7 @@ async fn soak_stays_consistent_with_bounded_resources() {
     let recorder = Recorder::new();
     let nodes: Vec<(NodeId, Api)> = ALL.map(|node| (node as NodeId, Api::new(8000 + node as u16))).into();
     for (node, api) in &nodes {
-        until_ready(*node, api).await;
+        api.until_ready().await;
         recorder.node(*node, What::Up(Volume::Empty));
     }
     let think = Duration::from_millis(60);
@@ -90,10 +90,6 @@ async fn soak_stays_consistent_with_bounded_resources() {
     }
     let grown = grown(&samples);
     assert!(grown.is_empty(), "{}\n{told}", grown.join("\n"));
-}
-
-async fn until_ready(node: NodeId, api: &Api) {
-    until(async || api.is_ready().await.then_some(()), async || format!("node{node} is not ready")).await;
 }
 
 /// Injects faults, one after the other.
@@ -146,7 +142,7 @@ impl Faults {
                 docker(&[if kind == "pause" { "unpause" } else { "start" }, name]);
             }
         }
-        until_ready(id, &api).await;
+        api.until_ready().await;
         recorder.node(id, What::Up(Volume::Kept));
     }
 

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use causeway_observability::telemetry::MAX_FAILED_PUSHES_A_MINUTE;
 use causeway_testkit::HANG_TIMEOUT;
+use causeway_testkit::command::{docker, succeed};
 use causeway_testkit::otlp::{Collector, Span, WHOLE};
-use serde_json::json;
+use serde_json::Value;
 
-use super::cluster::{Cluster, NODES, compose, docker, succeed, until_jaeger_has};
+use super::cluster::{Cluster, NODES, compose, until_jaeger_has};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
@@ -32,7 +33,7 @@ async fn jaeger_shows_a_redis_write_made_during_a_cut() {
     cluster.until_equal().await;
     cluster.disconnect(0);
     assert_eq!(succeed(Command::new("redis-cli").args(["-p", "6390", "SET", "traced", "value"])).stdout, b"OK\n");
-    let (_, dot) = cluster.siblings(0, "traced").await.0.pop_first().unwrap();
+    let (_, dot) = cluster.apis[0].siblings("traced").await.pop_first().unwrap();
     until_jaeger_has(TRACES, &dot).await;
     until_away(&cluster, 0).await;
     cluster.connect(0);
@@ -46,7 +47,7 @@ async fn whole_trace(trace_id: &str, restart: bool) {
     let cluster = Cluster::exporting_to(collector.address.port());
     cluster.until_equal().await;
     cluster.disconnect(0);
-    set_traced(&cluster, trace_id).await;
+    cluster.apis[0].set_traced(trace_id, "value", trace_id).await;
     let cut = Instant::now();
     if restart {
         // A restart does not undo the cut.
@@ -85,7 +86,7 @@ async fn long_partition_exports_bounded_spans() {
     cluster.disconnect(0);
     let (began, mut writes) = (Instant::now(), 0);
     while began.elapsed() < Duration::from_secs(seconds) {
-        cluster.set(1, &format!("steady-{writes}"), "v").await;
+        cluster.apis[1].set(&format!("steady-{writes}"), "v").await;
         writes += 1;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -103,27 +104,11 @@ async fn long_partition_exports_bounded_spans() {
     assert!(failed >= 1 && failed <= minutes * MAX_FAILED_PUSHES_A_MINUTE, "{failed} in {seconds} s");
 }
 
-async fn set_traced(cluster: &Cluster, trace_id: &str) {
-    let request = cluster.http.patch(cluster.url(0, "/set")).header("content-type", "application/json");
-    let request = request.header("traceparent", format!("00-{trace_id}-00000000000000c1-01"));
-    let body = json!({ "values": { trace_id: "value" } }).to_string();
-    assert_eq!(request.body(body).send().await.unwrap().status(), 200);
-}
-
 /// Waits until a node says that it can't reach any peer.
 async fn until_away(cluster: &Cluster, node: usize) {
-    let began = Instant::now();
-    loop {
-        let answer = cluster.http.get(cluster.url(node, "/status")).send().await;
-        let status: serde_json::Value = match answer {
-            Ok(answer) => serde_json::from_str(&answer.text().await.unwrap()).unwrap(),
-            Err(_) => serde_json::Value::Null,
-        };
-        let peers = status["peers"].as_array().cloned().unwrap_or_default();
-        if peers.len() == NODES.len() - 1 && peers.iter().all(|peer| peer["away_since"].is_string()) {
-            return;
-        }
-        assert!(began.elapsed() < HANG_TIMEOUT, "{} reaches its peers: {status}", NODES[node]);
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let api = &cluster.apis[node];
+    api.until_ready().await;
+    let is_away = |peer: &Value| peer["away_since"].is_string();
+    let are_away = |peers: &Vec<Value>| peers.len() == NODES.len() - 1 && peers.iter().all(is_away);
+    api.until_status(|status| status["peers"].as_array().is_some_and(are_away)).await;
 }

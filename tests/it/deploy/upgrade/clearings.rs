@@ -5,7 +5,6 @@ use causeway_testkit::process::Launch;
 use causeway_testkit::redis::busy_client::BusyClient;
 use causeway_testkit::redis::client::{Client, strings};
 use causeway_testkit::redis::{cluster_with, expect_everywhere, until_newer};
-use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -151,8 +150,7 @@ async fn downgrade_works_until_the_last_node_is_upgraded() {
 #[ignore = "needs the binary of release 0.3.0"]
 async fn node_without_peers_raises_its_format_at_once() {
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
+    let launch = Launch::alone(directory.path());
     let older = launch.clone().of(Some(&previous())).start_ready().await;
     older.api.write(json!({"add": {"visits": 1}, "ttl": 3_600})).await;
     older.kill();
@@ -167,8 +165,7 @@ async fn node_without_peers_raises_its_format_at_once() {
 async fn older_peer_that_was_never_heard_gets_a_bulk_removal_after_its_upgrade() {
     let (mut cluster, ports) = old_cluster().await;
     cluster.cut_off(0);
-    cluster.nodes[0].crash();
-    std::fs::remove_dir_all(cluster.launches[0].data_dir(0)).unwrap();
+    cluster.wipe(0);
     switch(&mut cluster, 0, None).await;
     Client::connect(ports[1]).call("SADD s unseen");
     let mut client = Client::connect(ports[0]);
@@ -176,7 +173,7 @@ async fn older_peer_that_was_never_heard_gets_a_bulk_removal_after_its_upgrade()
     client.call("DEL s");
     cluster.heal();
     let advice = "node 1 runs an older release, which can't read this node's writes";
-    until(async || cluster.nodes[0].log().contains(advice).then_some(()), async || cluster.nodes[0].log()).await;
+    cluster.nodes[0].until_logged(advice).await;
     for node in 1..NODES {
         switch(&mut cluster, node, None).await;
     }

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use causeway_testkit::api::send;
+use causeway_testkit::api::{send, send_ok};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::process::{causeway, causeway_at};
 use causeway_testkit::{HANG_TIMEOUT, until};
@@ -113,7 +113,7 @@ async fn downgrade_works_until_the_first_extended_write() {
     for letter in ["a", "b", "c", "d"] {
         let put =
             api.request(Method::PUT, "/keys/large").header("causal-context", before.header("causal-context").unwrap());
-        assert_eq!(send(put.body(letter.repeat(256 << 10))).await.unwrap().status, 200);
+        send_ok(put.body(letter.repeat(256 << 10))).await;
     }
     assert_eq!(send(api.request(Method::DELETE, "/keys?prefix=cart/")).await.unwrap().json()["deleted"], 1);
     let siblings = api.siblings("large").await;
@@ -158,7 +158,7 @@ async fn cluster_with_all_kinds() -> Cluster {
     api.write(json!({"base64": {"bytes": "/wD+", "mixed": "/wD+"}, "add": {"visits": 3}})).await;
     let sibling =
         api.patch("", &json!({"mixed": "text"})).header("causal-context", before.header("causal-context").unwrap());
-    assert_eq!(send(sibling).await.unwrap().status, 200);
+    send_ok(sibling).await;
     cluster.api(1).write(json!({"add": {"visits": 4}})).await;
     cluster.until_converged().await;
     cluster

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use causeway_testkit::api::send;
 use causeway_testkit::cluster::Cluster;
+use causeway_testkit::redis::SHORT_LOG_BYTES;
 use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::json;
@@ -11,18 +12,15 @@ use serde_json::json;
 use super::extended::switch;
 use super::previous;
 
-const LOG_BYTES: u64 = 4 << 20;
-
 /// Starts three nodes of the previous release with one key, and stops node 0 and deletes its data.
 async fn old_cluster_without_node_0() -> Cluster {
-    let (previous, log_bytes) = (previous(), LOG_BYTES.to_string());
+    let (previous, log_bytes) = (previous(), SHORT_LOG_BYTES.to_string());
     let mut cluster =
         Cluster::mesh_with(|_, launch| launch.of(Some(&previous)).with("CAUSEWAY_LOG_MAX_BYTES", &log_bytes)).await;
     cluster.api(1).set("before", "old").await;
     cluster.until_converged().await;
     cluster.until_acknowledged().await;
-    cluster.nodes[0].crash();
-    std::fs::remove_dir_all(cluster.launches[0].data_dir(0)).unwrap();
+    cluster.wipe(0);
     cluster
 }
 
@@ -60,7 +58,7 @@ async fn older_peer_that_was_never_heard_gets_everything_after_its_upgrade() {
         for _ in 0..fillers {
             api.set("filler", &"f".repeat(256 << 10)).await;
         }
-        api.until_trimmed(LOG_BYTES).await;
+        api.until_trimmed(SHORT_LOG_BYTES).await;
 
         cluster.restart(1).await;
         cluster.api(1).set("meanwhile", "old").await;
@@ -84,7 +82,7 @@ async fn older_peer_that_was_never_heard_gets_everything_after_its_upgrade() {
             }
         }
         cluster.until_acknowledged().await;
-        assert_eq!(cluster.nodes[0].log().matches(advice).count(), 1);
+        assert_eq!(cluster.nodes[0].times_logged(advice), 1);
     }
 }
 

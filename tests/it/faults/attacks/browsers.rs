@@ -90,8 +90,7 @@ async fn run(node: &Process, attack: &Attack) -> Answer {
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_pages_cannot_read_or_write() {
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
+    let node = Launch::alone(directory.path()).start_ready().await;
     node.api.set("kept", "as it is").await;
     let document = local::document().await;
     for attack in attacks() {
@@ -118,8 +117,7 @@ async fn foreign_pages_cannot_read_or_write() {
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_cannot_be_loaded_as_scripts() {
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
+    let node = Launch::alone(directory.path()).start_ready().await;
     node.api.set("script", "stolen = 1").await;
     for path in
         ["/read?key=script", "/read?key=none", "/read", "/keys", "/keys/script", "/status", "/metrics", "/nothing", "/"]

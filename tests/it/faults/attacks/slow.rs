@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use causeway_net::listen::raise_open_files;
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::{Api, send_ok};
 use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
 use serde_json::json;
@@ -211,7 +211,7 @@ async fn client_connection_limit_does_not_block_peers() {
     assert!(refused.starts_with("HTTP/1.1 503 ") && refused.contains("\r\nretry-after: 1\r\n"), "{refused}");
     assert!(refused.ends_with('}') && refused.contains("/problems/overloaded"), "{refused}");
     let everywhere = node1.api.patch("?acks=all", &json!({"from": "a peer"})).header("prefer", "wait=10");
-    assert_eq!(send(everywhere).await.unwrap().status, 200);
+    send_ok(everywhere).await;
 
     slow_ones.abort_all();
     let served = async || one_more(port).await.ends_with("as it is").then_some(());

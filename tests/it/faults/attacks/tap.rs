@@ -55,10 +55,7 @@ impl Caught {
     pub(super) async fn send(&self, to: &Api) -> api::Answer {
         let request = to.request(Method::POST, &self.path).header("content-type", message::CONTENT_TYPE);
         let request = self.proof.iter().fold(request, |request, proof| request.header(HEADER, proof));
-        let response = request.body(self.body.clone()).send().await.unwrap();
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        let body = String::from_utf8_lossy(&response.bytes().await.unwrap()).into_owned();
-        api::Answer { status, headers, body }
+        api::send(request.body(self.body.clone())).await.unwrap()
     }
 }
 

@@ -161,7 +161,7 @@ async fn invalid_tls_files_are_ignored_and_reported() {
     let key = fs::read(&world.files.key).unwrap();
     fs::write(&world.files.key, world.authority.issue().key).unwrap();
     let said = "has a key that does not match the certificate: the node keeps the previous content";
-    until(async || node.log().contains(said).then_some(()), async || node.log()).await;
+    node.until_logged(said).await;
     assert_eq!(bad().await, 1.0);
     let fresh = || Api::over_tls(world.port, &[world.authority.pem()]);
     fresh().set("key", "value").await;
@@ -171,10 +171,10 @@ async fn invalid_tls_files_are_ignored_and_reported() {
     // The node uses an expired certificate, because it has to start. Clients that check it refuse to connect.
     world.files.show(&world.authority.issue_until(2020));
     let said = "this node's certificate has EXPIRED, at 2020-01-01T00:00:00Z";
-    until(async || node.log().contains(said).then_some(()), async || node.log()).await;
+    node.until_logged(said).await;
     assert!(fresh().request(Method::GET, "/read?key=key").send().await.unwrap_err().is_connect());
     assert_eq!(expires().await, 1_577_836_800.0, "kept connections go on");
-    assert_eq!(node.log().matches("the node keeps the previous content").count(), 1);
+    assert_eq!(node.times_logged("the node keeps the previous content"), 1);
     assert!(!node.log().contains("PRIVATE"));
 }
 

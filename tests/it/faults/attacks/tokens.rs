@@ -273,8 +273,7 @@ async fn token_rotation_fails_no_write() {
         until(grown, async || format!("{before} writes, and no more")).await;
     };
     let read_anew = async |times: usize| {
-        let taken =
-            async || (world.node.log().matches("tokens of clients were reloaded").count() == times).then_some(());
+        let taken = async || (world.node.times_logged("tokens of clients were reloaded") == times).then_some(());
         until(taken, async || world.node.log()).await;
     };
     goes_on().await;
@@ -290,7 +289,7 @@ async fn token_rotation_fails_no_write() {
     // An invalid file is ignored and logged.
     fs::write(&world.path, &next.token).unwrap();
     let said = "the file with the tokens of clients has a clear token in line 1";
-    until(async || world.node.log().contains(said).then_some(()), async || world.node.log()).await;
+    world.node.until_logged(said).await;
     goes_on().await;
     *token.lock().unwrap() = None;
     writer.await.unwrap();
@@ -321,8 +320,7 @@ async fn streams_end_when_their_token_is_revoked() {
     let less = Issued { line: world.shop.line.replace("cart/,", ""), token: world.shop.token.clone() };
     assert_ne!(less.line, world.shop.line);
     write(&world.path, &[&less, &world.root]);
-    let taken = async || world.node.log().contains("tokens of clients were reloaded").then_some(());
-    until(taken, async || world.node.log()).await;
+    world.node.until_logged("tokens of clients were reloaded").await;
     assert_eq!(set(&world.node.api, Some(&world.root.token), &json!({"cart/2": "secret"})).await.status, 200);
     let withdrawn = ("closed".to_owned(), r#"{"reason":"token-withdrawn"}"#.to_owned());
     for (events, first) in [(of_shop, "start"), (of_reader, "start"), (of_ops, "cluster")] {

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use causeway_testkit::api::Api;
 use causeway_testkit::clocks::Clocks;
-use causeway_testkit::command::Run;
-use causeway_testkit::process::causeway;
+use causeway_testkit::command::back_up;
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
 use causeway_testkit::until_within;
@@ -67,9 +66,8 @@ async fn space_comes_back_however_the_values_came() {
     }
 
     let directory = TempDir::new().unwrap();
-    let (file, mut backup) = (directory.path().join("all.backup"), causeway());
-    backup.args(["backup", "--node", &cluster.api(0).url("")]).arg(&file);
-    Run::of(backup, b"").printed();
+    let file = directory.path().join("all.backup");
+    back_up(cluster.launches[0].port, &file);
     let restored = RedisNode::restored_from(&file).await;
     // Replaced values leave no tombstones.
     write(&mut restored.client(), KEYS, 1);

@@ -3,11 +3,10 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::Output;
 
 use causeway_testkit::api::Api;
 use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::{Launch, Process, causeway};
+use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
@@ -125,11 +124,7 @@ async fn check_equal(cluster: &Cluster, written: usize) {
         };
         until(all, async || format!("{}\n{}", node.api.status().await, node.log())).await;
     }
-    let ports = cluster.launches.iter().map(|launch| launch.port.to_string()).collect::<Vec<_>>().join(",");
-    let verify = move || causeway().args(["verify", "--node", &ports, "--wait", "20"]).output().unwrap();
-    let Output { status, stdout, stderr } = tokio::task::spawn_blocking(verify).await.unwrap();
-    let text = String::from_utf8_lossy(&stdout).into_owned() + &String::from_utf8_lossy(&stderr);
-    assert!(status.success() && text.starts_with("equal: 3 nodes"), "{text}");
+    cluster.verify(&["--wait", "20"]);
     for node in &cluster.nodes {
         for number in 0..written {
             assert!(read(&node.api, number).await, "{number} can't be read");
@@ -195,7 +190,7 @@ async fn lost_value_blocks_replication_until_rewritten() {
     flip(&data, 2);
 
     let (node, peer) = (launch(0, 2).start_ready().await, launch(1, 2).start_ready().await);
-    until(async || node.log().contains("key 'key002' is damaged").then_some(()), async || node.log()).await;
+    node.until_logged("key 'key002' is damaged").await;
     write(&node.api, 2..3).await;
     node.kill();
     let node = launch(0, 2).start_ready().await;
@@ -211,8 +206,7 @@ async fn single_node_reports_damage_and_keeps_serving() {
     let node = launch.start_ready().await;
     write(&node.api, 0..WRITES).await;
     flip_in_keys(&node, &store(&launch, 0).join("keys"), 2).await;
-    let told = async || (node.api.status().await["damage"]["keys"] == true).then_some(());
-    until(told, async || node.api.status().await.to_string()).await;
+    node.api.until_status(|status| status["damage"]["keys"] == true).await;
     let told = async || {
         let cluster = node.api.get("/cluster").await.json();
         (cluster["nodes"][0]["facts"]["damage"] == json!({"keys": true, "log": false})).then_some(())
@@ -248,7 +242,7 @@ async fn damaged_log_is_dropped_and_peers_get_state_transfer() {
         until_repaired(&cluster.nodes[0]).await;
         write(cluster.api(0), 10..11).await;
         check_equal(&cluster, 11).await;
-        assert_eq!(cluster.nodes[0].log().matches("ops in the log are DAMAGED").count(), 1);
+        assert_eq!(cluster.nodes[0].times_logged("ops in the log are DAMAGED"), 1);
         assert_eq!(cluster.api(0).status().await["read_only"], false);
         assert_ne!(cluster.api(1).get("/metrics").await.body.find("causeway_state_transfer_adoptions_total 1"), None);
     }

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use causeway_testkit::api::send;
-use causeway_testkit::command::ask;
+use causeway_testkit::command::back_up;
 use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::redis::RedisNode;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::until;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -16,8 +16,7 @@ const CAUSE: &str = "was deleted, moved or replaced under the running node";
 
 /// Starts a node with one key.
 async fn start(directory: &Path) -> (Launch, Process) {
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory, 0, port, &[port]);
+    let launch = Launch::alone(directory);
     let node = launch.start_ready().await;
     node.api.set("kept", "value").await;
     (launch, node)
@@ -62,7 +61,7 @@ async fn node_without_its_directory_gives_a_backup() {
     fs::remove_dir_all(launch.data_dir(0)).unwrap();
     until(async || (!node.api.is_ready().await).then_some(()), async || node.log()).await;
     let backup = directory.path().join("backup");
-    ask(launch.port, &["backup", backup.to_str().unwrap()]).printed();
+    back_up(launch.port, &backup);
     let restored = RedisNode::restored_from(&backup).await;
     restored.client().expect("GET kept; GET large", json!(["value", large]));
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::free_ports;
+use causeway_testkit::api::{Api, send, send_ok};
 use causeway_testkit::process::Launch;
 use causeway_testkit::random::Random;
 use reqwest::Method;
@@ -42,8 +41,7 @@ impl Disk {
 
     /// An empty disk with its data at `data`.
     pub(super) fn at(directory: TempDir, data: PathBuf) -> Self {
-        let [port] = free_ports();
-        let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
+        let launch = Launch::alone(directory.path());
         // Without a disk reserve, the node writes until the disk itself fails.
         let launch = launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap()).with("CAUSEWAY_MIN_FREE_BYTES", "0");
         Self { launch, data, directory, writes: 0, acknowledged: Vec::new(), others: Vec::new() }
@@ -126,9 +124,7 @@ impl Disk {
         // Small batches, so that values of any size fit into one answer.
         for numbers in numbers.chunks(8) {
             let keys: Vec<String> = numbers.iter().flat_map(|number| keys(*number)).collect();
-            let request = api.request(Method::POST, "/read").header("content-type", "application/json");
-            let answer = send(request.body(json!({ "keys": keys }).to_string())).await.unwrap();
-            assert_eq!(answer.status, 200, "{}", answer.body);
+            let answer = send_ok(api.json_request(Method::POST, "/read", &json!({ "keys": keys }))).await;
             let body = answer.json();
             assert!(body["left_out"].is_null());
             let values = body["values"].as_object().unwrap().clone();

@@ -6,9 +6,9 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use causeway_testkit::command::Run;
+use causeway_testkit::command::{back_up, restore};
 use causeway_testkit::namespace::enter_mounts;
-use causeway_testkit::process::{Launch, causeway};
+use causeway_testkit::process::Launch;
 use causeway_testkit::until;
 
 use super::disk::Disk;
@@ -49,13 +49,9 @@ async fn restored() -> Disk {
     let (source, disk) = (Disk::new(), Disk::new());
     let (node, backup) = (source.launch.start_ready().await, source.beside("backup"));
     node.api.set("0", &large(0)).await;
-    let mut command = causeway();
-    command.args(["backup", "--node", &node.api.url("")]).arg(&backup);
-    Run::of(command, b"").printed();
+    back_up(source.launch.port, &backup);
     litter(disk.data(), &HIDDEN);
-    let mut command = causeway();
-    command.arg("restore").arg(&backup).args(["--node-id", "0", "--data-dir"]).arg(disk.data());
-    Run::of(command, b"").printed();
+    restore(&backup, disk.data(), 0).printed();
     let node = disk.launch.start_ready().await;
     node.api.set("1", &large(1)).await;
     assert!(node.terminate().await.success());

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use causeway_testkit::api::send;
+use causeway_testkit::api::{send, send_ok};
 use causeway_testkit::clocks::{Clocks, until_removal_ran};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::link::Link;
@@ -168,8 +168,7 @@ async fn every_kind_of_delete_may_use_the_reserve() {
         let by_path = [format!("/keys/{side}/http"), format!("/keys?prefix={side}/prefix/")];
         let by_null = api.patch("", &json!({ format!("{side}/null"): null }));
         for request in by_path.iter().map(|path| api.request(Method::DELETE, path)).chain([by_null]) {
-            let answer = send(request).await.unwrap();
-            assert_eq!(answer.status, 200, "{}", answer.body);
+            send_ok(request).await;
         }
     }
     small.cluster.until_converged().await;

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use causeway_testkit::api::Answer;
 use causeway_testkit::until;
 use causeway_util::budget::Budget;
 use reqwest::Method;
@@ -12,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::local::{DEADLINE, Node, Reply, Setup};
+use crate::local::{DEADLINE, Node, Setup, checked};
 
 /// Sends the head of a write whose body has `bytes` bytes.
 async fn begin(node: &Node, bytes: usize, expects: bool) -> TcpStream {
@@ -35,7 +36,7 @@ async fn answer(stream: &mut TcpStream) -> String {
 /// One more than may always wait.
 const MANY: usize = 65;
 
-async fn many_writes(node: &Node) -> Vec<Reply> {
+async fn many_writes(node: &Node) -> Vec<Answer> {
     futures_util::future::join_all((0..MANY).map(|_| node.set("", json!({"key": "value"}), &[]))).await
 }
 
@@ -144,7 +145,7 @@ async fn writes_that_wait_for_their_context_count_as_bodies() {
         waited = waiting => panic!("it did not wait: {waited:?}"),
         refused = until(refused_other, async || "what waits is not counted".to_owned()) => refused,
     };
-    assert_eq!((refused.status.as_u16(), &*refused.problem()), (503, "overloaded"));
+    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
     assert_eq!(refused.header("retry-after"), Some("1"));
     // A small write still fits. The large one fits when the waiting write is gone.
     node.put("small", "value").await;
@@ -225,7 +226,7 @@ async fn unread_answers_are_bounded_and_spare_small_reads() {
     let mut slow = vec![ask_for_all(&node).await, ask_for_all(&node).await];
     let keys = json!((0..8).map(|key| key.to_string()).collect::<Vec<_>>());
     let refused = node.read_many("", keys.clone()).await;
-    assert_eq!((refused.status.as_u16(), &*refused.problem()), (503, "overloaded"));
+    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
     assert_eq!(refused.header("retry-after"), Some("1"));
     for round in 0..20 {
         node.put("small", &round.to_string()).await;
@@ -247,7 +248,7 @@ async fn fingerprints_count_toward_the_answer_limit() {
     assert_eq!(node.set("", values.collect(), &[]).await.status, 200);
     let slow = ask_for_all(&node).await;
     let refused = node.get("/fingerprint?bucket=0").await;
-    assert_eq!((refused.status.as_u16(), &*refused.problem()), (503, "overloaded"));
+    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
     assert_eq!(node.get("/fingerprint").await.status, 200, "of all keys it is short");
     drop(slow);
     let taken = async || (node.get("/fingerprint?bucket=0").await.status == 200).then_some(());
@@ -262,7 +263,7 @@ async fn multi_key_reads_queue_without_blocking_other_requests() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     node.put("key", "value").await;
     storage.hold_snapshots.store(true, Ordering::SeqCst);
-    let asking: Vec<_> = (0..MANY).map(|_| tokio::spawn(Reply::of(node.request(Method::GET, "/keys")))).collect();
+    let asking: Vec<_> = (0..MANY).map(|_| tokio::spawn(checked(node.request(Method::GET, "/keys")))).collect();
     // Writes don't wait for them.
     for _ in 0..10 {
         node.put("key", "changed").await;
@@ -276,7 +277,7 @@ async fn multi_key_reads_queue_without_blocking_other_requests() {
     let mut counts = [0, 0];
     for asked in asking {
         let reply = asked.await.unwrap();
-        match reply.status.as_u16() {
+        match reply.status {
             200 => counts[0] += 1,
             _ => {
                 assert_eq!((&*reply.problem(), reply.header("retry-after")), ("overloaded", Some("1")));

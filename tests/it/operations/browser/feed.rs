@@ -3,7 +3,6 @@
 use std::fs;
 
 use causeway_testkit::cluster::Cluster;
-use causeway_testkit::free_ports;
 use causeway_testkit::process::Launch;
 use tempfile::TempDir;
 
@@ -50,8 +49,7 @@ async fn feed_shows_new_writes() {
 async fn feed_resumes_after_a_restart() {
     let browser = Browser::start().await;
     let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
+    let launch = Launch::alone(directory.path());
     let node = launch.start_ready().await;
     browser.open(&node, "/#/feed").await;
     browser.until(".view", "Nothing yet.").await;

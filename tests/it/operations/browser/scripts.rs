@@ -114,14 +114,13 @@ async fn watching() -> Browser {
 
 /// Writes both values of every key, and waits until all nodes have them.
 async fn store(cluster: &Cluster, all: &[Stored]) {
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     for Stored { key, values } in all {
         for (node, value) in [(0, &values[0]), (2, &values[1])] {
-            let written = send(cluster.api(node).patch("", &json!({ key: value }))).await.unwrap();
-            assert_eq!(written.status, 200, "{key:?}: {}", written.body);
+            cluster.api(node).set(&key, &value).await;
         }
     }
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
     cluster.until_equal(2 * all.len() as u64).await;
 }
 
@@ -218,8 +217,7 @@ async fn api_answers_do_not_run_as_pages() {
     let node = &cluster.nodes[0];
     let origin = node.api.url("");
     for text in TEXTS {
-        let written = send(node.api.patch("", &json!({ text: text }))).await.unwrap();
-        assert_eq!(written.status, 200, "{text:?}: {}", written.body);
+        node.api.set(&text, &text).await;
     }
     for text in TEXTS {
         let text = encoded(text);

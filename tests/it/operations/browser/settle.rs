@@ -10,10 +10,10 @@ const VALUES: [&str; 2] = ["<img src=x onerror=\"document.title='run'\">", "plai
 
 /// Makes `key` hold `values[0]` from node0 and `values[1]` from node2.
 pub(super) async fn conflict(cluster: &Cluster, key: &str, values: [&str; 2]) {
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     cluster.api(0).set(key, values[0]).await;
     cluster.api(2).set(key, values[1]).await;
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
 }
 
 #[tokio::test(flavor = "multi_thread")]

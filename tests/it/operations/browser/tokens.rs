@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use causeway_testkit::api::send;
+use causeway_testkit::api::{send, send_ok};
 use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::tokens::{Issued, issue, write};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -31,16 +31,14 @@ impl Locked {
         let path = directory.path().join("tokens");
         let root = issue(&["root", "--scope", ALL_SCOPES]);
         write(&path, &[&[&root], others].concat());
-        let [port] = free_ports();
-        let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
+        let launch = Launch::alone(directory.path());
         let node = launch.with("CAUSEWAY_TOKENS_FILE", path.to_str().unwrap()).start_ready().await;
         Self { node, root, path, _directory: directory }
     }
 
     /// Writes a key, and returns the write's dot.
     async fn set(&self, key: &str, value: &str) -> String {
-        let answer = send(self.node.api.patch("", &json!({ key: value })).bearer_auth(&self.root.token)).await.unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.body);
+        let answer = send_ok(self.node.api.patch("", &json!({ key: value })).bearer_auth(&self.root.token)).await;
         answer.json()["dot"].as_str().unwrap().to_owned()
     }
 
@@ -51,7 +49,7 @@ impl Locked {
 
     /// Writes root's token and `others` to the file, and waits until the node uses them.
     async fn exchange(&self, others: &[&Issued]) {
-        let times = || self.node.log().matches("tokens of clients were reloaded").count();
+        let times = || self.node.times_logged("tokens of clients were reloaded");
         let before = times();
         write(&self.path, &[&[&self.root], others].concat());
         until(async || (times() > before).then_some(()), async || self.node.log()).await;

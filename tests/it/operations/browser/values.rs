@@ -1,6 +1,6 @@
 //! Bytes, counters, collections and expiries in every view, and wrong clocks.
 
-use causeway_testkit::api::send;
+use causeway_testkit::api::send_ok;
 use causeway_testkit::clocks::Clocks;
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::redis::client::Client;
@@ -16,9 +16,7 @@ const TTL: u32 = 19_800;
 const TIME_LEFT: &str = "expires in 5 h ";
 
 async fn write(cluster: &Cluster, node: usize, body: Value) {
-    let request = cluster.api(node).request(Method::PATCH, "/set").header("content-type", "application/json");
-    let answer = send(request.body(body.to_string())).await.unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.body);
+    send_ok(cluster.api(node).json_request(Method::PATCH, "/set", &body)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,11 +27,11 @@ async fn settling_keeps_bytes_and_their_expiry() {
     cluster.until_acknowledged().await;
     browser.open(&cluster.nodes[0], "/#/feed").await;
     browser.until(".view", "Nothing yet").await;
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     write(&cluster, 0, json!({ "base64": { "avatar": BASE64 }, "add": { "visits": 40 }, "ttl": 3_000 })).await;
     write(&cluster, 1, json!({ "add": { "visits": 2 } })).await;
     write(&cluster, 2, json!({ "values": { "avatar": "none", "visits": "many" } })).await;
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
     cluster.until_equal(3).await;
     browser.until(".entry", &format!("avatar = {BYTES_SHOWN} set to expire at ")).await;
     browser.until(".entry", "visits = 42 (sum of a counter)").await;

@@ -87,7 +87,7 @@ async fn a_write_is_followed_to_every_node() {
     browser.until(".view", "2 of 3 nodes are known to have it.").await;
     browser.pictures("receipt").await;
 
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
     browser.until(".view", "All 3 nodes have it.").await;
     browser.until(".timeline [data-key='2']", "has it since ").await;
     let names: BTreeSet<String> = browser.texts(".timeline li.has b").await.into_iter().collect();
@@ -103,8 +103,7 @@ async fn any_key_can_be_found_and_written() {
     let cluster = Cluster::mesh().await;
     let strange = ["a&key=b#c%20d+e/f?g", "__proto__", "two\nlines ", "\u{202e}evil\u{202c}", "</textarea><b>", "🦀 ü"];
     for key in strange {
-        let written = send(cluster.api(0).patch("", &json!({ key: "old" }))).await.unwrap();
-        assert_eq!(written.status, 200, "{}", written.body);
+        cluster.api(0).set(&key, &"old").await;
     }
     browser.open(&cluster.nodes[0], "/#/keys").await;
     let shown = "return [...document.querySelectorAll('ul.keys a.key')].map((link) => link.textContent)";

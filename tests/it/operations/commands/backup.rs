@@ -9,8 +9,8 @@ use std::process::Stdio;
 use causeway_protocol::causality::NodeId;
 use causeway_storage::backup::{BackupError, BackupFile};
 use causeway_storage::{DiskStorage, OpenError, Storage, StoreIdentity};
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::command::{Run, ask, run, run_with};
+use causeway_testkit::api::{Api, send_ok};
+use causeway_testkit::command::{ask, restore, run, run_with};
 use causeway_testkit::free_ports;
 use causeway_testkit::process::{Launch, Process, causeway};
 use rustix::process::{Pid, Signal, kill_process};
@@ -23,10 +23,6 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-pub(super) fn restore(file: &Path, to: &Path, node: u32) -> Run {
-    run(&["restore", text(file), "--data-dir", text(to), "--node-id", &node.to_string()])
-}
-
 /// A node without peers on this data directory.
 pub(super) async fn on(directory: &TempDir, data: &Path, node: u32) -> (Process, u16) {
     let [port] = free_ports();
@@ -37,13 +33,12 @@ pub(super) async fn on(directory: &TempDir, data: &Path, node: u32) -> (Process,
 async fn set(api: &Api, values: Value, context: Option<&str>) {
     let request =
         context.into_iter().fold(api.patch("", &values), |request, context| request.header("causal-context", context));
-    let answer = send(request).await.unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.body);
+    send_ok(request).await;
 }
 
 /// Writes conflicts, deletes, unusual keys and large values.
 async fn fill(api: &Api) {
-    let before = api.get("/read?key=none").await.header("causal-context").unwrap().to_owned();
+    let before = api.get("/read?key=none").await.context();
     let odd = ["ü", "\u{0}", "\u{10ffff}", "a/b c?d=é&f", "\n", "\u{7f}\u{80}", " "];
     set(api, odd.iter().map(|key| ((*key).to_owned(), json!(format!("of {key:?}")))).collect(), None).await;
     set(api, json!({"empty": "", "gone": "1", "conflict": "one", "k".repeat(1_000): "v"}), None).await;

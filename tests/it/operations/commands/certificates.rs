@@ -34,12 +34,8 @@ impl Pair {
         let second = second.start();
         let first = files.of(launch(0), &[authority.pem()]).start_ready().await;
         let pair = Self { nodes: [first, second], ports, files, _directory: directory };
-        pair.until_second_logs("causeway runs").await;
+        pair.nodes[1].until_logged("causeway runs").await;
         pair
-    }
-
-    async fn until_second_logs(&self, text: &str) {
-        until(async || self.nodes[1].log().contains(text).then_some(()), async || format!("no '{text}'")).await;
     }
 
     fn command(&self, node: usize, name: &str) -> Run {
@@ -74,7 +70,7 @@ async fn wrong_certificate_is_explained_everywhere() {
     ] {
         let pair = Pair::start(&ours, Some(issued), "https").await;
         pair.assert_command_says(cause);
-        pair.until_second_logs(cause).await;
+        pair.nodes[1].until_logged(cause).await;
         pair.until_link_shows(0, cause).await;
     }
 }
@@ -84,7 +80,7 @@ async fn missing_client_auth_is_named() {
     let ours = Authority::new("ours");
     let issued = ours.issue_with(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
     let pair = Pair::start(&ours, Some(issued), "https").await;
-    pair.until_second_logs("it lacks clientAuth").await;
+    pair.nodes[1].until_logged("it lacks clientAuth").await;
     pair.until_link_shows(1, "which lacks clientAuth").await;
     let status = || pair.command(1, "status").out;
     let shows_remedy = async || status().contains("extendedKeyUsage = serverAuth, clientAuth").then_some(());

@@ -120,7 +120,7 @@ async fn status_watch_shows_cut_and_heal() {
     cluster.links.iter().filter(|((from, to), _)| *from == 2 || *to == 2).for_each(|(_, link)| link.cut());
     json.until(|lines| is_away(&lines[lines.len() - 1])).await;
     text.until(|lines| lines.iter().any(|line| line.contains("away "))).await;
-    cluster.links.values().for_each(|link| link.heal());
+    cluster.heal();
     json.until(|lines| !is_away(&lines[lines.len() - 1])).await;
     assert!(text.lines().iter().all(|line| !line.contains('\u{1b}')), "it is no terminal: {:?}", text.lines());
 }

@@ -1,13 +1,13 @@
 //! Commands with bytes, expiries, counters and prefixes.
 
-use causeway_testkit::command::{ask, run, run_with};
+use causeway_testkit::command::{ask, back_up, restore, run, run_with};
 use causeway_testkit::process::{Launch, causeway};
 use causeway_testkit::{free_ports, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::alone;
-use super::backup::{on, restore};
+use super::backup::on;
 use super::follow::{Following, rows};
 
 const BYTES: &[u8] = b"\xff\x00\x1bA";
@@ -56,7 +56,7 @@ async fn a_touch_changes_the_expiry_and_names_missing_keys() {
 #[tokio::test(flavor = "multi_thread")]
 async fn output_labels_counters_bytes_and_expiries() {
     let (node, port, _directory) = alone().await;
-    let before = node.api.get("/read?key=none").await.header("causal-context").unwrap().to_owned();
+    let before = node.api.get("/read?key=none").await.context();
     assert_eq!(printed(port, "add k 10"), "10\n");
     assert_eq!(printed(port, "add k -12 --ttl 1h"), "-2\n");
     assert_eq!(printed(port, "add k2"), "1\n");
@@ -110,7 +110,7 @@ async fn a_backup_restores_every_kind_of_value() {
     until_expired(port, "expired").await;
 
     let (file, data) = (directory.path().join("backup"), directory.path().join("restored"));
-    ask(port, &["backup", file.to_str().unwrap()]).printed();
+    back_up(port, &file);
     restore(&file, &data, 7).printed();
     let (_restored, restored) = on(&directory, &data, 7).await;
     assert!(run(&["verify", "--node", &format!("{port},{restored}")]).printed().starts_with("equal: 2 nodes"));

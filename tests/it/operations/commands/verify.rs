@@ -41,7 +41,7 @@ async fn verify_waits_for_convergence() {
 async fn nodes_with_other_ops_are_not_compared() {
     let cluster = Cluster::linked().await;
     let ports: Vec<u16> = cluster.launches.iter().map(|launch| launch.port).collect();
-    cluster.links.values().for_each(|link| link.cut());
+    cluster.cut_all();
     cluster.api(0).set("key", "value").await;
     let message = verify(&ports, &["--wait", "0.3"]).failed(3);
     assert!(message.contains("different ops") && message.contains("causeway status"), "{message}");

@@ -11,7 +11,7 @@ use causeway_testkit::redis::{RedisNode, cluster};
 use causeway_testkit::{HANG_TIMEOUT, free_ports, namespace, until};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::readiness::{NO_FORWARDING, until_state};
+use super::readiness::NO_FORWARDING;
 use crate::operations::commands::init::InitDirectory;
 
 const PAGE: &str = include_str!("../../../../docs/redis/overview.md");
@@ -98,7 +98,7 @@ fn until_closed(clients: Vec<Client>) {
 async fn haproxy_sends_all_connections_to_one_serving_node() {
     let (mut cluster, ports) = cluster(&[NO_FORWARDING]).await;
     for node in &cluster.nodes {
-        until_state(&node.api, "serving").await;
+        node.api.until_status(|status| status["state"] == "serving").await;
     }
     let proxy = Haproxy::start(ports.map(on_loopback), identity);
     until(async || TcpStream::connect(("127.0.0.1", proxy.port)).ok(), async || proxy.log()).await;

@@ -7,7 +7,7 @@ use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::readiness::{expect_catching_up, expect_role, until_state};
+use super::readiness::{expect_catching_up, expect_role};
 
 /// Nodes with ordered databases, which can be started with any list of peers.
 struct Hosts {
@@ -63,7 +63,7 @@ async fn new_node_that_no_peer_lists_is_not_ready_and_no_primary() {
 
     old.terminate().await;
     let _old = hosts.start(0, &[0, 1]).await;
-    until(async || new.log().contains("has caught up").then_some(()), async || new.log()).await;
+    new.until_logged("has caught up").await;
     expect_catching_up(&new.api, hosts.http_ports[1], false).await;
     hosts.client(1).expect("INCR id; SET lock bob NX", json!([501, null]));
 }
@@ -80,7 +80,7 @@ async fn new_nodes_that_met_only_each_other_have_not_caught_up() {
     for node in &new {
         let has_met = async || node.api.status().await["peers"][1]["up_to_date"].as_bool();
         until(has_met, async || node.log()).await;
-        until_state(&node.api, "serving").await;
+        node.api.until_status(|status| status["state"] == "serving").await;
     }
     let _old = hosts.start(0, &[0]).await;
     hosts.expect_stalled(1, &new[0]).await;

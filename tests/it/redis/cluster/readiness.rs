@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use causeway_testkit::api::Api;
 use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::{Run, ask};
+use causeway_testkit::command::{Run, ask, restore};
 use causeway_testkit::process::{Launch, causeway};
 use causeway_testkit::redis::client::{Client, encode};
 use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, with_port};
@@ -18,14 +18,9 @@ use tempfile::TempDir;
 /// With this setting, a node gets the ops of a stopped peer from nobody, and so stays behind.
 pub(super) const NO_FORWARDING: (&str, &str) = ("CAUSEWAY_FORWARD_AFTER_MS", "600000");
 
-pub(super) async fn until_state(api: &Api, state: &str) {
-    until(async || (api.status().await["state"] == state).then_some(()), async || api.status().await.to_string()).await;
-}
-
 /// Restarts a node with an empty directory.
 async fn replace(cluster: &mut Cluster, node: usize) {
-    cluster.nodes[node].crash();
-    std::fs::remove_dir_all(cluster.launches[node].data_dir(node as u32)).unwrap();
+    cluster.wipe(node);
     cluster.restart(node).await;
 }
 
@@ -99,7 +94,7 @@ async fn node_says_that_it_is_behind_until_it_has_caught_up_under_load() {
     };
     let catch_up = async {
         cluster.restart(1).await;
-        until_state(&api, "serving").await;
+        api.until_status(|status| status["state"] == "serving").await;
         has_caught_up.store(true, Ordering::SeqCst);
     };
     tokio::join!(load, catch_up);
@@ -155,7 +150,7 @@ async fn empty_node_is_catching_up_before_and_during_a_state_transfer() {
     cluster.launches[0] = cluster.launches[0].clone().with("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "0");
     cluster.restart(0).await;
     api.until_reads("999", &value).await;
-    until_state(&api, "serving").await;
+    api.until_status(|status| status["state"] == "serving").await;
     assert_eq!(api.status().await["keys"], 1_000);
 }
 
@@ -169,7 +164,7 @@ async fn node_whose_packets_vanish_becomes_ready() {
     cluster.restart(2).await;
     Client::connect(ports[2]).expect("GET own", json!(["1"]));
     let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
-    until_state(&api, "serving").await;
+    api.until_status(|status| status["state"] == "serving").await;
     expect_catching_up(&api, port, false).await;
     back_up(port, &[]).printed();
 
@@ -202,7 +197,7 @@ async fn empty_node_without_peers_is_ready_but_gives_no_backup() {
     let node = without_peers(data.path()).await;
     let (api, port) = (&node.process.api, node.launch.port);
     assert!(back_up(port, &[]).failed(3).contains("not caught up"));
-    until_state(api, "serving").await;
+    api.until_status(|status| status["state"] == "serving").await;
     expect_catching_up(api, port, false).await;
     expect_role(node.client(), "serving", None);
     let refusal = api.get("/backup").await;
@@ -230,9 +225,7 @@ async fn restored_node_takes_all_writes_without_peers() {
     source.client().call("SET plain text");
     let [file, data] = ["backup", "data"].map(|name| directory.path().join(name));
     ask(source.launch.port, &["backup", file.to_str().unwrap()]).printed();
-    let mut restore = causeway();
-    restore.arg("restore").arg(file).args(["--node-id", "0", "--data-dir"]).arg(&data);
-    Run::of(restore, b"").printed();
+    restore(&file, &data, 0).printed();
     expect_all_kinds_of_writes(&without_peers(&data).await).await;
 }
 

@@ -1,6 +1,6 @@
 //! Hashes and sets through HTTP: whole, page by page, and as one key.
 
-use causeway_testkit::api::{Api, send};
+use causeway_testkit::api::{Api, send, send_ok};
 use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
 use causeway_testkit::redis::{RedisNode, cluster};
 use causeway_testkit::tokens::{self, issue};
@@ -20,8 +20,7 @@ pub(super) async fn get(api: &Api, path: &str, status: u16) -> Value {
 }
 
 pub(super) async fn read_many(api: &Api, query: &str, keys: Value) -> Value {
-    let request = api.request(Method::POST, &format!("/read{query}")).header("content-type", "application/json");
-    send(request.body(json!({"keys": keys}).to_string())).await.unwrap().json()
+    send(api.json_request(Method::POST, &format!("/read{query}"), &json!({"keys": keys}))).await.unwrap().json()
 }
 
 /// Returns the elements of each page.
@@ -137,7 +136,7 @@ async fn http_touches_replaces_and_deletes_a_collection() {
     let added = send(api.patch_body("", &json!({"add": {"c/s": 1}}))).await.unwrap();
     assert_eq!(added.json()["type"], "/problems/not-a-counter");
 
-    let seen = api.get("/keys").await.header("causal-context").unwrap().to_owned();
+    let seen = api.get("/keys").await.context();
     client.call("HSET c/h c 3");
     send(api.request(Method::DELETE, "/keys/c/h").header("causal-context", seen)).await.unwrap();
     assert_eq!(client.call("HGETALL c/h"), json!(["c", "3"]), "a delete takes only the fields in its context");
@@ -160,7 +159,7 @@ async fn the_fingerprint_changes_with_elements_alone() {
     let before = api.get("/fingerprint").await.json();
     // The context covers `x`, but not the sibling in the record of the key.
     let delete = api.request(Method::DELETE, "/keys/s").header("causal-context", first["context"].as_str().unwrap());
-    assert_eq!(send(delete).await.unwrap().status, 200);
+    send_ok(delete).await;
     let after = api.get("/fingerprint").await.json();
     assert_ne!(after["fingerprint"], before["fingerprint"]);
     assert_eq!(after["keys"], 1);

@@ -2,8 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use causeway_testkit::api::{Api, send};
-use causeway_testkit::command::{Run, ask};
-use causeway_testkit::process::causeway;
+use causeway_testkit::command::back_up;
 use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
 use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use reqwest::Method;
@@ -105,7 +104,7 @@ async fn http_touches_replaces_and_deletes_a_sorted_set_and_a_list() {
     for key in ["z", "q"] {
         assert!((8_000..=9_000).contains(&client.call(&format!("TTL {key}")).as_i64().unwrap()));
     }
-    let seen = api.get("/keys").await.header("causal-context").unwrap().to_owned();
+    let seen = api.get("/keys").await.context();
     client.call("ZADD z 3 c; RPUSH q c");
     send(api.patch("", &json!({"z": null, "q": null})).header("causal-context", seen)).await.unwrap();
     client.expect("ZRANGE z 0 -1; LRANGE q 0 -1", json!([["c"], ["c"]]));
@@ -152,15 +151,12 @@ async fn order_survives_transfer_restart_and_backup() {
         cluster.restart(node).await;
     }
     expect_everywhere(&cluster, ports, reads, replies.clone()).await;
-    let nodes: Vec<_> = cluster.launches.iter().map(|launch| launch.port.to_string()).collect();
-    let mut verify = causeway();
-    verify.args(["verify", "--node", &nodes.join(",")]);
-    let report = Run::of(verify, b"").printed();
+    let report = cluster.verify(&[]);
     assert!(report.starts_with("equal: 3 nodes, 4 keys"), "{report}");
 
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("backup");
-    ask(cluster.launches[2].port, &["backup", file.to_str().unwrap()]).printed();
+    back_up(cluster.launches[2].port, &file);
     let restored = RedisNode::restored_from(&file).await;
     let (api, mut client) = (&restored.process.api, restored.client());
     client.expect(reads, replies);

@@ -167,7 +167,7 @@ async fn a_delete_with_a_context_reports_what_it_leaves() {
     let (api, mut client) = (&node.process.api, node.client());
     let mut follower = Follower::start(api).await;
     client.call("HSET rest a 1; HSET none a 1 b 2");
-    let seen = api.get("/keys").await.header("causal-context").unwrap().to_owned();
+    let seen = api.get("/keys").await.context();
     client.call("HSET rest f v; HDEL none b");
     follower.sync(api).await;
     send(api.patch("", &json!({"rest": null, "none": null})).header("causal-context", seen)).await.unwrap();

@@ -1,7 +1,6 @@
 //! Restarts, state transfers and backups right after a large delete, while the nodes still free its space.
 
-use causeway_testkit::command::ask;
-use causeway_testkit::process::causeway;
+use causeway_testkit::command::back_up;
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::{
     RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
@@ -56,11 +55,10 @@ async fn backup_and_verify_see_only_the_survivors() {
 
     let directory = TempDir::new().unwrap();
     let backup = directory.path().join("backup");
-    ask(cluster.launches[1].port, &["backup", backup.to_str().unwrap()]).printed();
-    let nodes = Vec::from_iter(cluster.nodes.iter().map(|node| node.api.url(""))).join(",");
-    let verdict = causeway().args(["verify", "--wait", "30", "--node", &nodes]).output().unwrap();
+    back_up(cluster.launches[1].port, &backup);
+    let verdict = cluster.verify(&["--wait", "30"]);
     RedisNode::restored_from(&backup).await.client().expect(READ_ALL_TYPES, survivors());
-    assert!(verdict.stdout.starts_with(b"equal: 3 nodes, 4 keys"), "{verdict:?}");
+    assert!(verdict.starts_with("equal: 3 nodes, 4 keys"), "{verdict}");
     let backup_bytes = backup.metadata().unwrap().len();
     assert!(backup_bytes < 10_000, "the backup has {backup_bytes} bytes");
 }

@@ -2,7 +2,6 @@
 
 use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::client::Client;
-use causeway_testkit::until;
 use serde_json::json;
 
 use crate::redis::info::info;
@@ -53,8 +52,7 @@ async fn loaded_scripts_displace_only_unused_ones_and_only_beyond_24_mib() {
         client.expect(&newest, json!([number]));
     }
     assert!(cached_bytes(&mut client) <= 24 * MIB);
-    let has_warned = async || node.process.log().contains("loaded scripts fill their cache").then_some(());
-    until(has_warned, async || node.process.log()).await;
+    node.process.until_logged("loaded scripts fill their cache").await;
     client.call("SCRIPT FLUSH");
     assert_eq!(cached_bytes(&mut client), 0);
 }

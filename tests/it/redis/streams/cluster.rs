@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::ask;
+use causeway_testkit::command::back_up;
 use causeway_testkit::redis::client::{Client, assert_error, is_error};
 use causeway_testkit::redis::{
     RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
@@ -64,7 +64,7 @@ async fn groups_outlast_a_state_transfer_a_crash_and_a_backup() {
 
     let directory = TempDir::new().unwrap();
     let backup = directory.path().join("backup");
-    ask(cluster.launches[2].port, &["backup", backup.to_str().unwrap()]).printed();
+    back_up(cluster.launches[2].port, &backup);
     let restored = RedisNode::restored_from(&backup).await;
     for mut client in [there, restored.client()] {
         client.expect("XINFO STREAM s FULL", json!(full));

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use causeway_testkit::command::docker;
 use causeway_testkit::until;
+use reqwest::Method;
 use tokio::time::{sleep, sleep_until};
 
-use super::super::cluster::{ALL, Cluster, NODES, assert_never_crashed, docker};
+use super::super::cluster::{ALL, Cluster, NODES, assert_never_crashed};
 use super::CACHE;
 use super::site::Site;
 
@@ -64,13 +66,13 @@ pub(super) async fn inject_all(cluster: &Cluster, sites: &[Arc<Site>], start: In
 async fn start_node(cluster: &Cluster, node: usize) {
     docker(&["start", NODES[node]]);
     let is_ready =
-        async || cluster.http.get(cluster.url(node, "/readyz/strict")).send().await.ok()?.error_for_status().ok();
+        async || cluster.apis[node].request(Method::GET, "/readyz/strict").send().await.ok()?.error_for_status().ok();
     until(is_ready, async || format!("node{node} is not ready")).await;
 }
 
 /// Waits until all nodes have what this one has at the call.
 pub(super) async fn until_peers_have_all(cluster: &Cluster, node: usize) {
-    let read = |node| cluster.http.get(cluster.url(node, "/read?key=nothing"));
+    let read = |node: usize| cluster.apis[node].request(Method::GET, "/read?key=nothing");
     let context = read(node).send().await.unwrap().headers()["causal-context"].clone();
     for peer in ALL {
         let status = async || read(peer).header("causal-context", &context).send().await.unwrap().status();

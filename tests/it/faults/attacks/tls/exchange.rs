@@ -52,7 +52,7 @@ impl World {
     /// Waits until all nodes have read their TLS files this many times.
     async fn until_read(&self, times: usize) {
         for node in &self.cluster.nodes {
-            let read = async || (node.log().matches("files for TLS were reloaded").count() >= times).then_some(());
+            let read = async || (node.times_logged("files for TLS were reloaded") >= times).then_some(());
             until(read, async || format!("not {times} times: {}", node.log())).await;
         }
     }
@@ -128,7 +128,7 @@ async fn certificate_and_authority_rotation_fails_no_request() {
     for (times, files) in (2..).zip(&world.files) {
         files.show(&new.issue());
         let node = &cluster.nodes[times - 2];
-        let read = async || (node.log().matches("files for TLS were reloaded").count() == 2).then_some(());
+        let read = async || (node.times_logged("files for TLS were reloaded") == 2).then_some(());
         until(read, async || node.log()).await;
         writers.go_on().await;
     }
