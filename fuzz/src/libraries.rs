@@ -2,7 +2,7 @@
 
 use causeway_redis::scripts::libraries::{compiler, new_lua};
 
-pub const SCRIPT: &str = include_str!("libraries.lua");
+const SCRIPT: &str = include_str!("libraries.lua");
 
 /// Runs `libraries.lua`, which says what must hold for an input.
 pub fn libraries(input: &[u8]) {

@@ -1,7 +1,3 @@
-//! Nodes in containers, packages, and upgrades from the last release.
+//! The packages and the files that deploy them.
 
-pub(crate) mod compose;
-pub(crate) mod packaging;
-pub(crate) mod sites;
-pub(crate) mod swarm;
-pub(crate) mod upgrade;
+mod packaging;

@@ -1,4 +1,4 @@
-//! All integration tests: one binary with a module for each topic.
+//! The integration tests of `cargo test`: one program with a module for each topic.
 #![allow(clippy::unwrap_used)]
 
 mod api;

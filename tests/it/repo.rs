@@ -1,6 +1,6 @@
 //! The repository itself: source rules, documentation, and the fuzzing corpus.
 
 pub(crate) mod corpus;
-pub(crate) mod links;
-pub(crate) mod readme;
-pub(crate) mod tidy;
+mod links;
+mod readme;
+mod tidy;

@@ -13,11 +13,12 @@ declare -A tests_of=(
 )
 own_steps=$(IFS='|' && echo "${tests_of[*]}")
 pasted_readme='test(/^deploy::compose::readme::pasted_readme/)'
+process_tests='(binary_id(causeway::it) | binary_id(causeway::system))'
 long_tests='test(/(^|::)long_/) | (package(causeway-checker) & test(/^speed::/))'
 
 run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that match; it fails if none does
   need_nextest
-  cargo nextest run --locked --run-ignored only --no-tests fail --filterset "$@"
+  cargo nextest run --locked --tests --test system --run-ignored only --no-tests fail --filterset "$@"
 }
 
 step_tools() {
@@ -35,11 +36,11 @@ step_format() {
 
 step_scripts() {
   shellcheck -x .ci/run deploy/{up,down,swarm,binary,bill-of-materials,release,common.sh,offline/*-image,helm/generate,kubernetes/restore-backup} \
-    tests/{run,steps/*.sh,fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey,generated/run,it/deploy/sites/walk.sh}
+    tests/{run,steps/*.sh,fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey,generated/run,system/deploy/sites/walk.sh}
 }
 
 step_lint() {
-  cargo clippy --workspace --all-targets --test model --test planted --locked -- -D warnings
+  cargo clippy --workspace --all-targets --test model --test planted --test system --locked -- -D warnings
 }
 
 step_build() {
@@ -47,7 +48,7 @@ step_build() {
 }
 
 step_test() {
-  timeout --verbose 1200 cargo test --locked
+  CAUSEWAY_TEST_FULL_SIZE=1 timeout --verbose 1200 cargo test --locked
 }
 
 # Tests of processes that take long or need a tool: the reference's scenarios, kills, floods, disk faults, wrong clocks, Redis.

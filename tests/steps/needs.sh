@@ -126,6 +126,10 @@ need_release() {
   cp "$target/releases/debug/causeway" "$CAUSEWAY_PREVIOUS"
 }
 
+need_examples() { # the examples of the Rust client, which cargo-nextest does not build with the options of run_ignored
+  cargo test --no-run --locked --quiet
+}
+
 need_image() { # need_image BINARY: wraps the binary in the image that the tests of containers use
   need_docker
   export CAUSEWAY_IMAGE=causeway-test:local

@@ -51,8 +51,10 @@ step_static() {
   need_static_binary
   need_haproxy
   need_nextest
-  CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 cargo nextest run --locked --run-ignored all \
-    --filterset "(binary_id(causeway::it) | binary_id(causeway-client::nodes)) - ($own_steps | $others | $(without_shared))"
+  need_examples
+  CAUSEWAY_TEST_FULL_SIZE=1 CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
+    cargo nextest run --locked --tests --test system --run-ignored all \
+    --filterset "($process_tests | binary_id(causeway-client::nodes)) - ($own_steps | $others | $(without_shared))"
 }
 
 # The reference's own script for its scenarios.
@@ -183,7 +185,7 @@ step_console() {
 
 step_long() {
   need_static_binary
-  run_ignored "$long_faults | (test(/(^|::)long_/) - binary_id(causeway::it))"
+  run_ignored "$long_faults | (test(/(^|::)long_/) - $process_tests)"
   cargo test --locked "${simulation[@]}" --test model -- --ignored long_
   cargo test --locked --profile simulation --package causeway-checker -- --ignored
 }
@@ -216,6 +218,7 @@ step_schedules() {
 }
 
 step_compose() {
+  need_examples
   need_python_client
   CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(hour|readme|partitions)::/)"
 }

@@ -1,6 +1,5 @@
-//! `GET /watch` on nodes in this process. [`faults`] tests it with processes under faults.
+//! `GET /watch` on nodes in this process. tests/system tests it with processes under faults.
 
-mod faults;
 mod mirror;
 mod values;
 

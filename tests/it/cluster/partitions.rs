@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use causeway_testkit::api::Api;
 use causeway_testkit::cluster::Cluster;
-use causeway_testkit::until;
+use causeway_testkit::{sized, until};
 use serde_json::Value;
 
 async fn write_many(api: Api, count: usize, key: impl Fn(usize) -> String, value: String) {
@@ -36,7 +36,8 @@ async fn an_op_arrives_once_in_a_healthy_mesh() {
     };
     let round = async || {
         let before = redundant().await;
-        let write = |node| write_many(cluster.api(node).clone(), 100, |key| format!("key-{key}"), "value".to_owned());
+        let count = sized(30, 100);
+        let write = |node| write_many(cluster.api(node).clone(), count, |key| format!("key-{key}"), "value".to_owned());
         tokio::join!(write(0), write(1), write(2));
         cluster.until_acknowledged().await;
         (redundant().await == before).then_some(())

@@ -3,7 +3,6 @@
 
 mod endpoint;
 mod flips;
-mod jaeger;
 mod node;
 mod state;
 mod traces;

@@ -6,7 +6,6 @@
 //! client port. [`slow`], [`bombs`]: denial of service. [`leaks`]: secrets in a node's output. [`tls`]: peers without a
 //! valid certificate.
 
-mod bombs;
 mod browsers;
 mod leaks;
 mod ports;

@@ -13,11 +13,9 @@ use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan, read_all};
 use causeway_testkit::process::Launch;
 use causeway_testkit::random::Random;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{free_ports, sized, until};
 use tempfile::TempDir;
 
-/// The default number of kills under load.
-const KILLS: u64 = 10;
 /// With this many kills, at least one must hit a starting node.
 const MANY: u64 = 50;
 /// After so many kills under load, the node is also killed during a start.
@@ -27,7 +25,7 @@ const UNDER_LOAD: Duration = Duration::from_millis(300);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_lose_nothing_acknowledged() {
-    let kills = std::env::var("CAUSEWAY_TEST_KILLS").map_or(KILLS, |text| text.parse().unwrap());
+    let kills = std::env::var("CAUSEWAY_TEST_KILLS").map_or(sized(4, 10) as u64, |text| text.parse().unwrap());
     let seed = Random::seed("crashes");
     let mut random = Random::new(seed);
     let directory = TempDir::new().unwrap();

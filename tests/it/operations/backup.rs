@@ -12,6 +12,7 @@ use causeway_testkit::api::{Api, send_ok};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::command::{self, ask, back_up};
 use causeway_testkit::redis::SHORT_LOG_BYTES;
+use causeway_testkit::sized;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -80,7 +81,7 @@ async fn no_backup_has_an_effect_without_its_cause() {
     let stop = Arc::new(AtomicBool::new(false));
     let writing = tokio::spawn(write_pairs(cluster.api(0).clone(), cluster.api(1).clone(), stop.clone()));
     let (mut taken, mut last) = (Vec::new(), 0);
-    while taken.len() < 8 {
+    while taken.len() < sized(3, 8) {
         let file = directory.path().join(format!("{}", taken.len()));
         let (port, path) = (cluster.launches[taken.len() % 3].port, file.clone());
         tokio::task::spawn_blocking(move || ask(port, &["backup", text(&path)]).printed()).await.unwrap();

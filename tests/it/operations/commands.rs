@@ -4,7 +4,7 @@ mod backup;
 mod certificates;
 mod collections;
 mod follow;
-pub(crate) mod init;
+mod init;
 mod members;
 mod secret;
 mod token;

@@ -9,7 +9,7 @@ use causeway_testkit::api::{Api, send};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::cluster;
-use causeway_testkit::until;
+use causeway_testkit::{sized, until};
 use reqwest::Method;
 use scrape::Scrape;
 
@@ -139,7 +139,7 @@ async fn labels_contain_no_client_input() {
     };
     ask(0).await;
     let before = scrape(api).await;
-    for round in 1..50 {
+    for round in 1..sized(10, 50) {
         ask(round).await;
     }
     let after = scrape(api).await;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use causeway_testkit::api::{Api, send, send_ok};
 use causeway_testkit::process::{Launch, causeway};
-use causeway_testkit::{HANG_TIMEOUT, free_ports};
+use causeway_testkit::{HANG_TIMEOUT, free_ports, sized};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
@@ -45,7 +45,7 @@ async fn acknowledged_writes_survive_a_kill_without_peers() {
         let writers: Vec<_> = (start..start + 8)
             .map(|writer| tokio::spawn(write_until_gone(node.api.clone(), writer, gone.clone())))
             .collect();
-        node.api.until_status(|status| status["keys"].as_u64() > Some(400 * (round as u64 + 1))).await;
+        node.api.until_status(|status| status["keys"].as_u64() > Some((sized(150, 400) * (round + 1)) as u64)).await;
         gone.store(true, Ordering::Relaxed);
         node.kill();
         for writer in writers {

@@ -1,18 +1,13 @@
 //! Pops that wait for an element.
 
 use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::info::until_blocked;
 use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, heal_by_state_transfer};
 use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::until;
 use serde_json::json;
 
 use super::access::{client_with, node_with};
-use super::info::info;
-
-pub(super) async fn until_blocked(client: &mut Client, count: usize) {
-    let is_right = async || (info(client, "INFO clients")["blocked_clients"] == count.to_string()).then_some(());
-    until(is_right, async || format!("not {count} clients are blocked")).await;
-}
 
 /// Returns a client for each command. They begin to wait in this order.
 pub(super) async fn waiters<const N: usize>(port: u16, commands: [&str; N]) -> [Client; N] {

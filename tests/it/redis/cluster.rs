@@ -1,9 +1,6 @@
 //! Three processes, one of which is cut off for a while.
 
-mod balancer;
-mod joining;
 mod messages;
-mod messages_under_faults;
 mod readiness;
 
 use causeway_testkit::api::Api;

@@ -1,15 +1,13 @@
 //! Large hashes and sets, and unusual names.
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use causeway_testkit::api::Api;
-use causeway_testkit::command::back_up;
+use causeway_testkit::command::until_few_records;
 use causeway_testkit::redis::client::{BINARY, Client, EMPTY, strings};
 use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere, until_newer};
-use causeway_testkit::until;
+use causeway_testkit::sized;
 use serde_json::json;
-use tempfile::TempDir;
 
 /// The most that a write of one short element may add to the log.
 const MAX_OP_BYTES: usize = 300;
@@ -61,24 +59,12 @@ async fn hash_written_field_by_field_logs_each_field_once() {
     assert_eq!(client.call("HLEN h"), FIELDS);
 }
 
-pub(crate) fn backup_bytes(port: u16) -> u64 {
-    let directory = TempDir::new().unwrap();
-    let file = directory.path().join("backup");
-    back_up(port, &file);
-    fs::metadata(file).unwrap().len()
-}
-
-/// Waits until a backup of the node has no room for many records.
-pub(crate) async fn until_few_records(port: u16) {
-    until(async || (backup_bytes(port) < 2_000).then_some(()), async || format!("{} bytes", backup_bytes(port))).await;
-}
-
 #[tokio::test]
 async fn deleted_fields_leave_nothing() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
     client.call("HSET kept field 1");
-    for round in 0..40 {
+    for round in 0..sized(4, 40) {
         let fields = Vec::from_iter(names(500).map(|name| format!("{round:060}{name}")));
         for key in ["emptied", "kept"] {
             // In one pipeline, the two commands of a field would cancel each other.

@@ -4,9 +4,12 @@
 
 use causeway_testkit::redis::client::{Client, encode, is_error, strings};
 use causeway_testkit::redis::{cluster, expect_everywhere, until_newer};
+use causeway_testkit::sized;
 use serde_json::{Value, json};
 
-const KEYS: usize = 100;
+fn key_count() -> usize {
+    sized(20, 100)
+}
 
 /// Sends each client's commands before it reads any reply. Returns the last reply of each client.
 fn race<const N: usize>(mut racers: [(&mut Client, &str); N]) -> [Value; N] {
@@ -20,7 +23,7 @@ fn race<const N: usize>(mut racers: [(&mut Client, &str); N]) -> [Value; N] {
 
 /// Returns the commands once for each key, with its number in place of `#`.
 fn for_each_key(commands: &str) -> impl Iterator<Item = String> {
-    (0..KEYS).map(move |key| commands.replace('#', &key.to_string()))
+    (0..key_count()).map(move |key| commands.replace('#', &key.to_string()))
 }
 
 fn for_all_keys(commands: &str) -> String {
@@ -35,13 +38,13 @@ fn race_for_each_key(here: &mut Client, commands_here: &str, there: &mut Client,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn harvests_add_up_to_the_increments() {
-    const HARVESTS: i64 = 300;
     const INCREMENTS: usize = 20;
+    let harvests = sized(50, 300) as i64;
     let (cluster, ports) = cluster(&[]).await;
     let [mut counting, mut harvesting, _] = ports.map(Client::connect);
     let number = |reply: &Value| reply.as_str().map_or(0, |text| text.parse::<i64>().unwrap());
     let (increments, mut harvested) = (["INCR n"; INCREMENTS].join("; "), 0);
-    for round in 0..HARVESTS {
+    for round in 0..harvests {
         harvested += number(&race([(&mut counting, &increments), (&mut harvesting, "GETDEL n")])[1]);
         if round % 10 == 0 {
             // Some harvests must find something, however slow replication is.
@@ -50,7 +53,7 @@ async fn harvests_add_up_to_the_increments() {
     }
     cluster.until_converged().await;
     assert!(harvested > 0);
-    assert_eq!(harvested + number(&harvesting.call("GETDEL n")), HARVESTS * INCREMENTS as i64);
+    assert_eq!(harvested + number(&harvesting.call("GETDEL n")), harvests * INCREMENTS as i64);
     expect_everywhere(&cluster, ports, "EXISTS n", json!([0])).await;
 }
 
@@ -60,10 +63,12 @@ async fn increments_of_all_nodes_count_on_top_of_a_set() {
     let [mut first, mut second, mut third] = ports.map(Client::connect);
     first.call("SET n 0; HSET h n 0; WAIT 2 0");
     let increments = ["INCR n; HINCRBY h n 1"; 10].join("; ");
-    for _ in 0..200 {
+    let rounds = sized(30, 200);
+    for _ in 0..rounds {
         race([&mut first, &mut second, &mut third].map(|client| (client, &*increments)));
     }
-    expect_everywhere(&cluster, ports, "GET n; HGET h n", json!(["6000", "6000"])).await;
+    let sum = (3 * 10 * rounds).to_string();
+    expect_everywhere(&cluster, ports, "GET n; HGET h n", json!([sum, sum])).await;
     assert_eq!(cluster.api(0).status().await["conflicts"], 0);
 }
 
@@ -82,9 +87,9 @@ async fn expire_is_not_lost_to_a_concurrent_write() {
         let renewals = ["h#", "n#", "s#"].map(|key| renewal.replace('@', key)).join("; ");
         race_for_each_key(&mut here, &renewals, &mut there, "HSET h# b 2; INCR n#; SADD s# y");
         let reads = for_all_keys("EXPIRETIME h#; EXPIRETIME n#; EXPIRETIME s#");
-        expect_everywhere(&cluster, ports, &reads, json!(vec![end; 3 * KEYS])).await;
+        expect_everywhere(&cluster, ports, &reads, json!(vec![end; 3 * key_count()])).await;
     }
-    expect_everywhere(&cluster, ports, &for_all_keys("GET n#"), json!(vec!["4"; KEYS])).await;
+    expect_everywhere(&cluster, ports, &for_all_keys("GET n#"), json!(vec!["4"; key_count()])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

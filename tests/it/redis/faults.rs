@@ -7,12 +7,12 @@ use causeway_net::listen::WireProtocol;
 use causeway_redis::RedisServer;
 use causeway_testkit::random::Random;
 use causeway_testkit::redis::client::encode;
-use causeway_testkit::{HANG_TIMEOUT, until};
+use causeway_testkit::redis::generator::Generator;
+use causeway_testkit::{HANG_TIMEOUT, sized, until};
 use causeway_util::budget::Budget;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 use tokio::time::timeout;
 
-use super::generator::Generator;
 use crate::local::{Node, Setup};
 use crate::repo::corpus::redis::{IN_MEMORY, WIDE, exchange, redis, server, server_with};
 
@@ -86,7 +86,7 @@ async fn watched_keys_need_room_in_memory() {
 fn the_fuzz_target_passes_with_shuffled_words_and_damaged_bytes() {
     let mut random = Random::new(Random::seed("redis fuzz"));
     let mut generator = Generator::new(random.number());
-    for _ in 0..300 {
+    for _ in 0..sized(30, 300) {
         let commands = (0..10).flat_map(|_| generator.commands()).collect::<Vec<_>>().join(" ; ");
         let mut words: Vec<_> = commands.split(' ').collect();
         for _ in 0..words.len() / 10 {

@@ -4,92 +4,16 @@ mod blocking;
 mod faults;
 mod limits;
 mod patience;
-mod starvation;
 
 use std::collections::BTreeSet;
 use std::thread;
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::Process;
+use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::client::{Client, assert_error};
-use causeway_testkit::redis::{RedisNode, cluster, with_all, with_port};
+use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
 use causeway_testkit::tokens::{self, issue};
-use causeway_testkit::{free_ports, until};
 use serde_json::json;
 use tempfile::NamedTempFile;
-
-const ALL: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "all");
-
-/// Three nodes that agree on their primary. Database 0 must be ordered.
-pub(super) struct OrderedNodes {
-    cluster: Cluster,
-    pub(super) ports: [u16; 3],
-    primary: usize,
-    followers: [usize; 2],
-}
-
-impl OrderedNodes {
-    pub(super) async fn start(settings: &[(&str, &str)]) -> Self {
-        let ports: [u16; 3] = free_ports();
-        let cluster = Cluster::mesh_with(|id, launch| with_all(with_port(launch, ports[id as usize]), settings)).await;
-        Self::of(cluster, ports).await
-    }
-
-    /// With links that can be cut.
-    async fn linked(settings: &[(&str, &str)]) -> Self {
-        let (cluster, ports) = cluster(settings).await;
-        Self::of(cluster, ports).await
-    }
-
-    async fn of(cluster: Cluster, ports: [u16; 3]) -> Self {
-        let mut nodes = Self { cluster, ports, primary: 0, followers: [1, 2] };
-        nodes.find_primary().await;
-        nodes
-    }
-
-    /// Waits until the writes of two nodes are forwarded.
-    async fn find_primary(&mut self) {
-        let followers = async || {
-            let mut followers = Vec::new();
-            for node in 0..3 {
-                let before = self.batches(node, "forwarded").await;
-                let mut client = self.client(node);
-                client.send(b"DEL nothing\r\n");
-                client.next_reply().filter(|reply| reply == 0)?;
-                followers.extend((self.batches(node, "forwarded").await > before).then_some(node));
-            }
-            followers.try_into().ok()
-        };
-        self.followers = until(followers, async || "the nodes don't agree on a primary".into()).await;
-        self.primary = 3 - self.followers.iter().sum::<usize>();
-    }
-
-    fn client(&self, node: usize) -> Client {
-        Client::connect(self.ports[node])
-    }
-
-    pub(super) fn follower(&self) -> Client {
-        self.client(self.followers[0])
-    }
-
-    async fn batches(&self, node: usize, outcome: &str) -> u64 {
-        let series = format!("causeway_redis_ordered_batches_total{{outcome=\"{outcome}\"}}");
-        self.cluster.api(node).metric(&series).await.unwrap() as u64
-    }
-
-    /// Returns how many batches of a [follower's](Self::follower) commands run at the primary.
-    async fn forwarded_by(&self, commands: &str) -> u64 {
-        let before = self.batches(self.followers[0], "forwarded").await;
-        self.follower().call(commands);
-        self.batches(self.followers[0], "forwarded").await - before
-    }
-}
-
-/// Waits until the last primary in a node's log is a wanted one, and returns it.
-async fn until_named(node: &Process, is_wanted: impl Fn(usize) -> bool) -> usize {
-    let last = || node.log_of_this_start().rsplit_once(" is the primary")?.0.rsplit(' ').next()?.parse().ok();
-    until(async || last().filter(|primary| is_wanted(*primary)), async || node.log()).await
-}
 
 #[tokio::test]
 async fn ids_locks_pops_and_watches_are_exact_at_all_nodes() {

@@ -2,57 +2,19 @@
 
 use std::ops::Range;
 
-use causeway_testkit::cluster::Cluster;
+use causeway_testkit::corpus::damaged_values;
 use causeway_testkit::process::causeway;
-use causeway_testkit::random::Random;
 use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::hyperloglogs::{COUNTS, add, add_concurrently};
+use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use serde_json::json;
 
-use super::forwarding::OrderedNodes;
-use crate::repo::corpus::{inputs, targets};
-
-/// For a number of elements, their count. Stores keep only the first in the record of a key with siblings, and the last is dense.
-pub(super) const COUNTS: [(u64, u64); 3] = [(60, 60), (1_200, 1_191), (12_000, 11_984)];
-
-pub(super) fn add(client: &mut Client, key: &str, elements: Range<u64>) {
-    client.call_in_batches(&format!("PFADD {key}"), elements.map(|number| format!("element-{number}")));
-}
-
-/// Returns the fuzzer's corpus again and again, with up to two changes in each input.
-pub(super) fn damaged_values() -> impl Iterator<Item = Vec<u8>> {
-    let mut random = Random::new(Random::seed("hyperloglog fuzz"));
-    inputs("hyperloglog").into_iter().cycle().map(move |mut value| {
-        for _ in 0..random.below(3) {
-            let at = random.below(value.len() as u64) as usize;
-            match random.below(4) {
-                0 => value.truncate(at + 1),
-                1 => value.insert(at, random.number() as u8),
-                _ => value[at] ^= 1 << random.below(8),
-            }
-        }
-        value
-    })
-}
+use crate::repo::corpus::targets;
 
 #[test]
 fn the_fuzz_target_passes_with_damaged_values() {
     damaged_values().take(1_000).for_each(|value| targets::hyperloglog(&value));
-}
-
-/// Gives each key a HyperLogLog at node 0 and another at node 2, which count 1,191 together. At node 1, `mixed` gets a string.
-pub(crate) async fn add_concurrently(cluster: &Cluster, ports: [u16; 3], keys: &[&str]) {
-    cluster.until_acknowledged().await;
-    cluster.cut_all();
-    for key in keys {
-        add(&mut Client::connect(ports[0]), key, 0..600);
-        add(&mut Client::connect(ports[2]), key, 600..1_200);
-    }
-    if keys.contains(&"mixed") {
-        cluster.api(1).set("mixed", "text").await;
-    }
-    cluster.heal();
-    cluster.until_converged().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,28 +1,13 @@
 //! `INFO`, `CLIENT INFO` and `CLIENT LIST`.
 
-use std::collections::BTreeMap;
-
 use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::client::encode;
+use causeway_testkit::redis::info::{Fields, clients, fields, info};
 use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
 use serde_json::json;
 
 use super::access::{client_with, node_with};
-
-type Fields = BTreeMap<String, String>;
-
-fn fields<'a>(pairs: impl Iterator<Item = &'a str>, separator: char) -> Fields {
-    pairs.filter_map(|pair| pair.split_once(separator)).map(|(name, value)| (name.into(), value.into())).collect()
-}
-
-pub(super) fn info(client: &mut Client, command: &str) -> Fields {
-    fields(client.call(command).as_str().unwrap().lines(), ':')
-}
-
-pub(super) fn clients(client: &mut Client, command: &str) -> Vec<Fields> {
-    client.call(command).as_str().unwrap().lines().map(|line| fields(line.split(' '), '=')).collect()
-}
 
 fn number(fields: &Fields, name: &str) -> u64 {
     fields[name].parse().unwrap()

@@ -1,11 +1,10 @@
 //! Each limit admits what is within it, and tells the operator what it has refused.
 
+use causeway_testkit::redis::bulk::fill;
 use causeway_testkit::redis::client::{Client, assert_error, strings};
 use causeway_testkit::redis::{RedisNode, cluster_with, expect_everywhere};
 use causeway_testkit::until;
 use serde_json::json;
-
-use super::cliffs::fill;
 
 const RESULT: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 
@@ -78,6 +77,7 @@ fn fill_slowly(client: &mut Client, command: &str, count: usize, item: impl Fn(u
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn sort_counts_its_reply_and_not_its_elements_or_weights() {
     const COUNT: usize = 9_000;
     let node = RedisNode::start(&[LEAST_RESULT]).await;

@@ -3,23 +3,15 @@
 use std::io::{ErrorKind, Read};
 
 use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, assert_error, encode};
+use causeway_testkit::redis::client::{assert_error, encode, next_message};
+use causeway_testkit::redis::info::{clients, info};
 use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::until;
 use serde_json::{Value, json};
 
 use super::access::{client_with, node_with};
-use super::info::{clients, info};
 
 const SLOW: &str = r#"causeway_redis_dropped_subscribers_total{reason="slow"}"#;
-
-/// Returns the next message, as its channel and its payload.
-#[track_caller]
-pub(super) fn next_message(subscriber: &mut Client) -> Value {
-    let message = subscriber.reply();
-    let [.., channel, payload] = &message.as_array().unwrap()[..] else { panic!("{message}") };
-    json!([channel, payload])
-}
 
 #[tokio::test]
 async fn a_subscriber_gets_the_messages_between_its_commands_in_order() {

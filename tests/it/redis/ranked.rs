@@ -5,6 +5,7 @@ use std::thread;
 
 use causeway_testkit::redis::client::{Client, strings};
 use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere};
+use causeway_testkit::sized;
 use serde_json::{Value, json};
 
 /// With this limit, one op removes about 400 elements.
@@ -44,6 +45,7 @@ async fn long_walks_and_trims_of_several_ops_are_exact() {
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn inserts_at_one_place_are_refused_when_no_position_is_left() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
@@ -77,20 +79,20 @@ async fn long_members_with_one_beginning_are_in_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_at_one_node_get_each_job_once() {
-    const JOBS: usize = 300;
+    let count = sized(50, 300);
     let (cluster, ports) = cluster(&[]).await;
     let taken = thread::scope(|scope| {
         for port in ports {
             let mut client = Client::connect(port);
-            scope.spawn(move || (0..JOBS).for_each(|job| drop(client.call(&format!("LPUSH q {port}/{job:03}")))));
+            scope.spawn(move || (0..count).for_each(|job| drop(client.call(&format!("LPUSH q {port}/{job:03}")))));
         }
         let consume = || {
             let mut client = Client::connect(ports[0]);
-            Vec::from_iter((0..JOBS).map(|_| client.call("BRPOP q 0")[1].as_str().unwrap().to_owned()))
+            Vec::from_iter((0..count).map(|_| client.call("BRPOP q 0")[1].as_str().unwrap().to_owned()))
         };
         [(); 3].map(|()| scope.spawn(consume)).map(|consumer| consumer.join().unwrap())
     });
-    assert_eq!(BTreeSet::from_iter(taken.iter().flatten()).len(), 3 * JOBS);
+    assert_eq!(BTreeSet::from_iter(taken.iter().flatten()).len(), 3 * count);
     for (jobs, port) in taken.iter().flat_map(|jobs| ports.map(|port| (jobs, port))) {
         assert!(jobs.iter().filter(|job| job.starts_with(&format!("{port}/"))).is_sorted(), "{jobs:?}");
     }

@@ -1,13 +1,13 @@
 //! No command holds up other clients for longer than it must, and the slow log shows those that did.
 
 use causeway_testkit::redis::RedisNode;
+use causeway_testkit::redis::bulk::{DELETE_SCANNED, fill, read_long_array};
 use causeway_testkit::redis::client::{assert_error, encode, strings};
 use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
 use serde_json::json;
 
 use super::access::{client_with, node_with};
-use super::cliffs::{DELETE_SCANNED, fill, read_long_array};
 
 const NO_TIME_LIMIT: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "60000");
 

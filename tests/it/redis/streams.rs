@@ -4,11 +4,13 @@ mod cluster;
 
 use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::client::{Client, assert_error};
+use causeway_testkit::redis::info::until_blocked;
+use causeway_testkit::sized;
 use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};
 
 use super::access::{client_with, node_with};
-use super::blocking::{until_blocked, waiters};
+use super::blocking::waiters;
 
 /// With it, a command for a group changes or skips 205 records in one op.
 const SMALL_PARTS: (&str, &str) = ("CAUSEWAY_MAX_RESULT_BYTES", "1MiB");
@@ -112,7 +114,7 @@ async fn lag_leaves_out_the_removed_entries_that_a_group_has_passed() {
 async fn many_pending_entries_come_and_go_in_parts() {
     let node = RedisNode::start(&[SMALL_PARTS]).await;
     let mut client = node.client();
-    for count in [204, 205, 206, 6_000] {
+    for count in [204, 205, 206, sized(1_000, 6_000)] {
         client.call("DEL s; XGROUP CREATE s g 0 MKSTREAM");
         add_many(&mut client, count);
         for (removal, reply) in [("XGROUP DELCONSUMER s g c", count), ("XGROUP DESTROY s g", 1)] {
@@ -126,6 +128,7 @@ async fn many_pending_entries_come_and_go_in_parts() {
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn reads_claims_and_trims_go_on_after_their_limit_of_entries() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();

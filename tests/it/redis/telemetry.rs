@@ -4,9 +4,8 @@ use causeway_testkit::HANG_TIMEOUT;
 use causeway_testkit::api::reading;
 use causeway_testkit::otlp::{Collector, WHOLE};
 use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::ordered::{ORDERED, until_primary_among};
 use causeway_testkit::redis::{RedisNode, cluster};
-
-use super::two_primaries::{ORDERED, until_primary_among};
 
 #[tokio::test]
 async fn command_and_error_metrics_contain_no_client_input() {

@@ -5,31 +5,12 @@ use std::time::{Duration, SystemTime};
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::command::ask;
 use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
 use causeway_testkit::redis::{cluster, cluster_with, with_all};
 use causeway_testkit::until;
 use serde_json::{Value, json};
 
-pub(crate) const ORDERED: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0,2");
 const CONCURRENT: &str = "causeway_ordered_concurrent_writes_total";
-
-/// Waits until these nodes name the same one of them as the primary.
-pub(crate) async fn until_primary_among(cluster: &Cluster, nodes: &[usize]) -> usize {
-    let agreed = async || {
-        let mut named = Vec::new();
-        for node in nodes {
-            named.push(cluster.api(*node).status().await["primary"].as_u64()? as usize);
-        }
-        nodes.iter().copied().find(|node| named.iter().all(|primary| primary == node))
-    };
-    until(agreed, async || format!("no primary among {nodes:?}")).await
-}
-
-/// Cuts node 2 off, and waits until each side has a primary. Returns that of the other side.
-pub(crate) async fn split(cluster: &Cluster) -> usize {
-    cluster.cut_off(2);
-    until_primary_among(cluster, &[2]).await;
-    until_primary_among(cluster, &[0, 1]).await
-}
 
 fn lines_with(cluster: &Cluster, node: usize, text: &str) -> Vec<String> {
     cluster.nodes[node].log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()

@@ -1,8 +1,7 @@
 //! Runs the fuzz targets on their committed corpus. Mistakes that fuzzing found can't come back unnoticed, and the
 //! targets are compiled wherever the tests are.
 
-use std::fs;
-use std::path::Path;
+use causeway_testkit::corpus::inputs;
 
 #[allow(unreachable_pub)]
 #[path = "../../../fuzz/src/body.rs"]
@@ -19,13 +18,6 @@ pub(crate) mod targets;
 
 /// The size limit of the whole corpus, because every clone contains it.
 const MAX_CORPUS_BYTES: usize = 32 * 1024;
-
-pub(crate) fn inputs(target: &str) -> Vec<Vec<u8>> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
-    let mut files: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    files.iter().map(|file| fs::read(file).unwrap()).collect()
-}
 
 #[test]
 fn fuzz_corpus_passes_its_targets() {

@@ -123,7 +123,7 @@ impl Cluster {
     /// Waits until all nodes have the same ops, and checks that they store the same data.
     pub async fn until_converged(&self) {
         let fingerprints = async || {
-            // A fingerprint reads all data, so one early round of them could use up the timeout.
+            // A fingerprint reads all data, so one early round of them could take all the time of the wait.
             if !self.vectors().await.windows(2).all(|pair| pair[0] == pair[1]) {
                 return None;
             }

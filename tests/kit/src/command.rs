@@ -1,10 +1,14 @@
 //! Commands that run to their end, and their output.
 
+use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use tempfile::TempDir;
+
 use crate::process::causeway;
+use crate::until;
 
 /// The result of a command.
 #[derive(Debug)]
@@ -90,4 +94,16 @@ pub fn docker(arguments: &[&str]) -> String {
 pub fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     succeed(Command::new("cp").arg("-a").arg(from.join(".")).arg(to));
+}
+
+pub fn backup_bytes(port: u16) -> u64 {
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("backup");
+    back_up(port, &file);
+    fs::metadata(file).unwrap().len()
+}
+
+/// Waits until a backup of the node has no room for many records.
+pub async fn until_few_records(port: u16) {
+    until(async || (backup_bytes(port) < 2_000).then_some(()), async || format!("{} bytes", backup_bytes(port))).await;
 }

@@ -2,9 +2,10 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | nodes and commands of the real binary | [`process`], [`cluster`], [`command`], [`usage`] |
+//! | nodes and commands of the real binary | [`process`], [`cluster`], [`group`], [`command`], [`init`], [`usage`] |
 //! | clients | [`api`], [`sse`], [`redis`] |
-//! | faults | [`link`], [`clocks`], [`namespace`] |
+//! | faults | [`link`], [`clocks`], [`disk`], [`namespace`] |
+//! | inputs | [`random`], [`corpus`], [`pages`] |
 //! | credentials | [`authority`], [`tokens`] |
 //! | judges of what nodes answer and export | [`document`], [`load`], [`history`], [`otlp`] |
 //!
@@ -17,12 +18,17 @@ pub mod authority;
 pub mod clocks;
 pub mod cluster;
 pub mod command;
+pub mod corpus;
+pub mod disk;
 pub mod document;
+pub mod group;
 pub mod history;
+pub mod init;
 pub mod link;
 pub mod load;
 pub mod namespace;
 pub mod otlp;
+pub mod pages;
 pub mod process;
 pub mod random;
 pub mod redis;
@@ -102,4 +108,9 @@ pub fn scaled(size: usize) -> usize {
 pub fn build_directory() -> PathBuf {
     let program = std::env::current_exe().unwrap();
     program.ancestors().skip(1).find(|directory| !directory.ends_with("deps")).unwrap().to_owned()
+}
+
+/// Returns `quick`, or `full` if `CAUSEWAY_TEST_FULL_SIZE` is set, as it is in CI. Both sizes must cross the same thresholds.
+pub fn sized(quick: usize, full: usize) -> usize {
+    if std::env::var_os("CAUSEWAY_TEST_FULL_SIZE").is_some() { full } else { quick }
 }

@@ -1,7 +1,17 @@
-//! Nodes with a Redis port, their clients, and a real Redis to compare them with.
+//! Nodes with a Redis port, their clients, a real Redis to compare them with, and data for tests of Redis commands.
 
+pub mod bulk;
 pub mod busy_client;
 pub mod client;
+pub mod copy;
+pub mod costs;
+pub mod events;
+pub mod generator;
+pub mod hyperloglogs;
+pub mod info;
+pub mod ordered;
+pub mod readiness;
+pub mod removals;
 pub mod server;
 
 use std::path::Path;

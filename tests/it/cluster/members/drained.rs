@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use causeway_testkit::api::send;
 use causeway_testkit::command::ask;
+use causeway_testkit::group::{Config, Group};
 use causeway_testkit::until;
 use serde_json::{Value, json};
-
-use super::group::{Config, Group};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drained_node_refuses_only_writes() {

@@ -7,11 +7,10 @@ use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_replication::REPORT_CALL;
 use causeway_testkit::api::{Answer, Api, send};
 use causeway_testkit::command::ask;
+use causeway_testkit::group::{Config, Group};
 use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::group::{Config, Group};
 
 /// Returns what a node reports about one of its peers.
 async fn peer(api: &Api, id: u32) -> Value {

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use causeway_testkit::command::{back_up, restore};
+use causeway_testkit::disk::Disk;
 use causeway_testkit::namespace::enter_mounts;
 use causeway_testkit::process::Launch;
 use causeway_testkit::until;
-
-use super::disk::Disk;
 
 const NOBODY: u32 = 65_534;
 
@@ -46,7 +45,7 @@ const HIDDEN: [&str; 6] = [".snapshot/hourly.0", ".DS_Store", ".gitkeep", ".nfs0
 
 /// Returns a stopped node's disk with all kinds of files: it was restored, and has the large values `0` and `1`.
 async fn restored() -> Disk {
-    let (source, disk) = (Disk::new(), Disk::new());
+    let (source, disk) = (Disk::empty(), Disk::empty());
     let (node, backup) = (source.launch.start_ready().await, source.beside("backup"));
     node.api.set("0", &large(0)).await;
     back_up(source.launch.port, &backup);
@@ -60,7 +59,7 @@ async fn restored() -> Disk {
 
 #[tokio::test]
 async fn a_new_directory_may_have_stray_files() {
-    let disk = Disk::new();
+    let disk = Disk::empty();
     let strays = litter(disk.data(), &HIDDEN);
     let letter = litter(disk.data(), &["letter.txt"]).remove(0);
     assert!(refusal(&disk.launch).await.contains("move letter.txt out of it"));
@@ -131,7 +130,7 @@ async fn a_file_of_another_user_is_named_with_the_remedy() {
 #[ignore = "needs a mount namespace"]
 async fn a_read_only_file_system_is_named_with_the_remedy() {
     if enter_mounts() {
-        let disk = Disk::new();
+        let disk = Disk::empty();
         disk.launch.start_ready().await.kill();
         let _mount = Mount::new("mount", &[&"--bind", &"--read-only", &disk.data(), &disk.data()], disk.data());
         let log = refusal(&disk.launch).await;
@@ -166,7 +165,7 @@ async fn large_values_are_right_on_fuse() {
         return;
     }
     for (program, options) in [("bindfs", "rw"), ("mergerfs", "minfreespace=0,cache.files=auto-full,cache.attr=120")] {
-        let disk = Disk::new();
+        let disk = Disk::empty();
         let beneath = disk.beside("beneath");
         [&beneath, disk.data()].iter().for_each(|path| fs::create_dir(path).unwrap());
         let _mount = Mount::new(program, &[&"-o", &options, &beneath, &disk.data()], disk.data());

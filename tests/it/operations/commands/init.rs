@@ -1,91 +1,12 @@
 //! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use causeway_net::security::tls::{self, CertifiedIdentity};
-use causeway_testkit::command::Run;
 use causeway_testkit::free_ports;
-use causeway_testkit::process::{Launch, Process, causeway};
-use tempfile::TempDir;
-
-/// A working directory with `causeway-cluster` in it. Its name needs quotes in a shell.
-pub(crate) struct InitDirectory(TempDir);
-
-impl InitDirectory {
-    pub(crate) fn with(hosts: &[&str]) -> Self {
-        let place = Self(TempDir::with_prefix("it's `a` place").unwrap());
-        place.init_succeeds(hosts);
-        place
-    }
-
-    fn init(&self, arguments: &[&str]) -> Run {
-        let mut command = causeway();
-        command.arg("init").args(arguments).current_dir(&self.0);
-        Run::of(command, b"")
-    }
-
-    fn init_succeeds(&self, arguments: &[&str]) {
-        let run = self.init(arguments);
-        assert_eq!(run.code, Some(0), "{run:?}");
-    }
-
-    pub(crate) fn shell(&self, line: &str) -> Run {
-        let mut shell = Command::new("bash");
-        shell.args(["-c", &format!("causeway() {{ \"$0\" \"$@\"; }}; {line}")]).arg(causeway().get_program());
-        shell.env_clear().current_dir(&self.0);
-        Run::of(shell, b"")
-    }
-
-    /// Runs a line with the variables of `client.env`.
-    pub(crate) fn client(&self, line: &str) -> Run {
-        self.shell(&format!(". causeway-cluster/client.env; {line}"))
-    }
-
-    pub(crate) fn path(&self, file: &str) -> PathBuf {
-        self.0.path().join("causeway-cluster").join(file)
-    }
-
-    pub(crate) fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.path(file)).unwrap()
-    }
-
-    fn edit(&self, file: &str, old: &str, new: &str) {
-        fs::write(self.path(file), self.read(file).replace(old, new)).unwrap();
-    }
-
-    /// Returns the content of all files by their paths.
-    fn files(&self) -> BTreeMap<String, String> {
-        let listed = self.shell("find causeway-cluster -type f -printf '%P\\n'").printed();
-        listed.lines().map(|file| (file.to_owned(), self.read(file))).collect()
-    }
-
-    /// Returns the files that differ from `before`. Their previous content must be in `.replaced/NUMBER`.
-    fn replaced(&self, mut before: BTreeMap<String, String>, number: u32) -> Vec<String> {
-        before.retain(|file, text| self.read(file) != *text);
-        for (file, text) in &before {
-            assert_eq!(self.read(&format!(".replaced/{number}/{file}")), *text);
-        }
-        before.into_keys().collect()
-    }
-
-    /// Replaces the ports for HTTP, for peers and for Redis.
-    pub(crate) fn use_ports(&self, ports: [u16; 3]) {
-        for file in self.files().keys() {
-            for (usual, port) in [":8000", ":7000", ":6379"].into_iter().zip(ports) {
-                self.edit(file, usual, &format!(":{port}"));
-            }
-        }
-    }
-
-    pub(crate) async fn start(&self, host: &str, port: u16) -> Process {
-        let launch = Launch::by_file(&self.path(host), "causeway.toml", port);
-        launch.called_over_tls(&[self.read("ca.pem")]).start_ready().await
-    }
-}
+use causeway_testkit::init::InitDirectory;
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777

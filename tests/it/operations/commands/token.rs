@@ -2,9 +2,8 @@
 
 use causeway_net::security::auth::Tokens;
 use causeway_testkit::command::run;
+use causeway_testkit::init::InitDirectory;
 use causeway_testkit::tokens::issue;
-
-use super::init::InitDirectory;
 
 #[test]
 fn a_pattern_or_a_quoted_prefix_is_refused_with_a_hint() {

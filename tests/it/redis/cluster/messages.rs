@@ -3,14 +3,12 @@
 use causeway_testkit::HANG_TIMEOUT;
 use causeway_testkit::clocks::Clocks;
 use causeway_testkit::otlp::{Collector, WHOLE};
-use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::client::{Client, next_message};
 use causeway_testkit::redis::{
     RedisNode, SHORT_LOG_BYTES, cluster, cluster_with, heal_by_state_transfer, until_newer, with_all,
 };
 use causeway_testkit::sse::Events;
 use serde_json::json;
-
-use crate::redis::pubsub::next_message;
 
 const LATE: &str = "causeway_late_messages_total";
 

@@ -1,12 +1,10 @@
 //! Tells two nodes of one cluster from two clusters with the same name and ids.
 
 use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::copy::{assert_stale, copy, linked_cluster, until_info};
 use causeway_testkit::redis::expect_everywhere;
 use causeway_testkit::until;
 use serde_json::json;
-
-use super::sources::assert_stale;
-use super::{copy, linked_cluster, until_info};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_is_cut_off_is_copied_only_to_another_cluster() {

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::info::until_blocked;
+use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
 use serde_json::json;
 
-use super::{ALL, OrderedNodes};
-use crate::redis::blocking::{until_blocked, waiters};
+use crate::redis::blocking::waiters;
 
 #[tokio::test]
 async fn each_element_goes_to_one_waiter_of_any_node() {

@@ -3,10 +3,8 @@
 use std::thread;
 
 use causeway_testkit::redis::client::{assert_error, encode};
+use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply, until_named};
 use serde_json::json;
-
-use super::faults::first_reply;
-use super::{ALL, OrderedNodes, until_named};
 
 #[tokio::test]
 async fn commands_and_replies_of_any_size_run_once() {

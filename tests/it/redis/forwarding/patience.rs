@@ -4,26 +4,24 @@ use std::net::Shutdown;
 
 use causeway_replication::{CALL, COMMANDS_CALL};
 use causeway_testkit::redis::client::{Client, encode};
+use causeway_testkit::redis::ordered::{OrderedNodes, until_named};
 use causeway_testkit::until;
 use serde_json::{Value, json};
 
-use super::{OrderedNodes, until_named};
 use crate::redis::blocking::waiters;
 
 const FIRST_DATABASE: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0");
 
-impl OrderedNodes {
-    /// Gives a node an op that no peer gets. Another primary then declines its batches, and a new one can't begin.
-    fn withhold_op_of(&self, node: usize) {
-        self.cluster.links.iter().filter(|((from, _), _)| *from == node).for_each(|(_, link)| link.hold(CALL));
-        self.client(node).call("SELECT 1; INCR withheld");
-    }
+/// Gives a node an op that no peer gets. Another primary then declines its batches, and a new one can't begin.
+fn withhold_op_of(nodes: &OrderedNodes, node: usize) {
+    nodes.cluster.links.iter().filter(|((from, _), _)| *from == node).for_each(|(_, link)| link.hold(CALL));
+    nodes.client(node).call("SELECT 1; INCR withheld");
+}
 
-    fn sender(&self, commands: &str) -> Client {
-        let mut client = self.follower();
-        client.send(&encode(commands));
-        client
-    }
+fn send_at_follower(nodes: &OrderedNodes, commands: &str) -> Client {
+    let mut client = nodes.follower();
+    client.send(&encode(commands));
+    client
 }
 
 fn half_closed(client: Client) -> Client {
@@ -39,10 +37,10 @@ fn all_replies(mut client: Client) -> Value {
 async fn declined_write_ends_with_its_client() {
     let nodes = OrderedNodes::linked(&[FIRST_DATABASE]).await;
     nodes.follower().call("RPUSH jobs a b c");
-    nodes.withhold_op_of(nodes.followers[0]);
-    let mut patient = nodes.sender("LPOP jobs");
-    let gone =
-        ["LPOP jobs", "SELECT 1; INCR n; SELECT 0; LPOP jobs; LPOP jobs"].map(|it| half_closed(nodes.sender(it)));
+    withhold_op_of(&nodes, nodes.followers[0]);
+    let mut patient = send_at_follower(&nodes, "LPOP jobs");
+    let gone = ["LPOP jobs", "SELECT 1; INCR n; SELECT 0; LPOP jobs; LPOP jobs"]
+        .map(|it| half_closed(send_at_follower(&nodes, it)));
     assert_eq!(gone.map(all_replies), [json!([]), json!(["+OK", 1, "+OK"])]);
     nodes.cluster.heal();
     assert_eq!([patient.reply(), patient.call("LPOP jobs 9")], [json!("a"), json!(["b", "c"])]);
@@ -57,13 +55,13 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     link.hold(COMMANDS_CALL);
     let mut under_way = Vec::new();
     for bundles in 1..=48 {
-        under_way.push(nodes.sender("INCR n"));
+        under_way.push(send_at_follower(&nodes, "INCR n"));
         until(async || (link.held_requests() == bundles).then_some(()), async || format!("no bundle {bundles}")).await;
     }
-    let worker = nodes.sender("LPOP jobs");
+    let worker = send_at_follower(&nodes, "LPOP jobs");
     let has_arrived = async || observer.call("CLIENT LIST").as_str()?.find("cmd=lpop");
     until(has_arrived, async || "the pop has not arrived".into()).await;
-    let forgetful = half_closed(nodes.sender("RPUSH jobs c"));
+    let forgetful = half_closed(send_at_follower(&nodes, "RPUSH jobs c"));
     let timeout_ms = observer.time_ms() + 1_000;
     observer.until_after(timeout_ms).await;
     let under_way = Vec::from_iter(under_way.into_iter().map(half_closed));
@@ -81,9 +79,9 @@ async fn client_that_closes_after_sending_has_its_writes_run() {
     let (mut client, large) = (nodes.follower(), "v".repeat(300 << 10));
     let sha = client.call(&format!("SET large {large}; SCRIPT LOAD return(redis.call('INCR','n'))"));
     // The script and the large reply each take a second round trip.
-    let sender = nodes.sender(&format!("EVALSHA {} 0; GETDEL large; INCR n", sha.as_str().unwrap()));
+    let sender = send_at_follower(&nodes, &format!("EVALSHA {} 0; GETDEL large; INCR n", sha.as_str().unwrap()));
     assert!(all_replies(half_closed(sender)) == json!([1, large, 2]));
-    drop(nodes.sender("RPUSH jobs a"));
+    drop(send_at_follower(&nodes, "RPUSH jobs a"));
     assert_eq!(client.call("BLPOP jobs 0"), json!(["jobs", "a"]));
 }
 
@@ -91,7 +89,7 @@ async fn client_that_closes_after_sending_has_its_writes_run() {
 async fn woken_pop_times_out_while_the_primary_declines() {
     let nodes = OrderedNodes::linked(&[FIRST_DATABASE]).await;
     let [mut brief, mut patient] = waiters(nodes.ports[nodes.followers[0]], ["BLPOP q 4", "BLPOP q 0"]).await;
-    nodes.withhold_op_of(nodes.followers[0]);
+    withhold_op_of(&nodes, nodes.followers[0]);
     nodes.client(nodes.primary).call("RPUSH q job");
     assert_eq!(brief.reply(), "*-1");
     nodes.cluster.heal();
@@ -102,7 +100,7 @@ async fn woken_pop_times_out_while_the_primary_declines() {
 #[ignore = "waits for new primaries"]
 async fn pops_time_out_without_a_primary() {
     let mut nodes = OrderedNodes::linked(&[FIRST_DATABASE]).await;
-    nodes.followers.into_iter().for_each(|node| nodes.withhold_op_of(node));
+    nodes.followers.into_iter().for_each(|node| withhold_op_of(&nodes, node));
     nodes.cluster.nodes[nodes.primary].crash();
     let successor = until_named(&nodes.cluster.nodes[nodes.followers[0]], |it| it != nodes.primary).await;
     let [mut brief, mut patient] = [successor; 2].map(|node| nodes.client(node));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use causeway_testkit::api::{Api, send};
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::sized;
 use causeway_testkit::sse::Events;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -135,8 +136,8 @@ async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
         followers.push(Follower::start(cluster.api(node)).await);
     }
     let pairs = commands.iter().flat_map(|one| commands.iter().map(move |other| [*one, *other]));
-    let cases: Vec<_> =
-        pairs.flat_map(|[one, other]| before.iter().map(move |before| [*before, one, other, "DEL K"])).collect();
+    let cases = pairs.flat_map(|[one, other]| before.iter().map(move |before| [*before, one, other, "DEL K"]));
+    let cases: Vec<_> = cases.step_by(sized(7, 1)).collect();
     let key = |case: &[&str; 4]| case[..3].join("/").replace([' ', ';'], "");
     for steps in [&[(0, 1)][..], &[(1, 0), (2, 1)], &[(3, 2)]] {
         cluster.cut_off(0);

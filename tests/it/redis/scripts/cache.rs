@@ -2,9 +2,8 @@
 
 use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::info::info;
 use serde_json::json;
-
-use crate::redis::info::info;
 
 const MIB: usize = 1 << 20;
 /// So many of the scripts of `large` fit into 1 MiB.
@@ -37,6 +36,7 @@ async fn eval_displaces_no_script_that_is_loaded_or_in_use() {
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn loaded_scripts_displace_only_unused_ones_and_only_beyond_24_mib() {
     const COUNT: usize = 24 * SCRIPTS_PER_MIB;
     let node = RedisNode::start(&[]).await;

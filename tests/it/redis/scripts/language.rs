@@ -81,6 +81,7 @@ async fn a_script_may_have_one_mib() {
 
 /// The translation of each `#` has 13 bytes, and 4 MiB bound the memory of the compiler.
 #[tokio::test]
+#[ignore = "takes long"]
 async fn a_translation_may_have_four_mib() {
     let node = patient_node().await;
     let operators = format!("{}__len,", "#".repeat(100));

@@ -4,37 +4,22 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use causeway_redis::scripts::libraries::{compiler, new_lua};
+use causeway_testkit::corpus::damaged_inputs;
 use causeway_testkit::random::Random;
 use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::client::assert_error;
+use causeway_testkit::sized;
 use mlua::VmState;
 use serde_json::json;
 
-use crate::repo::corpus::inputs;
 use crate::repo::corpus::libraries::libraries;
 
 /// A busy machine must not end a script that should reach another limit, or none.
 const ENOUGH_TIME: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "5000");
 
-/// Returns the corpus of the fuzz target again and again, with up to three changes in each input.
-pub(in crate::redis) fn damaged_inputs(seed: u64) -> impl Iterator<Item = Vec<u8>> {
-    let (corpus, mut random) = (inputs("libraries"), Random::new(seed));
-    corpus.clone().into_iter().cycle().map(move |mut input| {
-        for _ in 0..random.below(4) {
-            let source = if random.percent(50) { &input } else { random.pick(&corpus).unwrap() };
-            let (start, length) = (random.below(source.len() as u64) as usize, random.below(6) as usize);
-            let piece = source.iter().skip(start).take(length).copied();
-            let piece = if random.percent(25) { vec![random.number() as u8] } else { piece.collect() };
-            let at = random.below(input.len() as u64) as usize;
-            input.splice(at..input.len().min(at + random.below(3) as usize), piece);
-        }
-        input
-    })
-}
-
 #[test]
 fn the_fuzz_target_passes_with_damaged_inputs() {
-    damaged_inputs(Random::seed("libraries fuzz")).take(300).for_each(|input| libraries(&input));
+    damaged_inputs(Random::seed("libraries fuzz")).take(sized(60, 300)).for_each(|input| libraries(&input));
 }
 
 /// Each step of these calls can take milliseconds for a long string, so the time limit must be checked between them.

@@ -4,11 +4,11 @@ use std::thread;
 use std::time::Instant;
 
 use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
+use causeway_testkit::redis::info::info;
 use causeway_testkit::redis::{RedisNode, cluster};
 use serde_json::{Value, json};
 
 use super::read_only;
-use crate::redis::info::info;
 
 const MIB: usize = 1 << 20;
 const ENDLESS: &str = "while true do end";

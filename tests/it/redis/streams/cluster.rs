@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use causeway_testkit::cluster::Cluster;
 use causeway_testkit::command::back_up;
 use causeway_testkit::redis::client::{Client, assert_error, is_error};
+use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{
     RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
 };
@@ -13,7 +14,6 @@ use tempfile::TempDir;
 
 use super::{REMOVALS, SMALL_PARTS, add_many, deliver, values};
 use crate::redis::blocking::waiters;
-use crate::redis::forwarding::OrderedNodes;
 
 fn lag(client: &mut Client) -> u64 {
     client.call("XINFO GROUPS s")[0][11].as_u64().unwrap()

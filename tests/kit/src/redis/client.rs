@@ -203,3 +203,11 @@ fn from_resp3(frame: Frame3) -> Value {
         other => panic!("no command has such a reply: {other:?}"),
     }
 }
+
+/// Returns the next message, as its channel and its payload.
+#[track_caller]
+pub fn next_message(subscriber: &mut Client) -> Value {
+    let message = subscriber.reply();
+    let [.., channel, payload] = &message.as_array().unwrap()[..] else { panic!("{message}") };
+    json!([channel, payload])
+}

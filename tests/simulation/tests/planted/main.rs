@@ -109,9 +109,17 @@ fn copy_with_bugs() -> PathBuf {
     for part in ["src", "tests/simulation"] {
         copy_all(&root().join(part), &copy.join(part));
     }
-    for part in
-        ["Cargo.toml", "Cargo.lock", "benches", "clients", "tests/checker", "tests/it", "tests/kit", "tests/protocol"]
-    {
+    for part in [
+        "Cargo.toml",
+        "Cargo.lock",
+        "benches",
+        "clients",
+        "tests/checker",
+        "tests/it",
+        "tests/kit",
+        "tests/protocol",
+        "tests/system",
+    ] {
         std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();
     }
     for (file, text) in planted(all_bugs(), read) {

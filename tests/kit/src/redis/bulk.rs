@@ -1,0 +1,32 @@
+//! Commands and replies with very many keys or elements.
+
+use std::io::{BufRead, BufReader};
+
+use crate::redis::client::Client;
+
+/// Flushes a prefix, like the object cache of WordPress.
+pub const DELETE_SCANNED: &str = "
+    local cursor, deleted = 0, 0
+    repeat
+        local page = redis.call('SCAN', cursor, 'MATCH', 'cache:*')
+        for _, key in ipairs(page[2]) do deleted = deleted + redis.call('DEL', key) end
+        cursor = tonumber(page[1])
+    until cursor == 0
+    return deleted";
+
+/// Sends a command for each number below `count`, in batches. In `item`, `#` stands for the number, with 12 digits.
+pub fn fill(client: &mut Client, command: &str, item: &str, count: usize) {
+    client.call_in_batches(command, (0..count).map(|number| item.replace('#', &format!("{number:012}"))));
+}
+
+/// Reads an array of strings without line breaks, and returns their number. It is too long for [`Client::reply`].
+pub fn read_long_array(client: &mut Client) -> usize {
+    let mut lines = BufReader::new(&client.stream).lines().map(Result::unwrap);
+    let head = lines.next().unwrap();
+    let count = head.strip_prefix('*').expect(&head).parse().unwrap();
+    for _ in 0..count {
+        let length = lines.next().unwrap();
+        assert_eq!(length, format!("${}", lines.next().unwrap().len()));
+    }
+    count
+}

@@ -1,0 +1,46 @@
+//! Runs `causeway copy`, and prepares its sources.
+
+use crate::cluster::Cluster;
+use crate::command::{Run, run};
+use crate::redis::client::Client;
+use crate::redis::cluster;
+use crate::redis::info::info;
+use crate::until;
+
+pub fn url(port: u16) -> String {
+    format!("redis://127.0.0.1:{port}")
+}
+
+pub fn copy_with(arguments: &[&str]) -> Run {
+    run(&[&["copy"], arguments].concat())
+}
+
+pub fn copy(from: u16, to: u16) -> Run {
+    copy_with(&[&url(from), &url(to)])
+}
+
+pub async fn until_info(port: u16, field: &str, holds: fn(&str) -> bool) {
+    let value = || info(&mut Client::connect(port), "INFO")[field].clone();
+    until(async || holds(&value()).then_some(()), async || format!("{field} is {}", value())).await;
+}
+
+/// Starts three nodes, and waits until each has answers from both peers.
+pub async fn linked_cluster() -> (Cluster, [u16; 3]) {
+    let (cluster, ports) = cluster(&[]).await;
+    for port in ports {
+        until_info(port, "causeway_peers", |peers| !peers.contains('?')).await;
+        until_info(port, "causeway_sync", |sync| sync == "ok").await;
+    }
+    (cluster, ports)
+}
+
+/// Expects a copy of so many keys from a source that may lack others.
+#[track_caller]
+pub fn assert_stale(run: &Run, keys: usize, why: &str) {
+    assert_eq!(run.code, Some(1), "{run:?}");
+    assert!(run.out.contains(why) && run.out.contains(&format!("copied {keys} key")), "{run:?}");
+}
+
+pub fn add_entries(client: &mut Client, key: &str, count: usize) {
+    client.call(&Vec::from_iter((1..=count).map(|at| format!("XADD {key} {at}-1 n {at}"))).join("; "));
+}

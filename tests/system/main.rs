@@ -1,0 +1,76 @@
+//! The integration tests that need more than Rust, or take long. All are ignored, and `cargo test` does not build them.
+//!
+//! The steps of `tests/run` select them by their module paths, which follow those of `tests/it`.
+#![allow(clippy::unwrap_used)]
+
+mod api {
+    mod watch {
+        mod faults;
+    }
+}
+
+mod cluster {
+    mod counters;
+    mod expiry;
+    mod histories;
+    mod members {
+        mod change;
+        mod traffic;
+    }
+    mod replication {
+        mod jaeger;
+    }
+    mod scenarios;
+    mod twins;
+}
+
+mod deploy {
+    mod compose;
+    pub(crate) mod sites;
+    mod swarm;
+    pub(crate) mod upgrade;
+}
+
+mod faults {
+    mod attacks {
+        mod bombs;
+    }
+    mod disk_faults {
+        mod bound;
+        mod calls;
+        mod full;
+        mod reserve;
+        mod room;
+    }
+    mod overload {
+        mod flood;
+    }
+}
+
+mod operations {
+    mod browser;
+}
+
+mod redis {
+    mod capped_node;
+    mod cliffs;
+    mod cluster {
+        mod balancer;
+        mod joining;
+        mod messages_under_faults;
+    }
+    mod copy;
+    mod differential;
+    mod floods;
+    mod forwarding {
+        mod faults;
+        mod starvation;
+    }
+    mod ranks;
+    pub(crate) mod removals;
+    mod sizes;
+}
+
+mod repo {
+    pub(crate) mod readme;
+}

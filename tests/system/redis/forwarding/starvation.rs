@@ -1,0 +1,95 @@
+//! A node whose clients take all the time of its threads still has its part in the choice of the primary.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::{Child, Command};
+
+use causeway_testkit::authority::{Authority, TlsFiles};
+use causeway_testkit::cluster::Cluster;
+use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::redis::ordered::{ALL, until_named};
+use causeway_testkit::redis::{with_all, with_port};
+use causeway_testkit::{free_ports, until};
+use tempfile::TempDir;
+
+const PRIMARY: usize = 0;
+const FOLLOWER: usize = 1;
+
+/// Keeps some threads of a node from their sockets and timers, until it is dropped. They hold no lock meanwhile.
+struct Blockade(Vec<Child>);
+
+impl Blockade {
+    async fn of(node: &Process, name_prefix: &str) -> Self {
+        let mut blockade = Self(Vec::new());
+        for thread in fs::read_dir(format!("/proc/{}/task", node.id())).unwrap().flatten() {
+            let read = |file| fs::read_to_string(thread.path().join(file));
+            if read("comm").is_ok_and(|name| name.starts_with(name_prefix)) {
+                let mut strace = Command::new("strace");
+                strace.args(["-q", "-o", "/dev/null", "-e", "inject=/^epoll_p?wait:delay_enter=300s", "-p"]);
+                blockade.0.push(strace.arg(thread.file_name()).spawn().expect("this test needs strace"));
+                let is_free = || read("status").is_ok_and(|status| status.contains("TracerPid:\t0"));
+                until(async || (!is_free()).then_some(()), async || "this test needs the right to trace".into()).await;
+            }
+        }
+        assert!(!blockade.0.is_empty(), "no thread is named {name_prefix}");
+        blockade
+    }
+}
+
+impl Drop for Blockade {
+    fn drop(&mut self) {
+        for strace in &mut self.0 {
+            let _ = strace.kill();
+            let _ = strace.wait();
+        }
+    }
+}
+
+/// Returns nodes whose peers use the clients' port.
+async fn cluster(scheme: &str) -> Cluster {
+    let (directory, authority) = (TempDir::new().unwrap(), Authority::new("one"));
+    let files = TlsFiles::new(directory.path(), "node", &authority.issue(), &[&authority]);
+    let secret = directory.path().join("secret");
+    fs::write(&secret, "5f1c9a7e3b8d40627c1e9f4a6b2d8035e7a1c4f96b3d0852").unwrap();
+    let peers = Vec::from_iter((0..).zip(free_ports::<3>()));
+    let launch = |(&(id, port), redis): (&(u32, u16), u16)| {
+        let launch = Launch::by_urls(&directory.path().join(id.to_string()), id, port, &peers, scheme);
+        let launch = with_all(with_port(launch, redis), &[ALL, ("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap())]);
+        if scheme == "https" { files.of(launch, &[authority.pem()]) } else { launch }
+    };
+    let mut launches = peers.iter().zip(free_ports::<3>()).map(launch).collect::<Vec<_>>();
+    // Nodes that start together can pass the role on once more after they have agreed.
+    let followers = launches.split_off(FOLLOWER);
+    let mut cluster = Cluster::start(directory, launches, BTreeMap::new()).await;
+    until_named(&cluster.nodes[PRIMARY], |named| named == PRIMARY).await;
+    cluster.nodes.extend(followers.iter().map(Launch::start));
+    cluster.launches.extend(followers);
+    for node in &cluster.nodes {
+        until_named(node, |named| named == PRIMARY).await;
+    }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs strace"]
+async fn starved_primary_keeps_its_role() {
+    for scheme in ["http", "https"] {
+        let mut cluster = cluster(scheme).await;
+        let _blockade = Blockade::of(&cluster.nodes[PRIMARY], "serve-").await;
+        // A new process knows only what the primary answers from now on.
+        cluster.restart(FOLLOWER).await;
+        for node in &cluster.nodes {
+            assert_eq!(until_named(node, |_| true).await, PRIMARY, "{scheme}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs strace"]
+async fn starved_follower_goes_on_asking() {
+    let mut cluster = cluster("http").await;
+    // These threads send bundles and pushes.
+    let _blockade = Blockade::of(&cluster.nodes[FOLLOWER], "tokio-").await;
+    cluster.nodes[PRIMARY].crash();
+    until_named(&cluster.nodes[FOLLOWER], |named| named != PRIMARY).await;
+}
