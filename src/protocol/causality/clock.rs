@@ -1,9 +1,12 @@
 //! The hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014): wall-clock time that never goes back
 //! and follows other nodes' clocks. For people and for `resolve=newest`; it orders no ops.
 
+use minicbor::{Decode, Encode};
+
 /// Wall-clock time in milliseconds since the Unix epoch. The caller reads the clock.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WallMs(pub u64);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(transparent)]
+pub struct WallMs(#[n(0)] pub u64);
 
 impl WallMs {
     /// Later than all other times.
@@ -18,8 +21,9 @@ impl WallMs {
 pub const MAX_REMOTE_AHEAD_MS: u64 = 60_000;
 
 /// One reading: milliseconds since the Unix epoch in the upper 48 bits, a logical counter in the lower 16.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Hlc(pub u64);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Hlc(#[n(0)] pub u64);
 
 const LOGICAL_BITS: u32 = 16;
 

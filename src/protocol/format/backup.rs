@@ -3,11 +3,13 @@
 //! A backup consists of parts: a head, the keys in order, an end. Each part is a frame, preceded by its length (4
 //! bytes, little endian). The end has a hash of all bytes before it, which reveals lost, repeated or moved parts.
 
-use minicbor::bytes::ByteSlice;
+use std::borrow::Cow;
+
+use minicbor::bytes::ByteArray;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::state_transfer::{HeadDto, KeyDto, StateHead, read_head, read_keys, write_head, write_keys};
+use super::state_transfer::{KeyDto, StateHead, read_keys, write_keys};
 use super::{FormatError, dto, siblings};
 use crate::causality::{NodeId, WallMs};
 use crate::types::{Address, Siblings};
@@ -38,13 +40,18 @@ pub enum BackupPart {
 }
 
 /// Describes a backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub struct BackupHead {
+    #[n(0)]
     pub cluster: String,
     /// The node that made it.
+    #[n(1)]
     pub node: NodeId,
     /// When the node made it, by its own clock.
+    #[n(2)]
     pub taken: WallMs,
+    #[n(3)]
     pub state: StateHead,
 }
 
@@ -60,50 +67,30 @@ pub struct BackupEnd {
 #[derive(Encode, Decode)]
 enum PartDto<'a> {
     #[n(0)]
-    Head(#[b(0)] BackupHeadDto<'a>),
+    Head(#[n(0)] Cow<'a, BackupHead>),
     #[n(1)]
     Keys(#[b(0)] Vec<KeyDto<'a>>),
     #[n(2)]
-    End(#[b(0)] EndDto<'a>),
+    End(#[n(0)] EndDto),
 }
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct BackupHeadDto<'a> {
-    #[b(0)]
-    cluster: &'a str,
-    #[n(1)]
-    node: u32,
-    #[n(2)]
-    taken: u64,
-    #[b(3)]
-    state: HeadDto<'a>,
-}
-
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct EndDto<'a> {
+struct EndDto {
     #[n(0)]
     keys: u64,
-    #[b(1)]
-    hash: &'a ByteSlice,
+    #[n(1)]
+    hash: ByteArray<16>,
 }
 
 /// Decodes a part, without the length before it.
 pub fn decode_part(bytes: &[u8]) -> Result<BackupPart, FormatError> {
     match dto::open(PART, VERSION, bytes)? {
-        PartDto::Head(BackupHeadDto { cluster, node, taken, state }) => Ok(BackupPart::Head(Box::new(BackupHead {
-            cluster: cluster.to_owned(),
-            node: NodeId(node),
-            taken: WallMs(taken),
-            state: read_head(PART, state)?,
-        }))),
+        PartDto::Head(head) => Ok(BackupPart::Head(head.into_owned().into())),
         PartDto::Keys(keys) if keys.is_empty() => Err(FormatError::malformed(PART, "it has no keys")),
         PartDto::Keys(keys) => read_keys(PART, None, keys).map(BackupPart::Keys),
         PartDto::End(EndDto { keys, hash }) => {
-            let hash: [u8; 16] =
-                hash[..].try_into().map_err(|_| FormatError::malformed(PART, "its hash has the wrong length"))?;
-            Ok(BackupPart::End(BackupEnd { keys, hash: u128::from_be_bytes(hash) }))
+            Ok(BackupPart::End(BackupEnd { keys, hash: u128::from_be_bytes(*hash) }))
         }
     }
 }
@@ -121,9 +108,7 @@ pub fn encode_part(part: &BackupPart) -> Vec<u8> {
 }
 
 fn encode_head(head: &BackupHead) -> Vec<u8> {
-    let BackupHead { cluster, node, taken, state } = head;
-    let dto = BackupHeadDto { cluster, node: node.0, taken: taken.0, state: write_head(state) };
-    dto::seal(VERSION, &PartDto::Head(dto))
+    dto::seal(VERSION, &PartDto::Head(Cow::Borrowed(head)))
 }
 
 fn encode_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<u8> {
@@ -131,8 +116,7 @@ fn encode_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<u8> {
 }
 
 fn encode_end(end: &BackupEnd) -> Vec<u8> {
-    let hash = end.hash.to_be_bytes();
-    dto::seal(VERSION, &PartDto::End(EndDto { keys: end.keys, hash: hash[..].into() }))
+    dto::seal(VERSION, &PartDto::End(EndDto { keys: end.keys, hash: end.hash.to_be_bytes().into() }))
 }
 
 /// Encodes a backup, part by part.

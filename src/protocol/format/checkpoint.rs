@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
-use crate::causality::{Dot, Hlc};
+use crate::causality::{Hlc, VersionVector};
 use crate::replica::{Checkpoint, Totals};
 
 const WHAT: &str = "checkpoint";
@@ -13,11 +13,11 @@ const VERSION: u8 = 1;
 #[cbor(map)]
 struct CheckpointDto {
     #[n(0)]
-    vector: Vec<Dot>,
+    vector: VersionVector,
     #[n(1)]
     position: u64,
     #[n(2)]
-    hlc: u64,
+    hlc: Hlc,
     #[n(3)]
     keys: u64,
     #[n(4)]
@@ -27,18 +27,11 @@ struct CheckpointDto {
 }
 
 pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
-    let Totals { keys, conflicts, siblings } = checkpoint.totals;
-    let vector = dto::write_vector(&checkpoint.vector);
-    let (position, hlc) = (checkpoint.position, checkpoint.hlc.0);
+    let Checkpoint { vector, position, hlc, totals: Totals { keys, conflicts, siblings } } = checkpoint.clone();
     dto::seal(VERSION, &CheckpointDto { vector, position, hlc, keys, conflicts, siblings })
 }
 
 pub fn decode(bytes: &[u8]) -> Result<Checkpoint, FormatError> {
-    let dto: CheckpointDto = dto::open(WHAT, VERSION, bytes)?;
-    Ok(Checkpoint {
-        vector: dto::read_vector(WHAT, dto.vector)?,
-        position: dto.position,
-        hlc: Hlc(dto.hlc),
-        totals: Totals { keys: dto.keys, conflicts: dto.conflicts, siblings: dto.siblings },
-    })
+    let CheckpointDto { vector, position, hlc, keys, conflicts, siblings } = dto::open(WHAT, VERSION, bytes)?;
+    Ok(Checkpoint { vector, position, hlc, totals: Totals { keys, conflicts, siblings } })
 }

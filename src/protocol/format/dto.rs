@@ -179,27 +179,20 @@ impl<'b, C, T: Decode<'b, C>> Decode<'b, C> for List<'_, T> {
 }
 
 #[derive(Encode, Decode)]
-struct DotDto {
-    #[n(0)]
-    node: u32,
-    #[n(1)]
-    incarnation: u64,
-    #[n(2)]
-    counter: u64,
-}
+struct DotDto(#[n(0)] NodeId, #[n(1)] u64, #[n(2)] u64);
 
 impl<C> Encode<C> for Dot {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         let Dot { origin: Origin { node, incarnation }, counter } = *self;
-        DotDto { node: node.0, incarnation: incarnation.0, counter }.encode(to, context)
+        DotDto(node, incarnation.0, counter).encode(to, context)
     }
 }
 
 /// Accepts any counter; [`check_dot`] checks it.
 impl<'b, C> Decode<'b, C> for Dot {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let DotDto { node, incarnation, counter } = from.decode_with(context)?;
-        Ok(Origin::new(NodeId(node), Incarnation(incarnation)).dot(counter))
+        let DotDto(node, incarnation, counter) = from.decode_with(context)?;
+        Ok(Origin::new(node, Incarnation(incarnation)).dot(counter))
     }
 }
 
@@ -243,7 +236,7 @@ impl<C> Encode<C> for VersionVector {
 
 impl<'b, C> Decode<'b, C> for VersionVector {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        read_vector("message", from.decode_with(context)?).map_err(decode::Error::message)
+        read_vector("a field", from.decode_with(context)?).map_err(decode::Error::message)
     }
 }
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use super::FormatError;
 
-pub const CHECKSUM_BYTES: usize = 4;
+pub(crate) const CHECKSUM_BYTES: usize = 4;
 
 /// The initial capacity: most frames fit, so their buffer never grows.
 const USUAL_BYTES: usize = 256;

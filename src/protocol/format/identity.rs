@@ -12,76 +12,37 @@ const WHAT: &str = "identity";
 const VERSION: u8 = 1;
 
 /// The content of the identity file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub struct StoredIdentity {
     /// The format version of the other files in the directory.
+    #[n(0)]
     pub format: u32,
+    #[n(1)]
     pub cluster: String,
+    #[n(2)]
     pub node: NodeId,
     /// Random bits that identify the op log.
+    #[n(3)]
     pub log: u64,
     /// Whether the directory began empty, under a release that speaks version 3 of the protocol.
+    #[cbor(n(4), skip_if = "std::ops::Not::not")]
     pub began_empty: bool,
     /// For the address of each configured peer, the newest version of the protocol that the peer last spoke.
+    #[cbor(n(5), skip_if = "BTreeMap::is_empty")]
     pub peer_versions: BTreeMap<String, u32>,
     /// Whether the directory never held a value that needs protocol 3, although its format allows them.
+    #[cbor(n(6), skip_if = "std::ops::Not::not")]
     pub is_plain: bool,
     /// Whether the node has never caught up with a peer. Releases before 0.5.0 drop this field.
+    #[cbor(n(7), skip_if = "std::ops::Not::not")]
     pub is_new: bool,
 }
 
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct IdentityDto<'a> {
-    #[n(0)]
-    format: u32,
-    #[b(1)]
-    cluster: &'a str,
-    #[n(2)]
-    node: u32,
-    #[n(3)]
-    log: u64,
-    #[n(4)]
-    began_empty: Option<bool>,
-    #[n(5)]
-    peer_versions: Option<BTreeMap<String, u32>>,
-    #[n(6)]
-    is_plain: Option<bool>,
-    #[n(7)]
-    is_new: Option<bool>,
-}
-
 pub fn encode(identity: &StoredIdentity) -> Vec<u8> {
-    let StoredIdentity { format, cluster, node, log, began_empty, peer_versions, is_plain, is_new } = identity;
-    let [began_empty, is_plain, is_new] = [began_empty, is_plain, is_new].map(|is_set| is_set.then_some(true));
-    let peer_versions = (!peer_versions.is_empty()).then(|| peer_versions.clone());
-    dto::seal(
-        VERSION,
-        &IdentityDto {
-            format: *format,
-            cluster,
-            node: node.0,
-            log: *log,
-            began_empty,
-            peer_versions,
-            is_plain,
-            is_new,
-        },
-    )
+    dto::seal(VERSION, identity)
 }
 
 pub fn decode(bytes: &[u8]) -> Result<StoredIdentity, FormatError> {
-    let IdentityDto { format, cluster, node, log, began_empty, peer_versions, is_plain, is_new } =
-        dto::open(WHAT, VERSION, bytes)?;
-    let (began_empty, peer_versions) = (began_empty.unwrap_or_default(), peer_versions.unwrap_or_default());
-    Ok(StoredIdentity {
-        format,
-        cluster: cluster.to_owned(),
-        node: NodeId(node),
-        log,
-        began_empty,
-        peer_versions,
-        is_plain: is_plain.unwrap_or_default(),
-        is_new: is_new.unwrap_or_default(),
-    })
+    dto::open(WHAT, VERSION, bytes)
 }

@@ -26,7 +26,7 @@ pub(super) struct PushDto<'a> {
     #[b(0)]
     cluster: &'a str,
     #[n(1)]
-    to: Option<u32>,
+    to: Option<NodeId>,
     #[n(2)]
     sender: StatementDto,
     #[b(3)]
@@ -35,19 +35,15 @@ pub(super) struct PushDto<'a> {
     echo: Option<EchoDto>,
 }
 
+/// Boot and number.
 #[derive(Encode, Decode)]
-struct EchoDto {
-    #[n(0)]
-    boot: u64,
-    #[n(1)]
-    number: u64,
-}
+struct EchoDto(#[n(0)] u64, #[n(1)] u64);
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct StatementDto {
     #[n(0)]
-    node: u32,
+    node: NodeId,
     #[n(1)]
     boot: u64,
     #[n(2)]
@@ -57,23 +53,17 @@ struct StatementDto {
     /// Missing in messages of protocol version 1.
     #[n(8)]
     protocol: Option<ProtocolDto>,
-    /// Present only if true; older nodes skip it.
-    #[n(9)]
-    wants_state: Option<bool>,
+    #[cbor(n(9), skip_if = "std::ops::Not::not")]
+    wants_state: bool,
     #[n(10)]
-    clock: Option<u64>,
-    /// Present only if true; older nodes skip it.
-    #[n(11)]
-    is_full: Option<bool>,
+    clock: Option<WallMs>,
+    #[cbor(n(11), skip_if = "std::ops::Not::not")]
+    is_full: bool,
 }
 
+/// The oldest and the newest version.
 #[derive(Encode, Decode)]
-struct ProtocolDto {
-    #[n(0)]
-    oldest: u32,
-    #[n(1)]
-    newest: u32,
-}
+struct ProtocolDto(#[n(0)] u32, #[n(1)] u32);
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
@@ -93,7 +83,7 @@ pub(super) struct PushAnswerDto<'a> {
 #[derive(Encode, Decode)]
 enum RejectionDto<'a> {
     #[n(0)]
-    Misdirected(#[n(0)] u32),
+    Misdirected(#[n(0)] NodeId),
     #[n(1)]
     WrongCluster(#[b(0)] &'a str),
     #[n(2)]
@@ -103,7 +93,7 @@ enum RejectionDto<'a> {
     #[n(4)]
     Unreadable(#[b(0)] &'a str),
     #[n(5)]
-    Removed(#[n(0)] u32),
+    Removed(#[n(0)] NodeId),
 }
 
 /// Encodes a push that carries `ops`, as stored in the log (see [`op::encode`]). Ignores `push.ops`.
@@ -131,35 +121,35 @@ pub fn decode_answer(bytes: &[u8]) -> Result<PushAnswer, FormatError> {
 
 pub fn encode_rejection(rejection: &Rejection) -> Vec<u8> {
     let dto = match rejection {
-        Rejection::Misdirected { actual } => RejectionDto::Misdirected(actual.0),
+        Rejection::Misdirected { actual } => RejectionDto::Misdirected(*actual),
         Rejection::WrongCluster { actual } => RejectionDto::WrongCluster(actual),
         Rejection::ReadOnly => RejectionDto::ReadOnly,
         Rejection::Malformed { dot, problem } => RejectionDto::Malformed(*dot, problem),
         Rejection::Unreadable(why) => RejectionDto::Unreadable(why),
-        Rejection::Removed { by } => RejectionDto::Removed(by.0),
+        Rejection::Removed { by } => RejectionDto::Removed(*by),
     };
     dto::seal(VERSION, &dto)
 }
 
 pub fn decode_rejection(bytes: &[u8]) -> Result<Rejection, FormatError> {
     Ok(match dto::open(REJECTION, VERSION, bytes)? {
-        RejectionDto::Misdirected(actual) => Rejection::Misdirected { actual: NodeId(actual) },
+        RejectionDto::Misdirected(actual) => Rejection::Misdirected { actual },
         RejectionDto::WrongCluster(actual) => Rejection::WrongCluster { actual: actual.into() },
         RejectionDto::ReadOnly => Rejection::ReadOnly,
         // An invalid dot can be the reason for the rejection, so the counter is not checked.
         RejectionDto::Malformed(dot, problem) => Rejection::Malformed { dot, problem: problem.to_owned().into() },
         RejectionDto::Unreadable(why) => Rejection::Unreadable(why.to_owned()),
-        RejectionDto::Removed(by) => Rejection::Removed { by: NodeId(by) },
+        RejectionDto::Removed(by) => Rejection::Removed { by },
     })
 }
 
 pub(super) fn write_push<'a>(push: &'a Push, ops: &'a [impl AsRef<[u8]>]) -> PushDto<'a> {
     PushDto {
         cluster: &push.cluster,
-        to: push.to.map(|node| node.0),
+        to: push.to,
         sender: write_statement(&push.sender),
         ops: ops.iter().map(|op| op.as_ref().into()).collect(),
-        echo: push.echo.map(|Echo { boot, number }| EchoDto { boot, number }),
+        echo: push.echo.map(|Echo { boot, number }| EchoDto(boot, number)),
     }
 }
 
@@ -167,10 +157,10 @@ pub(super) fn read_push(what: &'static str, dto: PushDto<'_>) -> Result<Push, Fo
     let ops = dto.ops.into_iter().map(|bytes| op::decode(bytes).map(Arc::new));
     Ok(Push {
         cluster: dto.cluster.into(),
-        to: dto.to.map(NodeId),
+        to: dto.to,
         sender: read_statement(what, dto.sender)?,
         ops: ops.collect::<Result<_, _>>()?,
-        echo: dto.echo.map(|EchoDto { boot, number }| Echo { boot, number }),
+        echo: dto.echo.map(|EchoDto(boot, number)| Echo { boot, number }),
     })
 }
 
@@ -195,26 +185,14 @@ pub(super) fn read_answer(what: &'static str, dto: PushAnswerDto<'_>) -> Result<
 }
 
 fn write_statement(statement: &Statement) -> StatementDto {
-    let Statement { node, boot, number, vector, protocol, wants_state, is_full, clock } = statement;
-    let Protocol { oldest, newest } = *protocol;
-    let protocol = Some(ProtocolDto { oldest, newest });
-    StatementDto {
-        node: node.0,
-        boot: *boot,
-        number: *number,
-        vector: dto::write_vector(vector),
-        protocol,
-        wants_state: wants_state.then_some(true),
-        is_full: is_full.then_some(true),
-        clock: clock.map(|wall| wall.0),
-    }
+    let Statement { node, boot, number, ref vector, protocol, wants_state, is_full, clock } = *statement;
+    let protocol = Some(ProtocolDto(protocol.oldest, protocol.newest));
+    StatementDto { node, boot, number, vector: dto::write_vector(vector), protocol, wants_state, is_full, clock }
 }
 
 fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, FormatError> {
     let StatementDto { node, boot, number, vector, protocol, wants_state, is_full, clock } = dto;
-    let node = NodeId(node);
-    let said = |ProtocolDto { oldest, newest }| Protocol { oldest, newest };
-    let protocol = protocol.map_or(Protocol::UNVERSIONED, said);
+    let protocol = protocol.map_or(Protocol::UNVERSIONED, |ProtocolDto(oldest, newest)| Protocol { oldest, newest });
     if protocol.oldest > protocol.newest {
         return Err(FormatError::malformed(what, "its oldest version of the protocol is newer than its newest"));
     }
@@ -222,14 +200,5 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         return Err(FormatError::Protocol { node, found: protocol });
     }
     let vector = dto::read_vector(what, vector)?;
-    Ok(Statement {
-        node,
-        boot,
-        number,
-        vector,
-        protocol,
-        wants_state: wants_state.unwrap_or(false),
-        is_full: is_full.unwrap_or(false),
-        clock: clock.map(WallMs),
-    })
+    Ok(Statement { node, boot, number, vector, protocol, wants_state, is_full, clock })
 }

@@ -16,6 +16,7 @@ pub mod context;
 mod dto;
 mod error;
 pub mod file_usage;
+mod fingerprint;
 pub mod forwarding;
 pub mod frame;
 pub mod identity;

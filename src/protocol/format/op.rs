@@ -13,7 +13,7 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
 use crate::types::{
-    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, KeyCause, Message, Meta, MinProtocol, Name, Value,
+    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Form, KeyCause, Message, Meta, MinProtocol, Name, Value,
 };
 
 const WHAT: &str = "op";
@@ -44,7 +44,7 @@ struct OpDto<'a> {
     #[cbor(skip_if = "List::is_empty")]
     deps: List<'a, Dot>,
     #[n(3)]
-    hlc: u64,
+    hlc: Hlc,
     #[b(4)]
     entries: List<'a, Entry>,
     #[n(5)]
@@ -54,7 +54,7 @@ struct OpDto<'a> {
     #[n(7)]
     request: Option<(Wide, Vec<Wide>)>,
     #[b(8)]
-    publication: Option<(Option<u64>, List<'a, Message>)>,
+    publication: Option<(Option<WallMs>, List<'a, Message>)>,
     #[n(9)]
     #[cbor(skip_if = "std::ops::Not::not")]
     is_ordered: bool,
@@ -99,17 +99,15 @@ impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause } = self;
         let (key, replaces) = (&**key, List::Borrowed(replaces));
+        let expiry = expiry.is_set().then_some(expiry);
         if let Some(cause) = cause {
-            let expiry = expiry.is_set().then_some(expiry);
             (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, *cause as u8)
                 .encode(to, context)
         } else if !removals.is_empty() {
-            let expiry = expiry.is_set().then_some(expiry);
             (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals).encode(to, context)
         } else if meta.is_some() || !elements.is_empty() {
-            let expiry = expiry.is_set().then_some(expiry);
             (key, value, replaces, expiry, touches, meta.as_deref(), elements).encode(to, context)
-        } else if expiry.is_set() {
+        } else if expiry.is_some() {
             (key, value, replaces, expiry, touches).encode(to, context)
         } else {
             (key, value, replaces).encode(to, context)
@@ -183,17 +181,14 @@ impl<'a> From<&'a Op> for OpDto<'a> {
             dot: op.dot,
             parents: List::Borrowed(&op.parents),
             deps: List::Borrowed(&op.deps),
-            hlc: op.hlc.0,
+            hlc: op.hlc,
             entries: List::Borrowed(&op.entries),
             trace: op.trace,
             idempotency_key: op.idempotency_key.as_deref(),
             request: op.request.as_deref().map(|RequestRecord { hash, sums }| {
                 (hash.to_be_bytes().into(), sums.iter().map(|sum| sum.to_be_bytes().into()).collect())
             }),
-            publication: op
-                .publication
-                .as_deref()
-                .map(|Publication { at, messages }| (at.map(|at| at.0), List::Borrowed(messages))),
+            publication: op.publication.as_deref().map(|Publication { at, messages }| (*at, List::Borrowed(messages))),
             is_ordered: op.is_ordered,
         }
     }
@@ -205,7 +200,7 @@ impl From<OpDto<'_>> for Op {
             dot: dto.dot,
             parents: dto.parents.into_vec(),
             deps: dto.deps.into_vec(),
-            hlc: Hlc(dto.hlc),
+            hlc: dto.hlc,
             entries: dto.entries.into_vec(),
             trace: dto.trace,
             idempotency_key: dto.idempotency_key.map(Into::into),
@@ -215,7 +210,7 @@ impl From<OpDto<'_>> for Op {
             }),
             publication: dto
                 .publication
-                .map(|(at, messages)| Box::new(Publication { at: at.map(WallMs), messages: messages.into_vec() })),
+                .map(|(at, messages)| Box::new(Publication { at, messages: messages.into_vec() })),
             is_ordered: dto.is_ordered,
         }
     }
@@ -328,7 +323,7 @@ fn problem(op: &Op) -> Option<&'static str> {
         return Some("it has messages and an idempotency key");
     }
     let adds = || op.entries.iter().filter(|entry| entry.is_add()).count();
-    let expected_sums = (op.idempotency_key.is_some() && op.min_protocol() > MinProtocol::V1).then(adds);
+    let expected_sums = (op.idempotency_key.is_some() && op.min_protocol().has(Form::RequestRecord)).then(adds);
     if op.request.as_ref().map(|request| request.sums.len()) != expected_sums {
         return Some("its record of the request does not match its entries");
     }

@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 
 use super::dto::List;
 use super::value::collection_type;
-use super::{FormatError, dto, frame};
+use super::{FormatError, dto};
 use crate::causality::{Dot, MAX_SEEN_DOTS, SeenOps};
 use crate::types::{BulkRemoval, Name};
 
@@ -47,7 +47,7 @@ pub(super) fn problem(BulkRemoval { kind, seen, spared, is_total }: &BulkRemoval
         return Some("it removes what it writes");
     }
     let spared = spared.as_ref()?;
-    let is_position = |name: &Name| name.kind() == *kind && !name.is_legacy();
+    let is_position = |name: &Name| name.element_type() == Some(*kind);
     let is_valid = kind.has_positions() && is_position(spared.start()) && is_position(spared.end());
     (!is_valid || spared.is_empty() || *is_total).then_some("a trim has an invalid range")
 }
@@ -72,7 +72,7 @@ impl Sweep {
 
     /// Decodes a sweep; it has at least one range.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (removal, ranges): SweepDto<'_> = dto::read(WHAT, frame::open(WHAT, VERSION, bytes)?)?;
+        let (removal, ranges): SweepDto<'_> = dto::open(WHAT, VERSION, bytes)?;
         if ranges.is_empty() {
             return Err(FormatError::malformed(WHAT, "it has no range"));
         }

@@ -110,16 +110,16 @@ impl<C> Encode<C> for RecordGroup {
             RecordClass::Legacy(time) => (2, time),
             RecordClass::Note(time) => (3, time),
         };
-        (self.kind as u8, class, time.0, self.count).encode(to, context)
+        (self.kind as u8, class, time, self.count).encode(to, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for RecordGroup {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let (kind, class, time, count): (u8, u8, u64, u64) = from.decode_with(context)?;
+        let (kind, class, time, count): (u8, u8, WallMs, u64) = from.decode_with(context)?;
         let classes = [RecordClass::Live, RecordClass::Dead, RecordClass::Legacy, RecordClass::Note];
         let class = classes.get(usize::from(class)).ok_or_else(|| decode::Error::unknown_variant(class.into()))?;
-        Ok(Self { kind: collection_type(kind)?, class: class(WallMs(time)), count })
+        Ok(Self { kind: collection_type(kind)?, class: class(time), count })
     }
 }
 
@@ -128,7 +128,7 @@ struct SiblingDto<'a> {
     #[n(0)]
     dot: Dot,
     #[n(1)]
-    hlc: u64,
+    hlc: Hlc,
     #[n(2)]
     arrival: u64,
     #[n(3)]
@@ -144,7 +144,7 @@ impl<C> Encode<C> for Sibling {
         let value = self.value.is_loaded().then_some(Cow::Borrowed(&self.value));
         let expiry = self.expiry.is_set().then_some(self.expiry);
         let meta = self.meta.as_deref().map(Cow::Borrowed);
-        SiblingDto { dot: self.dot, hlc: self.hlc.0, arrival: self.arrival, value, expiry, meta }.encode(to, context)
+        SiblingDto { dot: self.dot, hlc: self.hlc, arrival: self.arrival, value, expiry, meta }.encode(to, context)
     }
 }
 
@@ -153,7 +153,7 @@ impl<'b, C> Decode<'b, C> for Sibling {
         let SiblingDto { dot, hlc, arrival, value, expiry, meta } = from.decode_with(context)?;
         let value = value.map_or(Value::NotLoaded, Cow::into_owned);
         let meta = meta.map(|meta| meta.into_owned().into());
-        Ok(Self { dot, hlc: Hlc(hlc), arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET), meta })
+        Ok(Self { dot, hlc, arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET), meta })
     }
 }
 

@@ -1,13 +1,14 @@
 //! The messages of a state transfer: a chunk of the state, and the answer to it.
 
+use std::borrow::Cow;
+
 use minicbor::bytes::ByteSlice;
 use minicbor::{Decode, Encode};
 
-use super::dto::List;
 use super::message::{PushAnswerDto, PushDto};
 use super::op::MAX_KEY_BYTES;
-use super::{FormatError, ancestry, dto, message, siblings};
-use crate::causality::{Ancestry, Dot, Incarnation, NodeId, Origin, VersionVector};
+use super::{FormatError, dto, message, siblings};
+use crate::causality::{Ancestry, NodeId, VersionVector};
 use crate::replica::{Push, PushAnswer};
 use crate::types::{Address, Name, Siblings};
 
@@ -32,13 +33,17 @@ pub struct TransferChunk {
 }
 
 /// Describes a node's whole state.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub struct StateHead {
     /// All ops that the state includes.
+    #[n(0)]
     pub vector: VersionVector,
     /// The incarnations that its node knows.
+    #[n(1)]
     pub ancestry: Ancestry,
     /// The approximate number of keys.
+    #[n(2)]
     pub keys: u64,
 }
 
@@ -73,35 +78,14 @@ struct ChunkDto<'a> {
     transfer: u64,
     #[b(2)]
     after: Option<&'a str>,
-    #[b(3)]
-    head: Option<HeadDto<'a>>,
+    #[n(3)]
+    head: Option<Cow<'a, StateHead>>,
     #[b(4)]
     keys: Vec<KeyDto<'a>>,
     #[n(5)]
     is_last: bool,
     #[n(6)]
     after_element: Option<Name>,
-}
-
-#[derive(Encode, Decode)]
-#[cbor(map)]
-pub(super) struct HeadDto<'a> {
-    #[n(0)]
-    vector: Vec<Dot>,
-    #[b(1)]
-    ancestry: Vec<ParentsDto<'a>>,
-    #[n(2)]
-    keys: u64,
-}
-
-#[derive(Encode, Decode)]
-struct ParentsDto<'a> {
-    #[n(0)]
-    node: u32,
-    #[n(1)]
-    incarnation: u64,
-    #[b(2)]
-    parents: List<'a, Dot>,
 }
 
 #[derive(Encode, Decode)]
@@ -126,7 +110,7 @@ struct ChunkAnswerDto<'a> {
 #[derive(Encode, Decode)]
 enum ChunkOutcomeDto<'a> {
     #[n(0)]
-    Busy(#[n(0)] u32),
+    Busy(#[n(0)] NodeId),
     #[n(1)]
     UpTo(#[b(0)] Option<&'a str>, #[n(1)] Option<Name>),
     #[n(2)]
@@ -148,7 +132,7 @@ pub fn encode_chunk(
         transfer,
         after: after.map(|after| &*after.key),
         after_element: after.and_then(|after| after.element.clone()),
-        head: head.map(write_head),
+        head: head.map(Cow::Borrowed),
         keys: write_keys(keys),
         is_last,
     };
@@ -172,14 +156,8 @@ pub fn decode_chunk(bytes: &[u8]) -> Result<TransferChunk, FormatError> {
     if keys.is_empty() && !is_last {
         return malformed("it has no keys, and is not the last");
     }
-    Ok(TransferChunk {
-        push,
-        transfer,
-        head: head.map(|head| read_head(CHUNK, head)).transpose()?,
-        keys: read_keys(CHUNK, after.as_ref(), keys)?,
-        after,
-        is_last,
-    })
+    let keys = read_keys(CHUNK, after.as_ref(), keys)?;
+    Ok(TransferChunk { push, transfer, head: head.map(Cow::into_owned), keys, after, is_last })
 }
 
 fn address(key: Option<&str>, element: Option<Name>) -> Option<Address> {
@@ -188,7 +166,7 @@ fn address(key: Option<&str>, element: Option<Name>) -> Option<Address> {
 
 pub fn encode_answer(answer: &ChunkAnswer) -> Vec<u8> {
     let outcome = match &answer.outcome {
-        ChunkOutcome::Busy { with } => ChunkOutcomeDto::Busy(with.0),
+        ChunkOutcome::Busy { with } => ChunkOutcomeDto::Busy(*with),
         ChunkOutcome::UpTo(last) => {
             ChunkOutcomeDto::UpTo(last.as_ref().map(|it| &*it.key), last.as_ref().and_then(|it| it.element.clone()))
         }
@@ -200,7 +178,7 @@ pub fn encode_answer(answer: &ChunkAnswer) -> Vec<u8> {
 pub fn decode_answer(bytes: &[u8]) -> Result<ChunkAnswer, FormatError> {
     let ChunkAnswerDto { answer, outcome } = dto::open(ANSWER, VERSION, bytes)?;
     let outcome = match outcome {
-        ChunkOutcomeDto::Busy(with) => ChunkOutcome::Busy { with: NodeId(with) },
+        ChunkOutcomeDto::Busy(with) => ChunkOutcome::Busy { with },
         ChunkOutcomeDto::UpTo(key, element) => ChunkOutcome::UpTo(address(key, element)),
         ChunkOutcomeDto::All => ChunkOutcome::All,
     };
@@ -231,35 +209,4 @@ pub(super) fn read_keys(
     let read =
         |KeyDto { key, siblings, element }| Ok((Address { key: key.into(), element }, siblings::decode(siblings)?));
     keys.into_iter().map(read).collect()
-}
-
-fn write_parents<'a>((origin, parents): (Origin, &'a [Dot])) -> ParentsDto<'a> {
-    ParentsDto { node: origin.node.0, incarnation: origin.incarnation.0, parents: List::Borrowed(parents) }
-}
-
-pub(super) fn write_head(head: &StateHead) -> HeadDto<'_> {
-    HeadDto {
-        vector: dto::write_vector(&head.vector),
-        ancestry: head.ancestry.iter().map(write_parents).collect(),
-        keys: head.keys,
-    }
-}
-
-pub(super) fn read_head(what: &'static str, dto: HeadDto<'_>) -> Result<StateHead, FormatError> {
-    let HeadDto { vector, ancestry: known, keys } = dto;
-    let mut ancestry = Ancestry::new();
-    let mut last = None;
-    for ParentsDto { node, incarnation, parents } in known {
-        let origin = Origin::new(NodeId(node), Incarnation(incarnation));
-        let parents = dto::check_dots(what, parents.into_vec())?;
-        if let Some(problem) = ancestry::problem(origin, &parents) {
-            return Err(FormatError::malformed(what, problem));
-        }
-        if parents.is_empty() || last >= Some(origin) {
-            return Err(FormatError::malformed(what, "its ancestry is not in order, or has an entry without parents"));
-        }
-        last = Some(origin);
-        ancestry.insert(origin, &parents);
-    }
-    Ok(StateHead { vector: dto::read_vector(what, vector)?, ancestry, keys })
 }

@@ -178,12 +178,12 @@ impl<'b, C> Decode<'b, C> for Name {
 #[derive(Encode, Decode)]
 struct MetaDto<'a> {
     #[n(0)]
-    since: u64,
+    since: WallMs,
     #[n(1)]
-    written: u64,
+    written: WallMs,
     /// Part, run, total, time.
     #[n(2)]
-    resets: Option<Vec<(Dot, u64, Number, u64)>>,
+    resets: Option<Vec<(Dot, u64, Number, WallMs)>>,
     #[b(3)]
     name: Option<&'a ByteSlice>,
     #[n(4)]
@@ -198,10 +198,10 @@ struct MetaDto<'a> {
 
 impl<C> Encode<C> for Meta {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let resets = self.resets.iter().map(|it| (it.part, it.run, it.total, it.at.0));
+        let resets = self.resets.iter().map(|it| (it.part, it.run, it.total, it.at));
         let dto = MetaDto {
-            since: self.since.0,
-            written: self.written.0,
+            since: self.since,
+            written: self.written,
             resets: (!self.resets.is_empty()).then(|| resets.collect()),
             name: self.name.as_deref().map(Into::into),
             is_apart: self.is_apart.then_some(true),
@@ -217,10 +217,10 @@ impl<'b, C> Decode<'b, C> for Meta {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let MetaDto { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog } =
             from.decode_with(context)?;
-        let reset = |(part, run, total, at): (Dot, u64, Number, u64)| Reset { part, run, total, at: WallMs(at) };
+        let reset = |(part, run, total, at)| Reset { part, run, total, at };
         Ok(Self {
-            since: WallMs(since),
-            written: WallMs(written),
+            since,
+            written,
             resets: resets.unwrap_or_default().into_iter().map(reset).collect(),
             name: name.map(|name| Arc::from(&name[..])),
             is_apart: is_apart.unwrap_or(false),
@@ -256,14 +256,14 @@ fn decode_map(bytes: &[u8]) -> Result<Map, decode::Error> {
 
 impl<C> Encode<C> for Expiry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        (self.stamp.0, self.at.0, self.ttl_ms).encode(to, context)
+        (self.stamp, self.at, self.ttl_ms).encode(to, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for Expiry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let (stamp, at, ttl_ms) = from.decode_with(context)?;
-        let expiry = Self { stamp: Hlc(stamp), at: WallMs(at), ttl_ms };
+        let expiry = Self { stamp, at, ttl_ms };
         if expiry.is_set() { Ok(expiry) } else { Err(decode::Error::message("an expiry has no stamp")) }
     }
 }

@@ -14,17 +14,25 @@
 //! | [`mod@write`] | turns a change into an entry |
 //! | [`transaction`] | runs commands on drafts, and turns these into changes |
 //!
-//! The first three have a module `legacy`, with the forms of earlier releases. No other module looks into these forms.
+//! Earlier releases are known in two places.
+//!
+//! - The first three layers have a module `legacy`, with the forms that these releases wrote. Other code carries such a form, but
+//!   never looks into it: a rule that the form affects calls `legacy`. Only [`Value`] has a match arm for them.
+//! - `versions` says which version of the protocol something needs. Any layer may ask it whether a form may be written.
+//!
 //! `docs/internals/records.md` shows worked records.
 
 mod record;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod versions;
 mod view;
 mod write;
 
 pub use record::*;
 pub use transaction::*;
+pub(crate) use versions::Form;
+pub use versions::MinProtocol;
 pub use view::*;
 pub use write::*;

@@ -83,9 +83,9 @@ impl Name {
         CollectionType::of_number(tag / 2).expect("a name has a valid type")
     }
 
-    /// Whether this is the address of a [legacy record](super::legacy), which is no element.
-    pub fn is_legacy(&self) -> bool {
-        self.0[0] % 2 == 1
+    /// Like [`kind`](Self::kind), but `None` for a [legacy record](super::legacy), which is no element.
+    pub fn element_type(&self) -> Option<CollectionType> {
+        self.0[0].is_multiple_of(2).then(|| self.kind())
     }
 
     /// Whether this is the address of a [note](super::stream) of a stream. Clients don't see a note as an element.
@@ -125,7 +125,7 @@ impl NameRange {
         Self { start, end, is_reverse: false, has_tombstones: false, life: None }
     }
 
-    pub fn inclusive(first: Name, last: Name) -> Self {
+    pub(crate) fn inclusive(first: Name, last: Name) -> Self {
         Self::new(Bound::Included(first), Bound::Included(last))
     }
 

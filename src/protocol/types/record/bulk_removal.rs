@@ -31,7 +31,7 @@ pub struct RemovalMask {
 
 impl RemovalMask {
     /// Returns the ranges from which the removal takes values, that of the score index included.
-    pub fn ranges(&self) -> Vec<NameRange> {
+    pub(crate) fn ranges(&self) -> Vec<NameRange> {
         let kind = self.removal.kind;
         match self.removal.spared.clone().map(RangeInclusive::into_inner) {
             Some((first, last)) => {
@@ -49,7 +49,7 @@ impl RemovalMask {
     /// Returns what the removal leaves of a record.
     pub fn apply(&self, name: &Name, record: Siblings) -> Siblings {
         let is_spared = self.removal.spared.as_ref().is_some_and(|spared| spared.contains(name));
-        if name.kind() != self.removal.kind || name.is_legacy() || is_spared {
+        if name.element_type() != Some(self.removal.kind) || is_spared {
             return record;
         }
         let stays = |sibling: &&Sibling| sibling.value.is_tombstone() || !self.has_seen(sibling);

@@ -1,4 +1,4 @@
-//! The list of data types, and the versions of the protocol that carry them.
+//! The list of data types.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataType {
@@ -37,13 +37,8 @@ impl CollectionType {
     }
 
     /// Whether the node names the elements, and these names have the order that clients see.
-    pub fn has_positions(self) -> bool {
+    pub(crate) fn has_positions(self) -> bool {
         matches!(self, Self::List | Self::Stream)
-    }
-
-    /// Returns the oldest protocol that has records for the elements.
-    pub(crate) fn min_protocol(self) -> MinProtocol {
-        if self == Self::Stream { MinProtocol::V5 } else { MinProtocol::V4 }
     }
 
     /// Whether clients can increment the elements. Only such elements have parts, resets and tombstones.
@@ -54,19 +49,4 @@ impl CollectionType {
     pub fn of_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
-}
-
-/// The oldest version of the protocol that can carry a value, an op or a key. Formats follow it, so that older releases
-/// can read all that needs no newer one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum MinProtocol {
-    /// Text that never expires.
-    #[default]
-    V1 = 1,
-    /// Other bytes, expiries, and the [old forms](super::legacy) of counters and hashes.
-    V3 = 3,
-    /// Counters with resets, and collections.
-    V4 = 4,
-    /// Streams; HyperLogLogs; bulk removals; parts of float increments, and their resets.
-    V5 = 5,
 }

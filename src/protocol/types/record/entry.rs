@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::address::{End, Key, Name};
-use super::data_type::{CollectionType, MinProtocol};
+use super::data_type::CollectionType;
 use super::expiry::Expiry;
 use super::key_cause::KeyCause;
 use super::meta::Meta;
@@ -74,20 +74,14 @@ pub enum Cause {
 
 impl ElementEntry {
     /// Whether the entry writes no value.
-    pub fn is_removal(&self) -> bool {
-        self.name.is_legacy() || self.value.as_ref().is_none_or(Value::is_tombstone)
+    pub(crate) fn is_removal(&self) -> bool {
+        self.name.element_type().is_none() || self.value.as_ref().is_none_or(Value::is_tombstone)
     }
 
     /// Returns the bytes of the entry's name and value, for limits of memory.
     fn size(&self) -> usize {
         let long_name = self.meta.as_ref().and_then(|meta| meta.name.as_deref()).unwrap_or_default();
         size_of_val(self) + self.name.as_bytes().len() + long_name.len() + self.value.as_ref().map_or(0, Value::size)
-    }
-
-    fn min_protocol(&self) -> MinProtocol {
-        let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
-        let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
-        of_value.max(of_meta).max(self.name.kind().min_protocol())
     }
 
     /// Returns at least the length of the entry's encoding.
@@ -159,16 +153,6 @@ impl Entry {
     /// Whether the entry may change the sum of a counter.
     pub(crate) fn may_change_sum(&self) -> bool {
         self.is_add() || self.is_delete() || (!self.is_touch() && !self.replaces.is_empty())
-    }
-
-    pub fn min_protocol(&self) -> MinProtocol {
-        if !self.removals.is_empty() || self.cause.is_some() {
-            return MinProtocol::V5;
-        }
-        let of_value = self.value.as_ref().map_or(MinProtocol::V1, Value::min_protocol);
-        let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
-        let of_key = of_value.max(of_meta).max(self.expiry.min_protocol());
-        self.elements.iter().map(ElementEntry::min_protocol).fold(of_key, MinProtocol::max)
     }
 
     /// Returns about the memory that the entry takes. For a short key and value, that is many times its [size](Self::size).

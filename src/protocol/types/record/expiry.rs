@@ -1,6 +1,5 @@
 //! Expiry: when a value is hidden, and when it may be removed. All times are cluster time.
 
-use super::data_type::MinProtocol;
 use crate::causality::{Hlc, NodeId, WallMs};
 
 /// The longest time to live that the HTTP API takes: ten years, with their leap days.
@@ -74,10 +73,6 @@ impl Expiry {
 
     pub fn is_set(self) -> bool {
         self.stamp != Self::UNSET.stamp
-    }
-
-    pub(crate) fn min_protocol(self) -> MinProtocol {
-        if self.is_set() { MinProtocol::V3 } else { MinProtocol::V1 }
     }
 
     pub(crate) fn last_to_end(self, other: Self) -> Self {

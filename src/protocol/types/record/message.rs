@@ -12,7 +12,7 @@ pub struct Message {
 
 impl Message {
     /// Returns about how many bytes the message takes, for limits of memory. Even an empty message takes some.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         size_of_val(self) + self.channel.len() + self.payload.len()
     }
 }

@@ -1,8 +1,7 @@
-//! What a sibling of protocol 4 says besides its value.
+//! What a sibling says besides its value.
 
 use std::sync::Arc;
 
-use super::data_type::MinProtocol;
 use super::part::Reset;
 use crate::causality::{Hlc, WallMs};
 
@@ -21,7 +20,7 @@ pub struct Meta {
     /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
     pub over: Hlc,
     /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that were
-    /// added before protocol 5 have 0.
+    /// added while a peer could not read such numbers have 0.
     pub ordinal: u64,
     /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
     pub is_hyperloglog: bool,
@@ -44,27 +43,7 @@ impl Meta {
         (self != NO_META).then(|| self.into())
     }
 
-    pub(super) fn min_protocol(&self) -> MinProtocol {
-        let of_fields = if self.ordinal > 0 || self.is_hyperloglog { MinProtocol::V5 } else { MinProtocol::V4 };
-        self.resets.iter().map(|reset| reset.total.min_protocol()).fold(of_fields, MinProtocol::max)
-    }
-
     pub(crate) fn memory_bytes(&self) -> usize {
         size_of::<Self>() + size_of_val(&self.resets[..]) + self.name.as_ref().map_or(0, |name| name.len())
-    }
-
-    pub(crate) fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
-        let Self { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog } = self;
-        field([since.0, written.0, (*is_apart).into(), over.0].map(u64::to_be_bytes).as_flattened());
-        field(name.as_deref().unwrap_or_default());
-        for Reset { part, run, total, at } in resets {
-            field(format!("{part} {run} {total} {}", at.0).as_bytes());
-        }
-        if *ordinal > 0 {
-            field(&ordinal.to_be_bytes());
-        }
-        if *is_hyperloglog {
-            field(b"hyperloglog");
-        }
     }
 }

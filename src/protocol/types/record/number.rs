@@ -6,8 +6,6 @@
 use std::fmt;
 use std::ops::{Add, Sub};
 
-use super::data_type::MinProtocol;
-
 /// Redis prints the result of a float increment with so many decimal places.
 const PLACES: usize = 17;
 const ONE: i128 = 10_i128.pow(PLACES as u32);
@@ -99,14 +97,6 @@ impl Number {
         match self {
             Self::Whole(whole) => whole,
             Self::Decimal(decimal) => decimal.units / ONE,
-        }
-    }
-
-    /// Returns the oldest protocol in which a part or a reset can have this total.
-    pub(super) fn min_protocol(self) -> MinProtocol {
-        match self {
-            Self::Whole(_) => MinProtocol::V4,
-            Self::Decimal(_) => MinProtocol::V5,
         }
     }
 }

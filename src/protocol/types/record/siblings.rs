@@ -8,9 +8,10 @@ use std::slice;
 use std::sync::Arc;
 
 use super::address::Name;
-use super::data_type::{CollectionType, MinProtocol};
+use super::data_type::CollectionType;
 use super::entry::Entry;
 use super::expiry::Expiry;
+use super::legacy;
 use super::meta::{Meta, NO_META};
 use super::part::Reset;
 use super::tally::{RecordClass, Tally};
@@ -37,11 +38,6 @@ impl Sibling {
         Self { dot, hlc, arrival, value, expiry: Expiry::UNSET, meta: None }
     }
 
-    pub fn min_protocol(&self) -> MinProtocol {
-        let of_meta = self.meta.as_deref().map_or(MinProtocol::V1, Meta::min_protocol);
-        self.value.min_protocol().max(self.expiry.min_protocol()).max(of_meta)
-    }
-
     /// Returns how many bytes the sibling counts for limits of memory, besides its own size.
     pub fn size(&self) -> usize {
         self.value.size() + self.meta.as_ref().map_or(0, |meta| meta.memory_bytes())
@@ -55,20 +51,6 @@ impl Sibling {
     pub(crate) fn drop_name(&mut self) {
         if self.meta().name.is_some() {
             self.meta = Meta { name: None, ..self.meta().clone() }.shared();
-        }
-    }
-
-    /// Passes on all that must be equal on every node, field by field. Nodes of different releases compare hashes of it.
-    pub fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
-        field(self.dot.to_string().as_bytes());
-        field(&self.value.bytes());
-        let flag = if let Value::Legacy(legacy) = &self.value { legacy.fingerprint(field) } else { 0 };
-        if self.min_protocol() > MinProtocol::V1 {
-            let Expiry { stamp, at, ttl_ms } = self.expiry;
-            field([flag, stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
-        }
-        if self.min_protocol() > MinProtocol::V3 {
-            self.meta().fingerprint(field);
         }
     }
 }
@@ -205,10 +187,10 @@ impl Siblings {
     }
 
     /// Returns the class of the record that has this address; `None` if the record does not exist.
-    pub fn class(&self, name: &Name) -> Option<RecordClass> {
+    pub(crate) fn class(&self, name: &Name) -> Option<RecordClass> {
         let written: WallMs = self.iter().map(|sibling| sibling.meta().written).max()?;
-        if name.is_legacy() {
-            return Some(RecordClass::Legacy(written));
+        if let Some(class) = legacy::class(name, written) {
+            return Some(class);
         }
         match self.values().map(|sibling| sibling.meta().since).max() {
             Some(since) if name.is_note() => Some(RecordClass::Note(since)),
@@ -225,16 +207,6 @@ impl Siblings {
     /// Returns how many bytes the values count for limits of memory.
     pub fn size(&self) -> usize {
         self.iter().map(Sibling::size).sum()
-    }
-
-    pub fn min_protocol(&self) -> MinProtocol {
-        let of_tally = if self.tally.is_empty() { MinProtocol::V1 } else { MinProtocol::V4 };
-        self.iter().map(Sibling::min_protocol).fold(of_tally, MinProtocol::max)
-    }
-
-    /// Whether the key needs protocol 4 or later.
-    pub(crate) fn has_new_forms(&self) -> bool {
-        !self.tally.is_empty() || self.min_protocol() >= MinProtocol::V4
     }
 
     /// Whether all values [are loaded](Value::NotLoaded).
@@ -294,7 +266,7 @@ impl Siblings {
     }
 
     /// Moves the sibling that the op `dot` wrote, if it is there, to this position in the order of arrival.
-    pub fn arrived(&mut self, dot: Dot, arrival: u64) {
+    pub(crate) fn arrived(&mut self, dot: Dot, arrival: u64) {
         let mut all = self.as_slice().to_vec();
         for sibling in &mut all {
             if sibling.dot == dot {

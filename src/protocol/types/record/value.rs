@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::data_type::{CollectionType, DataType, MinProtocol};
+use super::data_type::{CollectionType, DataType};
 use super::legacy::LegacyValue;
 use super::number::{Number, Precision};
 use super::part::Part;
@@ -41,7 +41,7 @@ impl Value {
     }
 
     /// Whether the value is a string, loaded or not.
-    pub fn is_string(&self) -> bool {
+    pub(crate) fn is_string(&self) -> bool {
         matches!(self, Self::String(_) | Self::NotLoaded)
     }
 
@@ -97,17 +97,6 @@ impl Value {
         if let Some(DataType::Collection(kind)) = self.data_type() { Some(kind) } else { None }
     }
 
-    pub fn min_protocol(&self) -> MinProtocol {
-        match self {
-            Self::String(ByteString::Text(_)) | Self::NotLoaded => MinProtocol::V1,
-            Self::String(ByteString::Binary(_)) => MinProtocol::V3,
-            Self::Part(part) => part.total.min_protocol(),
-            Self::Head(kind) | Self::Renewal(DataType::Collection(kind)) => kind.min_protocol(),
-            Self::Renewal(_) | Self::Member | Self::Score(_) | Self::Tombstone => MinProtocol::V4,
-            Self::Legacy(legacy) => legacy.min_protocol(),
-        }
-    }
-
     /// Returns the bytes by which hashes identify the value. Ops store such hashes, so they never change.
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         let text = match self {
@@ -145,7 +134,7 @@ impl Value {
     }
 
     /// Returns about how long the value's encoding is.
-    pub fn stored_bytes(&self) -> usize {
+    pub(crate) fn stored_bytes(&self) -> usize {
         if let Self::Legacy(legacy) = self { legacy.stored_bytes() } else { self.size() }
     }
 

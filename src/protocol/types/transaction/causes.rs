@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::draft::{Draft, Edit};
 use super::keyspace::Keyspace;
 use super::limits::Result;
-use crate::types::record::{Key, KeyCause, MinProtocol};
+use crate::types::record::{Key, KeyCause};
+use crate::types::versions::Form;
 use crate::types::write::Change;
 
 /// Describes the commands that made a draft.
@@ -48,7 +49,7 @@ impl Keyspace<'_> {
             _ => None,
         };
         Ok(match of_commands.or(of_effect) {
-            Some(cause) if self.op.writable >= MinProtocol::V5 => Change::Caused(cause, change.into()),
+            Some(cause) if self.op.writable.has(Form::KeyCause) => Change::Caused(cause, change.into()),
             _ => change,
         })
     }

@@ -4,7 +4,8 @@ use super::draft::{Edit, Item};
 use super::elements::{ElementSlot, NewElement};
 use super::keyspace::Keyspace;
 use super::limits::{Limit, Result};
-use crate::types::record::{CollectionType, MinProtocol, Number, Precision, whole_number};
+use crate::types::record::{CollectionType, Number, Precision, whole_number};
+use crate::types::versions::Form;
 use crate::types::view::ShownValue;
 use crate::types::write::{ElementEdit, ExpiryChange, Restart};
 
@@ -60,7 +61,7 @@ impl Keyspace<'_> {
 
     /// Returns `None` if a peer can't read decimal parts, or if either number is beyond the range of a base.
     fn float_increment(&self, old: Option<&[u8]>, sum: &[u8]) -> Option<Increment> {
-        if self.op.writable < MinProtocol::V5 {
+        if !self.op.writable.has(Form::FloatIncrement) {
             return None;
         }
         let before = Precision::Decimal.parse_base(old.unwrap_or(b"0"))?;

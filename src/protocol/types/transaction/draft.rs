@@ -34,7 +34,7 @@ impl Item {
         if let ShownValue::Collection(collection) = &self.value { Some(collection) } else { None }
     }
 
-    pub fn outline(&self) -> Outline {
+    pub(crate) fn outline(&self) -> Outline {
         Outline { data_type: self.value.data_type(), expiry: self.expiry }
     }
 }

@@ -6,7 +6,8 @@ use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{Cause, CollectionType, End, MinProtocol, Name, NameRange, Siblings, Unreadable};
+use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings, Unreadable};
+use crate::types::versions::Form;
 use crate::types::view::{Collection, Element, ShownValue, Walk};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
@@ -264,7 +265,7 @@ impl Keyspace<'_> {
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) && !address.is_note() {
             stored = stored.outlined(|_| true);
         }
-        if growth > 0 && kind == CollectionType::Hash && self.op.writable >= MinProtocol::V5 {
+        if growth > 0 && kind == CollectionType::Hash && self.op.writable.has(Form::Ordinal) {
             let hash = begun(&mut item, kind);
             hash.last_ordinal = hash.last_ordinal.saturating_add(1);
             ordinal = hash.last_ordinal;
@@ -309,8 +310,10 @@ impl Keyspace<'_> {
         if let Some(count) = &mut collection.count {
             debug_assert!(count.checked_add_signed(growth).is_some(), "only shown elements are removed");
             *count = count.saturating_add_signed(growth);
-        } else if growth < 0 && !collection.legacy.outlasts(collection.records + draft.changes.elements.len() as u64) {
-            collection.count = collection.legacy.count(draft.walk(key, self.records, &NameRange::of(kind)))?;
+        } else if growth < 0 {
+            let records = collection.records + draft.changes.elements.len() as u64;
+            collection.count =
+                collection.legacy.count(records, || draft.walk(key, self.records, &NameRange::of(kind)))?;
         }
         let is_empty = collection.count == Some(0);
         let item = (!is_empty).then_some(Item { value: ShownValue::Collection(collection), expiry });

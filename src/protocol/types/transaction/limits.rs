@@ -1,7 +1,8 @@
 //! The limits of a transaction, and why its commands fail.
 
 use crate::causality::NodeId;
-use crate::types::record::{MinProtocol, Unreadable};
+use crate::types::record::Unreadable;
+use crate::types::versions::MinProtocol;
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 

@@ -12,7 +12,8 @@ use super::elements::NewElement;
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::types::record::CollectionType::{self, List};
-use crate::types::record::{Cause, End, MinProtocol, Name, NameRange, NoteKind};
+use crate::types::record::{Cause, End, Name, NameRange, NoteKind};
+use crate::types::versions::Form;
 use crate::types::view::Element;
 
 /// Positions are never shortened by a hash, because that would lose their order.
@@ -122,7 +123,7 @@ impl Keyspace<'_> {
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
         let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
-        if self.op.writable < MinProtocol::V5 || stored.count.is_none() {
+        if !self.op.writable.has(Form::BulkRemoval) || stored.count.is_none() {
             return Ok(false);
         }
         let count = kept.end.saturating_sub(kept.start);

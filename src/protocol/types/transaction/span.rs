@@ -74,10 +74,6 @@ impl Span {
         Self { kind: SortedSet, is_by_score: false, start, end }
     }
 
-    pub fn kind(&self) -> CollectionType {
-        self.kind
-    }
-
     fn is_all(&self) -> bool {
         self.start.is_empty() && self.end.is_none()
     }

@@ -3,7 +3,8 @@
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{ByteString, HyperLogLog, MinProtocol, Siblings, StringDigest, Value};
+use crate::types::record::{ByteString, HyperLogLog, Siblings, StringDigest, Value};
+use crate::types::versions::Form;
 use crate::types::view::{ShownValue, values};
 use crate::types::write::{Change, ExpiryChange, HyperLogLogWrite};
 
@@ -96,7 +97,7 @@ impl Keyspace<'_> {
 
     /// While a peer is older, the commands that its release has write a HyperLogLog as a plain string.
     pub(super) fn string_change(&self, edit: &Edit, string: ByteString, expiry: ExpiryChange) -> Change {
-        let may_unite = self.op.writable >= MinProtocol::V5 || matches!(edit, Edit::HyperLogLog { .. });
+        let may_unite = self.op.writable.has(Form::HyperLogLog) || matches!(edit, Edit::HyperLogLog { .. });
         if may_unite && HyperLogLog::is_valid(string.as_bytes()) {
             let is_continued = matches!(edit, Edit::HyperLogLog { is_continued: true, .. });
             return Change::HyperLogLog(HyperLogLogWrite { string, expiry, is_continued });

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::legacy::elements::{self as legacy, LegacyLayer};
+use super::legacy::{self, LegacyLayer};
 use super::{number, scores, stream};
 use crate::causality::WallMs;
 use crate::types::record::{
@@ -86,7 +86,7 @@ impl Collection {
     pub(super) fn stored(kind: CollectionType, since: WallMs, tally: &Tally, legacy: LegacyLayer) -> Option<Self> {
         let records = tally.records_of(kind);
         let most = tally.values_since(kind, since) + legacy.len();
-        let is_exact = records == 0 || !(legacy.lies_beneath() || legacy.hides_some_of(since));
+        let is_exact = records == 0 || !legacy.obscures_count(since);
         let notes = tally.notes_since(kind, since);
         (most > 0).then_some(Self {
             kind,
@@ -117,13 +117,12 @@ impl Collection {
     pub fn is_empty(&self, key: &str, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         match self.count {
             Some(count) => Ok(count == 0),
-            None if self.legacy.outlasts(self.records) => Ok(false),
-            None => self.legacy.shows_nothing(self.walk(key, records, &NameRange::of(self.kind))),
+            None => self.legacy.shows_nothing(self.records, || self.walk(key, records, &NameRange::of(self.kind))),
         }
     }
 
     /// Returns the value of an element.
-    pub fn get(&self, key: &str, records: &dyn KeyStates, name: &[u8]) -> Result<Option<Arc<[u8]>>, Unreadable> {
+    pub(crate) fn get(&self, key: &str, records: &dyn KeyStates, name: &[u8]) -> Result<Option<Arc<[u8]>>, Unreadable> {
         let record =
             if self.records > 0 { records.element(key, &Name::new(self.kind, name))? } else { Siblings::default() };
         Ok(self.value(name, &record))

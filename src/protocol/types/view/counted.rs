@@ -47,8 +47,7 @@ impl CountedAs {
 impl BlockCounts {
     /// Returns the type whose counts a record belongs to.
     pub fn kind_of(address: &Name) -> Option<CollectionType> {
-        let kind = address.kind();
-        (address.is_by_score() || (kind.has_positions() && !address.is_legacy())).then_some(kind)
+        address.element_type().filter(|kind| address.is_by_score() || kind.has_positions())
     }
 
     /// Notes the change of any record of the key.

@@ -1,8 +1,8 @@
 //! Counters: which siblings of a key form one, and its life. [`number`] adds them up.
 
-use super::legacy::forms as legacy;
+use super::legacy;
 use super::life::Life;
-use super::number::{self, RecordResets, precision_of};
+use super::number::{self, precision_of};
 use super::shown::{KeyValue, Port, ShownValue};
 use crate::causality::Dot;
 use crate::types::record::{DataType, Number, Precision, Sibling, Siblings, Value};
@@ -34,7 +34,7 @@ fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     }
 }
 
-/// Returns what a sibling says as a head of the counter that has this continued string. Legacy parts say nothing.
+/// Returns what a sibling says as a head of the counter that has this continued string.
 fn life_of_member(key: &Siblings, sibling: &Sibling, continued: Option<Dot>) -> Option<Life> {
     match sibling.value {
         Value::Part(_) | Value::Renewal(DataType::Counter) => Some(Life::of_head(sibling)),
@@ -51,7 +51,7 @@ fn precision_of_last_life(key: &Siblings, continued: Option<Dot>) -> Precision {
     }
 }
 
-/// Returns the counter of a key; and its legacy parts as a second one if there is a base, to which they are never added.
+/// Returns the counter of a key. Only [`legacy`] can add a second one.
 pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] {
     if key.parts().next().is_none() {
         return [None, None];
@@ -62,19 +62,13 @@ pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] 
         Precision::Whole => base_of(key, port, precision),
         Precision::Decimal => base_of(key, port, precision_of_last_life(key, continued)),
     };
-    let resets = RecordResets::of(key);
-    let has_base = base.is_some() || key.iter().any(|sibling| resets.carried_base(sibling).is_some());
-    let life_of = |sibling: &Sibling| match sibling.value {
-        Value::Legacy(_) if !has_base => legacy::life_of_part(sibling),
-        _ => life_of_member(key, sibling, continued),
-    };
+    let life_of = |sibling: &Sibling| life_of_member(key, sibling, continued);
     let unknown_base = base.filter(|base| Some(base.dot) != continued);
-    let second = if has_base { counter(key, legacy::life_of_part, None) } else { None };
-    [counter(key, life_of, unknown_base), second]
+    legacy::with_old_parts(key, counter(key, life_of, unknown_base), base, life_of)
 }
 
 /// `life_of` returns what a sibling says as a head of this counter. `unknown_base` is a base that no add knew.
-fn counter<'a>(
+pub(super) fn counter<'a>(
     key: &'a Siblings,
     life_of: impl Fn(&Sibling) -> Option<Life>,
     unknown_base: Option<&Sibling>,

@@ -4,14 +4,13 @@
 //! Redis port would show in its place. The heads of a collection never go before its elements, nor the notes of a stream
 //! before its entries.
 
-use super::legacy::clearing::Clearing;
-use super::legacy::{forms as legacy, old_keys};
+use super::legacy::{self, Clearing};
 use super::number::precision_of;
 use super::shown::{KeyValue, Port};
 use super::{counter, heads, values};
 use crate::causality::{Dot, WallMs};
 use crate::types::record::{
-    CollectionType, Horizon, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, Sibling, Siblings, Tally, Value,
+    CollectionType, Horizon, MIN_GRACE_MS, Name, RecordClass, RecordGroup, Removal, Sibling, Siblings, Tally,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -19,13 +18,11 @@ enum Garbage {
     /// A sibling of the key.
     Sibling(Dot),
     /// The elements and heads of the lives that began before a time.
-    Lives {
-        kind: CollectionType,
-        before: WallMs,
-    },
+    Lives { kind: CollectionType, before: WallMs },
     /// The records of elements that have this class of tombstones.
     Tombstones(CollectionType, RecordClass),
-    Legacy(Clearing),
+    /// What a clearing hides, and then the clearing.
+    Cleared(Clearing),
 }
 
 impl Garbage {
@@ -38,11 +35,10 @@ impl Garbage {
         match self {
             Self::Sibling(_) => false,
             Self::Lives { kind, before } => {
-                let is_value = !sibling.value.is_tombstone() && !name.is_legacy();
-                kind == name.kind() && is_value && sibling.meta().since < before
+                name.element_type() == Some(kind) && !sibling.value.is_tombstone() && sibling.meta().since < before
             }
             Self::Tombstones(kind, class) => kind == name.kind() && record.class(name) == Some(class),
-            Self::Legacy(clearing) => clearing.takes_element(name, sibling),
+            Self::Cleared(clearing) => clearing.takes_element(name, sibling),
         }
     }
 
@@ -51,13 +47,11 @@ impl Garbage {
             Self::Sibling(dot) => dot == sibling.dot,
             Self::Lives { kind, before } if sibling.value.collection_type() == Some(kind) => {
                 let has_elements = tally.values_before(kind, before) > 0;
-                match sibling.value {
-                    Value::Legacy(_) => legacy::is_garbage(key, sibling, before, has_elements),
-                    _ => !has_elements && heads::life(key, sibling).is_none_or(|life| life.since < before),
-                }
+                let is_spent = !has_elements && heads::life(key, sibling).is_none_or(|life| life.since < before);
+                legacy::is_garbage(key, sibling, before, has_elements).unwrap_or(is_spent)
             }
             Self::Lives { .. } | Self::Tombstones(..) => false,
-            Self::Legacy(clearing) => clearing.takes_head(sibling, tally),
+            Self::Cleared(clearing) => clearing.takes_head(sibling, tally),
         }
     }
 }
@@ -95,8 +89,8 @@ impl DueGarbage {
 
     /// Whether all values of the elements of a type are among it, and nothing else hides these.
     pub(crate) fn takes_all(&self, kind: CollectionType) -> bool {
-        let has_legacy = self.0.iter().any(|garbage| matches!(garbage, Garbage::Legacy(_)));
-        self.0.contains(&Garbage::Lives { kind, before: WallMs::NEVER }) && !has_legacy
+        let is_cleared = self.0.iter().any(|garbage| matches!(garbage, Garbage::Cleared(_)));
+        self.0.contains(&Garbage::Lives { kind, before: WallMs::NEVER }) && !is_cleared
     }
 
     /// Whether it has entries of a stream that this tally counts.
@@ -137,8 +131,8 @@ struct GarbageSchedule<'a> {
 impl<'a> GarbageSchedule<'a> {
     fn of(key: &'a Siblings) -> Self {
         let mut schedule = Self { key, items: Vec::new() };
-        if !key.has_new_forms() {
-            for (sibling, at) in old_keys::removable(key) {
+        if let Some(removable) = legacy::removable(key) {
+            for (sibling, at) in removable {
                 schedule.add(at, Garbage::Sibling(sibling.dot));
             }
             return schedule;
@@ -152,6 +146,9 @@ impl<'a> GarbageSchedule<'a> {
             schedule.add_hidden_lives(kind, &values);
         }
         schedule.add_tombstones();
+        for clearing in Clearing::all(&key.tally) {
+            schedule.add(clearing.through, Garbage::Cleared(clearing));
+        }
         schedule
     }
 
@@ -246,12 +243,10 @@ impl<'a> GarbageSchedule<'a> {
     fn add_tombstones(&mut self) {
         let key = self.key;
         for &RecordGroup { kind, class, .. } in key.tally.groups() {
-            match class {
-                RecordClass::Dead(at) if !legacy::needs_tombstones(key) => {
-                    self.add(at, Garbage::Tombstones(kind, class))
-                }
-                RecordClass::Legacy(through) => self.add(through, Garbage::Legacy(Clearing { kind, through })),
-                RecordClass::Dead(_) | RecordClass::Live(_) | RecordClass::Note(_) => {}
+            if let RecordClass::Dead(at) = class
+                && !legacy::needs_tombstones(key)
+            {
+                self.add(at, Garbage::Tombstones(kind, class));
             }
         }
         if !key.tally.is_empty() {

@@ -1,9 +1,7 @@
 //! Heads: the siblings that stand for a collection in the record of its key. Every write to the collection replaces them.
 
 use super::collection::Collection;
-use super::legacy::clearing::{cleared_through, is_cleared};
-use super::legacy::elements::LegacyLayer;
-use super::legacy::forms as legacy;
+use super::legacy::{self, LegacyLayer};
 use super::life::Life;
 use super::shown::{KeyValue, ShownValue};
 use crate::causality::WallMs;
@@ -11,11 +9,7 @@ use crate::types::record::{CollectionType, Sibling, Siblings, Value};
 
 /// Returns what a head says, unless it does not count.
 pub(super) fn life(key: &Siblings, head: &Sibling) -> Option<Life> {
-    match head.value {
-        Value::Legacy(_) => legacy::life(head),
-        _ if is_cleared(&key.tally, head.value.collection_type()?, head) => None,
-        _ => Some(Life::of_head(head)),
-    }
+    legacy::corrected_life(key, head, Life::of_head(head))
 }
 
 fn last_life(key: &Siblings, kind: CollectionType) -> Option<Life> {
@@ -24,14 +18,11 @@ fn last_life(key: &Siblings, kind: CollectionType) -> Option<Life> {
 
 /// Returns when a collection of this type was last written or deleted, as far as the key tells.
 pub(super) fn last_write(key: &Siblings, kind: CollectionType) -> WallMs {
-    last_life(key, kind).map(|life| life.written).max(cleared_through(&key.tally, kind)).unwrap_or_default()
+    last_life(key, kind).map(|life| life.written).max(legacy::cleared_through(&key.tally, kind)).unwrap_or_default()
 }
 
 fn belongs_to(key: &Siblings, head: &Sibling, last: Life) -> bool {
-    match head.value {
-        Value::Legacy(_) => last.since == legacy::SINCE,
-        _ => life(key, head).is_some_and(|own| own.since >= last.since),
-    }
+    life(key, head).is_some_and(|own| own.since >= last.since) || legacy::has_marks_of(head, last)
 }
 
 /// Returns the collection of a type that a key holds. A head without elements is none.

@@ -3,9 +3,8 @@
 use super::garbage::{self, DueGarbage};
 use super::key_count::ShownSpan;
 use super::key_event::ShownKey;
-use super::legacy::old_keys;
 use super::shown::{KeyValue, Port, ShownValue};
-use super::{heads, values};
+use super::{heads, legacy, values};
 use crate::causality::WallMs;
 use crate::types::record::{Horizon, KeyStates, Number, Precision, Removal, Sibling, Siblings, Unreadable};
 
@@ -17,7 +16,7 @@ pub struct KeySummary {
     pub removal: Option<Removal>,
     /// Whether a value is [large](crate::types::Value::large_bytes), or was not loaded.
     pub has_large_value: bool,
-    /// Whether the key needs protocol 4. A write must then know more than the dots that it replaces.
+    /// Whether a write must know more than the dots that it replaces.
     pub has_new_forms: bool,
     /// See [`Siblings::shown_until`].
     pub shown_until: Option<WallMs>,
@@ -49,12 +48,9 @@ impl Siblings {
     /// Returns the number of values, expired ones included. A counter is one value, and so is a collection.
     pub fn value_count(&self) -> usize {
         if self.only().is_some() {
-            1
-        } else if self.has_new_forms() {
-            values::all(self, Port::Http, WallMs(0)).len()
-        } else {
-            old_keys::value_count(self)
+            return 1;
         }
+        legacy::value_count(self).unwrap_or_else(|| values::all(self, Port::Http, WallMs(0)).len())
     }
 
     pub fn summary(&self) -> KeySummary {

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use super::collection::Collection;
 use super::shown::{KeyValue, ShownValue};
-use super::stream;
+use super::{legacy, stream};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::record::{
     BulkRemoval, Cause, CollectionType, ElementEntry, End, Entry, Expiry, KeyCause, Siblings, Unreadable, Value,
@@ -258,7 +258,7 @@ impl KeyTransition<'_> {
         let ElementEffects { increments_whole, increments_float, assigns, adds, deletes, deletes_many } =
             ElementEffects::of(self.entry, new.kind, is_shown);
         let increments = increments_whole || increments_float;
-        let writes_whole = is_shown && matches!(self.entry.value, Some(Value::Legacy(_)));
+        let writes_whole = is_shown && self.entry.value.as_ref().is_some_and(legacy::is_whole_collection);
         let has_removed = growth == Some(Ordering::Less)
             || deletes_many
             || (deletes && (growth.is_none() || increments || assigns || adds));
@@ -292,13 +292,12 @@ impl ElementEffects {
         let mut effects = Self { deletes_many: entry.removal_of(kind).is_some(), ..Self::default() };
         for element in entry.elements.iter().filter(|element| element.name.kind() == kind) {
             match &element.value {
-                Some(Value::Legacy(_)) => effects.deletes_many = true,
                 Some(Value::Part(part)) if part.is_float => effects.increments_float = is_shown,
                 Some(Value::Part(_)) => effects.increments_whole = is_shown,
                 Some(Value::String(_)) => effects.assigns = is_shown,
                 Some(Value::Member) => effects.adds = is_shown,
                 None | Some(Value::Tombstone) => effects.deletes = is_shown,
-                Some(_) => {}
+                Some(other) => effects.deletes_many |= legacy::is_whole_collection(other),
             }
         }
         effects

@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use super::legacy::forms::old_part;
+use super::legacy;
 use crate::causality::{Dot, Hlc};
 use crate::types::record::{ByteString, Number, Part, Precision, Reset, Sibling, Siblings};
 
@@ -75,7 +75,7 @@ pub(super) fn sum<'a>(
             base = newer(base, resets.carried_base(member));
         } else if let Some(number) = member.value.base(precision) {
             base = newer(base, Some(WrittenNumber { hlc: member.hlc, dot: Some(member.dot), number }));
-        } else if let Some(total) = old_part(&member.value) {
+        } else if let Some(total) = legacy::old_part(&member.value) {
             sum = sum + Number::Whole(total);
         }
     }

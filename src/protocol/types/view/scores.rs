@@ -172,7 +172,7 @@ pub(crate) struct IndexChange {
 /// Like [`score_index_changes`], but in any order, and with the earlier records.
 pub(crate) fn score_index_diff(member: &Name, before: &Siblings, after: &Siblings) -> Vec<IndexChange> {
     let mut changes: Vec<IndexChange> = Vec::new();
-    if member.kind() != SortedSet || member.is_legacy() {
+    if member.element_type() != Some(SortedSet) {
         return changes;
     }
     let before = summed(for_index(member, before));

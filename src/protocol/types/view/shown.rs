@@ -20,12 +20,12 @@ pub enum ShownValue {
 
 impl ShownValue {
     /// Returns what readers see of a string. Other values mean nothing without their siblings.
-    pub fn of_string(value: &Value) -> Option<Self> {
+    pub(crate) fn of_string(value: &Value) -> Option<Self> {
         assert!(value.is_loaded(), "readers load all values");
         value.string().cloned().map(Self::String)
     }
 
-    pub fn data_type(&self) -> DataType {
+    pub(crate) fn data_type(&self) -> DataType {
         match self {
             Self::String(_) => DataType::String,
             Self::Counter(_) | Self::Float(_) => DataType::Counter,

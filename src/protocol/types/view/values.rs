@@ -1,9 +1,8 @@
 //! Sorts the siblings of a key into values. A key may hold values of several types.
 
-use super::legacy::old_keys;
 use super::life::Life;
 use super::shown::{KeyValue, Port, ShownValue};
-use super::{counter, heads, hyperloglog};
+use super::{counter, heads, hyperloglog, legacy};
 use crate::causality::WallMs;
 use crate::types::record::{CollectionType, KeyStates, Siblings, Unreadable};
 
@@ -13,17 +12,7 @@ pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<
         let combined = Some(ShownValue::Collection(collection));
         return vec![KeyValue { combined, members: vec![head], newest: head, life: Life::of_head(head) }];
     }
-    let mut values = Vec::with_capacity(1);
-    if siblings.has_new_forms() {
-        values.extend(counter::counters(siblings, port).into_iter().flatten());
-        values.extend(hyperloglog::values(siblings, port));
-        for kind in CollectionType::ALL {
-            values.extend(heads::collection(siblings, kind));
-        }
-    } else {
-        values.extend(old_keys::counter(siblings, now));
-        values.extend(old_keys::hash(siblings, now));
-    }
+    let mut values = legacy::values(siblings, now).unwrap_or_else(|| with_heads(siblings, port));
     let has_counter = values.iter().any(KeyValue::is_counter);
     for string in siblings.iter().filter(|sibling| sibling.is_plain_string()) {
         let is_base =
@@ -31,6 +20,17 @@ pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<
         if !is_base {
             values.extend(KeyValue::new(None, vec![string], Life::of_plain(string)));
         }
+    }
+    values
+}
+
+/// Returns the values that have a life of their own: all but plain strings.
+fn with_heads(siblings: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
+    let mut values = Vec::with_capacity(1);
+    values.extend(counter::counters(siblings, port).into_iter().flatten());
+    values.extend(hyperloglog::values(siblings, port));
+    for kind in CollectionType::ALL {
+        values.extend(heads::collection(siblings, kind));
     }
     values
 }

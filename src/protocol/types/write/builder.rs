@@ -7,14 +7,15 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::budget::RemovalBudgets;
+use super::legacy;
 use super::next_op::{NextOp, Replacement};
 use super::seen::ClientKnowledge;
 use crate::causality::Dot;
 use crate::types::record::{
-    BulkRemoval, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, MinProtocol, Name, Sibling, Siblings, Tally, Ttl,
-    Unreadable, Value,
+    BulkRemoval, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Tally, Ttl, Unreadable,
+    Value,
 };
-use crate::types::view::legacy::old_keys;
+use crate::types::versions::MinProtocol;
 use crate::types::view::{KeyValue, Port, values};
 
 /// What only the writer knows of an entry's bulk removals.
@@ -94,8 +95,7 @@ impl<'a> EntryBuilder<'a> {
     pub(super) fn expiry_after(&self, value: &KeyValue<'_>, ttl: Option<Ttl>) -> Expiry {
         match ttl {
             Some(ttl) => self.next.expiry(ttl, newest_expiry(self.siblings.iter())),
-            None if self.siblings.has_new_forms() => value.life.expiry,
-            None => old_keys::kept_expiry(value),
+            None => legacy::kept_expiry(self.siblings, value).unwrap_or(value.life.expiry),
         }
     }
 

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use crate::causality::WallMs;
 use crate::types::record::{
-    ByteString, Cause, CollectionType, Expiry, Key, KeyCause, MinProtocol, Name, Number, Score, Siblings, Ttl,
-    Unreadable, Value,
+    ByteString, Cause, CollectionType, Expiry, Key, KeyCause, Name, Number, Score, Siblings, Ttl, Unreadable, Value,
 };
 use crate::types::view::{Collection, ScoreChange};
 
@@ -59,21 +58,6 @@ impl ExpiryChange {
 }
 
 impl Change {
-    /// Returns the oldest protocol that has a form for the change. Float increments, ordinals and causes don't count:
-    /// a transaction makes them only if its op may have them.
-    pub fn min_protocol(&self) -> MinProtocol {
-        match self {
-            Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => value.min_protocol(),
-            Self::Set(value, ExpiryChange::Set(Ttl::Millis(_))) => value.min_protocol().max(MinProtocol::V3),
-            Self::Set(value, ExpiryChange::Keep(expiry)) => value.min_protocol().max(expiry.min_protocol()),
-            Self::HyperLogLog(_) => MinProtocol::V5,
-            Self::Elements(changes, _) if changes.kind != CollectionType::Hash => changes.kind.min_protocol(),
-            Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => MinProtocol::V3,
-            Self::Delete | Self::RemoveExpired(_) => MinProtocol::V1,
-            Self::Caused(_, change) => change.min_protocol(),
-        }
-    }
-
     /// Whether the change only deletes a key or elements. The notes of a stream may change, so that consumers can empty it.
     pub fn only_removes(&self) -> bool {
         match self {

@@ -51,7 +51,7 @@ pub(super) fn empty(mut entry: EntryBuilder<'_>, changes: ElementChanges) -> Res
 fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Result<Arc<Meta>, Unreadable> {
     changes.continued = None;
     remove_collections(entry, Some(&changes))?;
-    let since = legacy::clearing::next_beginning(entry, changes.kind);
+    let since = legacy::next_beginning(entry, changes.kind);
     let times = Arc::new(Meta { since, written: since, ordinal: changes.last_ordinal(), ..Meta::default() });
     write_elements(entry, changes, &times);
     Ok(times)
@@ -59,13 +59,9 @@ fn begin_life(entry: &mut EntryBuilder<'_>, mut changes: ElementChanges) -> Resu
 
 /// Whether a sibling of the key stays beside a head that continues `value`.
 fn outlasts_write(sibling: &Sibling, kind: CollectionType, value: &KeyValue<'_>) -> bool {
-    match sibling.value {
-        _ if sibling.value.collection_type() != Some(kind) => false,
-        // It has elements in itself.
-        Value::Legacy(_) => value.has(sibling),
-        // The head of an earlier life stays for as long as its elements.
-        _ => !value.has(sibling),
-    }
+    let is_head = sibling.value.collection_type() == Some(kind);
+    // The head of an earlier life stays for as long as its elements.
+    is_head && legacy::outlasts_write(sibling, value).unwrap_or_else(|| !value.has(sibling))
 }
 
 fn finish_head(
@@ -110,7 +106,7 @@ fn element_entry(
         }
         _ => (written_value(next, address.kind(), change), next.replace_all(&change.stored)),
     };
-    let over = legacy::old_keys::stamp_over(next, continued, change);
+    let over = legacy::stamp_over(next, continued, change);
     let name = (address.short().is_none() && value.is_some()).then(|| change.name.clone());
     let is_plain = resets.is_empty() && name.is_none() && over == Hlc(0);
     let ordinal = change.ordinal;

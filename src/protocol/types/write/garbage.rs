@@ -2,7 +2,8 @@
 
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::{legacy, removal};
-use crate::types::record::{CollectionType, Horizon, MinProtocol, Name, Sibling, Unreadable, Value};
+use crate::types::record::{CollectionType, Horizon, Name, Sibling, Unreadable, Value};
+use crate::types::versions::Form;
 use crate::types::view::DueGarbage;
 
 /// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
@@ -15,7 +16,7 @@ pub(super) fn remove(
     let key = entry.siblings;
     let garbage = key.garbage(horizon);
     for kind in CollectionType::ALL.into_iter().filter(|kind| garbage.takes_all(*kind)) {
-        if entry.writable >= MinProtocol::V5 && key.tally.values(kind) > names.len() as u64 {
+        if entry.writable.has(Form::BulkRemoval) && key.tally.values(kind) > names.len() as u64 {
             removal::remove_expired(&mut entry, kind)?;
             names.retain(|name| name.kind() != kind);
         }
@@ -54,7 +55,7 @@ fn remove_element(entry: &mut EntryBuilder<'_>, garbage: &DueGarbage, name: Name
     let mut replacement = entry.next.replace_undoing(
         &record,
         |sibling| garbage.takes_element(&name, &record, sibling),
-        |sibling| legacy::clearing::has_deleted(entry, name.kind(), sibling),
+        |sibling| legacy::has_deleted(entry, name.kind(), sibling),
     );
     if !record.has_value() {
         replacement.resets.clear();

@@ -32,13 +32,15 @@ pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, 
     let siblings = entry.siblings;
     let values = entry.values_on_http()?;
     let live = siblings.iter().filter(|sibling| values.iter().any(|value| value.has(sibling)));
+    // A key with only strings, old parts and old maps has no heads, and needs no renewal.
+    let has_heads = siblings.has_new_forms();
     // The Redis port may count an expired sibling as a head of what it shows.
-    let rival = if siblings.has_new_forms() { newest_expiry(siblings.iter()) } else { newest_expiry(live.clone()) };
+    let rival = if has_heads { newest_expiry(siblings.iter()) } else { newest_expiry(live.clone()) };
     let expiry = entry.next.expiry(ttl, rival);
     let with_heads = values.iter().filter(|value| value.combined.is_some() || value.is_hyperloglog());
     let renewed = with_heads.max_by_key(|value| value.newest.age());
     let mut prepared = match renewed {
-        Some(value) if siblings.has_new_forms() => {
+        Some(value) if has_heads => {
             let earlier = entry.next.replace(siblings, |sibling| sibling.value.is_renewal() && value.has(sibling));
             let data_type = value.combined.as_ref().map_or(DataType::String, ShownValue::data_type);
             let meta =

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use super::builder::EntryBuilder;
 use super::change::{ElementChanges, ListTrim};
-use super::legacy::clearing::ClearingPlan;
-use crate::types::record::{BulkRemoval, CollectionType, MinProtocol, Name, NameRange, ResetNeed, Unreadable};
+use super::legacy;
+use crate::types::record::{BulkRemoval, CollectionType, Name, NameRange, ResetNeed, Unreadable};
+use crate::types::versions::Form;
 use crate::types::view::Collection;
 
 /// Removes the elements of all types that the client has seen, but those in `changes`. If these continue a collection, it
@@ -31,7 +32,7 @@ pub(super) fn remove_expired(entry: &mut EntryBuilder<'_>, kind: CollectionType)
 }
 
 fn write_trim(entry: &mut EntryBuilder<'_>, stored: &Collection, ListTrim { spared, count }: &ListTrim) {
-    debug_assert!(entry.writable >= MinProtocol::V5 && entry.seen.context.is_none());
+    debug_assert!(entry.writable.has(Form::BulkRemoval) && entry.seen.context.is_none());
     let is_total = spared.is_empty();
     let spared = (!is_total).then(|| spared.clone());
     entry.removals.push(BulkRemoval { kind: stored.kind, seen: entry.seen.seen_ops(), spared, is_total });
@@ -74,12 +75,8 @@ impl CollectionRemoval {
         if self.rest(entry) == 0 {
             return Ok(());
         }
-        if entry.writable.max(self.kind.min_protocol()) < MinProtocol::V5 {
-            let plan = ClearingPlan::new(entry, self.kind);
-            if !(plan.names_first && self.name_all(entry)?) {
-                plan.write(entry);
-            }
-            return Ok(());
+        if !entry.writable.max(self.kind.min_protocol()).has(Form::BulkRemoval) {
+            return legacy::clear(entry, self.kind, |entry| self.name_all(entry));
         }
         let is_small = self.rest(entry) <= entry.budgets.small.elements;
         if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }

@@ -3,11 +3,11 @@
 use super::budget::RemovalBudgets;
 use super::builder::{EntryBuilder, PreparedEntry, RemovalNotes};
 use super::change::{Change, ChangeError};
-use super::legacy::old_keys as legacy;
 use super::next_op::NextOp;
 use super::seen::ClientKnowledge;
-use super::{collection, counter, garbage, hyperloglog, key};
-use crate::types::record::{Horizon, Key, KeyStates, MinProtocol, Siblings};
+use super::{collection, counter, garbage, hyperloglog, key, legacy};
+use crate::types::record::{Horizon, Key, KeyStates, Siblings};
+use crate::types::versions::MinProtocol;
 
 /// What all entries of an op are made with.
 pub(crate) struct EntryWriter<'a> {
@@ -30,7 +30,7 @@ impl EntryWriter<'_> {
         horizon: impl FnOnce() -> Option<Horizon>,
     ) -> Result<Option<PreparedEntry>, ChangeError> {
         let Self { next, records, seen, writable, ref mut budgets } = *self;
-        let is_legacy = writable.max(change.min_protocol()) < MinProtocol::V4 && !siblings.has_new_forms();
+        let is_legacy = legacy::is_needed(writable, &change, siblings);
         let entry = EntryBuilder {
             next,
             records,

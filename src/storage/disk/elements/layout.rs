@@ -45,7 +45,7 @@ pub(super) enum ElementPlace {
 
 /// Whether a record may have only tombstones, or be in the reset index.
 pub(super) fn may_have_resets(name: &Name) -> bool {
-    name.kind().has_increments() && !name.is_by_score() && !name.is_legacy()
+    name.element_type().is_some_and(CollectionType::has_increments) && !name.is_by_score()
 }
 
 /// Why the reset index lists an element.

@@ -67,7 +67,7 @@ pub(super) fn count_scores(coverage: &mut Coverage, records: &dyn KeyStates, key
         coverage.count_if(parts > 1, "score with parts of several origins");
         coverage.count_if(parts > 0 && has_resets, "score with a reset");
         coverage.count_if(lives > 1, "member indexed for several lives");
-        coverage.count_if(name.is_legacy(), "sorted set beside a clearing");
+        coverage.count_if(name.element_type().is_none(), "sorted set beside a clearing");
     }
     // An address in the index has a tag, the score, and the beginning of the name.
     let index = records.elements(key, &NameRange::in_order(CollectionType::SortedSet)).flatten();

@@ -48,7 +48,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
             }",
         )],
     ),
-    one("renewal-is-lost-to-a-write", &[at(KEY_WRITE, "if «siblings.has_new_forms()» =>", "false")]),
+    one("renewal-is-lost-to-a-write", &[at(KEY_WRITE, "if «has_heads» =>", "false")]),
     one(
         "hash-is-written-whole",
         &[at(
@@ -70,7 +70,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     one("resets-not-carried-on", &[at(NEXT_OP, "«self.now < reset.kept_until()»", "false")]),
     one("newest-end-alone", &[at(LIFE, "«head.expiry.at > written» ||", "true")]),
     one("one-life-for-all-heads", &[at(LIFE, "«next < self.expiry.at» ||", "true")]),
-    one("write-does-not-copy-the-end", &[at(BUILDER, "has_new_forms() => «value.life.expiry»,", "Expiry::UNSET")]),
+    one("write-does-not-copy-the-end", &[at(BUILDER, "unwrap_or(«value.life.expiry»)", "Expiry::UNSET")]),
     one("touch-moves-a-plain-number", &[at(LIFE, "let since = if «wall < expiry.at»", "false")]),
     one("base-is-written-with-its-parts", &[at(COUNTER, "«own.written.min(part.written)»", "part.written")]),
     // Numbers.
@@ -177,14 +177,11 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     one("newest-value-removed-first", &[at(GARBAGE, "if «is_newest» ||", "false")]),
     one("collection-removed-by-a-majority", &[at(GARBAGE, "«matches!(self, Self::Lives { .. })»", "false")]),
     one("collection-removed-at-once", &[at(GARBAGE, "value.life.expiry.at.plus(«MIN_GRACE_MS»)", "0")]),
-    one(
-        "tombstones-of-elements-stay",
-        &[at(GARBAGE, "RecordClass::Dead(at) if «!legacy::needs_tombstones(key)»", "false")],
-    ),
+    one("tombstones-of-elements-stay", &[at(GARBAGE, "&& «!legacy::needs_tombstones(key)»", "false")]),
     // Writing bulk removals.
     one(
         "clearing-by-time",
-        &[at(REMOVAL_WRITE, "if «entry.writable.max(self.kind.min_protocol()) < MinProtocol::V5»", "true")],
+        &[at(REMOVAL_WRITE, "if «!entry.writable.max(self.kind.min_protocol()).has(Form::BulkRemoval)»", "true")],
     ),
     one("bulk-removal-records-no-resets", &[at(REMOVAL_WRITE, "«self.remover == Remover::Client»", "false")]),
     one(

@@ -3,6 +3,7 @@
 use crate::bugs::{Bug, at, one};
 
 const ID: &str = "src/protocol/types/record/stream/id.rs";
+const LEGACY: &str = "src/protocol/types/record/legacy/mod.rs";
 const NOTES: &str = "src/protocol/types/record/stream/notes.rs";
 const DELIVERY: &str = "src/protocol/types/transaction/stream/delivery.rs";
 const GROUPS: &str = "src/protocol/types/transaction/stream/groups.rs";
@@ -14,5 +15,5 @@ pub(crate) const STREAM_BUGS: &[Bug] = &[
     one("group-passes-the-end-of-a-lane", &[at(DELIVERY, "«self.lane.last <= reached»", "false")]),
     one("concurrent-delivery-forgotten", &[at(NOTES, "«self.positions.merged(&other.positions)»", "other.positions")]),
     one("removed-group-moves-the-new-one", &[at(GROUPS, "«values.iter().any(is_current)»", "false")]),
-    one("read-keeps-a-removed-group", &[at(GROUPS, "«value.creation() == 0»", "true")]),
+    one("read-keeps-a-removed-group", &[at(LEGACY, "«self.creation() == 0»", "true")]),
 ];

@@ -12,7 +12,7 @@ use crate::types::record::data_type::CollectionType;
 use crate::types::record::string::write_msgpack;
 
 /// How long marks are kept.
-pub const MARK_TTL_MS: u64 = 24 * 60 * 60 * 1_000;
+pub(crate) const MARK_TTL_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// What a field takes besides its name and value: in a record, and how much more in memory.
 const FIELD_BYTES: usize = 16;
@@ -29,20 +29,20 @@ pub struct Map {
 
 /// Of two versions of a field, the greater wins, so the order of the members matters.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Field {
-    pub stamp: Hlc,
+pub(crate) struct Field {
+    pub(crate) stamp: Hlc,
     /// `None` for a mark.
-    pub value: Option<Arc<[u8]>>,
+    pub(crate) value: Option<Arc<[u8]>>,
 }
 
 impl Map {
     /// Returns the number of fields, without marks.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.fields.len() - self.marks
     }
 
     /// Whether the map has only marks. Clients then see no value.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -72,7 +72,7 @@ impl Map {
     }
 
     /// Returns about how many bytes the fields and marks take in a record.
-    pub fn stored_bytes(&self) -> usize {
+    pub(crate) fn stored_bytes(&self) -> usize {
         self.bytes
     }
 
@@ -112,14 +112,6 @@ impl Map {
         if let Some(old) = self.fields.insert(name, field) {
             self.bytes -= bytes(&old);
             self.marks -= usize::from(old.value.is_none());
-        }
-    }
-
-    /// Passes on what the fields' bytes don't show: the stamps and the marks.
-    pub(crate) fn fingerprint_stamps(&self, field: &mut impl FnMut(&[u8])) {
-        for (name, stored) in &self.fields {
-            field(name);
-            field(&stored.stamp.0.to_be_bytes());
         }
     }
 

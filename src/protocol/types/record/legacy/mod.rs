@@ -6,10 +6,13 @@ mod map;
 
 use std::sync::Arc;
 
-pub use map::{Field, MARK_TTL_MS, Map};
+pub use map::Map;
+pub(crate) use map::{Field, MARK_TTL_MS};
 
 use super::address::Name;
-use super::data_type::{CollectionType, DataType, MinProtocol};
+use super::data_type::{CollectionType, DataType};
+use super::stream::ConsumerGroup;
+use super::tally::RecordClass;
 use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,27 +39,12 @@ impl LegacyValue {
         }
     }
 
-    pub(super) fn min_protocol(&self) -> MinProtocol {
-        match self {
-            Self::Part(_) | Self::Map(_) => MinProtocol::V3,
-            Self::Clearing => MinProtocol::V4,
-        }
-    }
-
     pub(super) fn bytes(&self) -> Vec<u8> {
         match self {
             Self::Part(total) => total.to_string().into_bytes(),
             Self::Map(map) => map.to_msgpack(),
             Self::Clearing => b"clearing".into(),
         }
-    }
-
-    /// Passes on what the value's bytes don't show. Returns the flag by which a fingerprint tells a part from a string.
-    pub(super) fn fingerprint(&self, field: &mut impl FnMut(&[u8])) -> u64 {
-        if let Self::Map(map) = self {
-            map.fingerprint_stamps(field);
-        }
-        matches!(self, Self::Part(_)).into()
     }
 
     pub(super) fn size(&self) -> usize {
@@ -69,5 +57,17 @@ impl LegacyValue {
 
     pub(super) fn stored_bytes(&self) -> usize {
         if let Self::Map(map) = self { map.stored_bytes() } else { self.size() }
+    }
+}
+
+/// Returns the class of a record that was written then, if it is that of a clearing.
+pub(super) fn class(name: &Name, written: WallMs) -> Option<RecordClass> {
+    name.element_type().is_none().then_some(RecordClass::Legacy(written))
+}
+
+impl ConsumerGroup {
+    /// Whether release 0.4.0 has created the group. That release writes no note for the [creation](Self::creation).
+    pub(crate) fn predates_creations(&self) -> bool {
+        self.creation() == 0
     }
 }

@@ -132,7 +132,7 @@ impl ConsumerGroup {
         u64::from(creation) << u32::BITS
     }
 
-    /// Returns a random number that tells the group from others with its name; 0 if release 0.4.0 has created it.
+    /// Returns a random number that tells the group from others with its name, or 0 if it has none.
     pub(crate) fn creation(&self) -> u32 {
         (self.epoch >> u32::BITS) as u32
     }

@@ -12,10 +12,10 @@ use self::NumberCommand::{Delete, Expire, Float, Set, Whole};
 use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
 use crate::types::record::CollectionType::Hash;
 use crate::types::record::{
-    Decimal, ElementRecords, Entry, Horizon, KeyStates, MinProtocol, Name, NameRange, Siblings, Ttl, Unreadable,
-    whole_number,
+    Decimal, ElementRecords, Entry, Horizon, KeyStates, Name, NameRange, Siblings, Ttl, Unreadable, whole_number,
 };
 use crate::types::transaction::{Keyspace, KeyspaceLimits, OpSettings};
+use crate::types::versions::MinProtocol;
 use crate::types::write::{Change, ClientKnowledge, EntryWriter, ExpiryChange, NextOp};
 
 const KEY: &str = "k";

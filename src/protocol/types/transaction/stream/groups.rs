@@ -62,8 +62,7 @@ impl Keyspace<'_> {
         if values.iter().any(is_current) {
             values.retain(is_current);
         } else if creations.is_empty() {
-            // The groups of release 0.4.0 have no such note.
-            values.retain(|value| value.creation() == 0);
+            values.retain(ConsumerGroup::predates_creations);
         }
         // Concurrent creations merge into one group with one number, and it lasts while any of them exists.
         if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {

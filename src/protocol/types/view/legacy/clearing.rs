@@ -2,7 +2,7 @@
 //! that were written until its time, seen or not. Later ops remove these, and then the clearing.
 
 use crate::causality::WallMs;
-use crate::types::record::{CollectionType, Name, RecordClass, Sibling, Tally, Value};
+use crate::types::record::{CollectionType, Name, RecordClass, RecordGroup, Sibling, Tally, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Clearing {
@@ -11,12 +11,17 @@ pub(crate) struct Clearing {
 }
 
 impl Clearing {
+    fn of(group: &RecordGroup) -> Option<Self> {
+        if let RecordClass::Legacy(through) = group.class { Some(Self { kind: group.kind, through }) } else { None }
+    }
+
+    pub(crate) fn all(tally: &Tally) -> impl Iterator<Item = Self> {
+        tally.groups().iter().filter_map(Self::of)
+    }
+
     /// Returns the clearing that hides most of a type.
-    pub(crate) fn latest(tally: &Tally, kind: CollectionType) -> Option<Self> {
-        match tally.groups_of(kind).last()?.class {
-            RecordClass::Legacy(through) => Some(Self { kind, through }),
-            RecordClass::Live(_) | RecordClass::Note(_) | RecordClass::Dead(_) => None,
-        }
+    pub(super) fn latest(tally: &Tally, kind: CollectionType) -> Option<Self> {
+        Self::of(tally.groups_of(kind).last()?)
     }
 
     /// Whether the clearing hides a head or an element of its type. It never hides an old map.
@@ -26,10 +31,10 @@ impl Clearing {
 
     /// Whether a sibling in the record `name` is this clearing, or garbage because of it.
     pub(crate) fn takes_element(self, name: &Name, sibling: &Sibling) -> bool {
-        match name.is_legacy() {
+        match name.element_type() {
             _ if name.kind() != self.kind => false,
-            true => sibling.meta().written == self.through,
-            false => self.hides(sibling) && !sibling.value.is_tombstone(),
+            None => sibling.meta().written == self.through,
+            Some(_) => self.hides(sibling) && !sibling.value.is_tombstone(),
         }
     }
 

@@ -10,7 +10,7 @@ use crate::types::record::{
     CollectionType, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings, Tally, Unreadable,
 };
 use crate::types::view::number::{self, WrittenNumber};
-use crate::types::view::scores;
+use crate::types::view::{Walk, scores};
 
 /// A collection in which a clearing hides so many records before the first element is taken to have one.
 const MAX_SKIPPED_RECORDS: usize = 1_000;
@@ -46,21 +46,26 @@ impl LegacyLayer {
         self.clearing.is_some_and(|clearing| clearing.through >= since)
     }
 
+    /// Whether the tally can't tell how many elements a life has that began then.
+    pub(crate) fn obscures_count(&self, since: WallMs) -> bool {
+        self.lies_beneath() || self.hides_some_of(since)
+    }
+
     pub(crate) fn hides(&self, sibling: &Sibling) -> bool {
         self.clearing.is_some_and(|clearing| clearing.hides(sibling))
     }
 
     /// Whether the layer has more elements than so many records can remove.
-    pub(crate) fn outlasts(&self, records: u64) -> bool {
+    fn outlasts(&self, records: u64) -> bool {
         self.len() > records
     }
 
-    /// Whether a walk shows no element.
-    pub(crate) fn shows_nothing<T>(
-        &self,
-        walk: impl Iterator<Item = Result<(Name, Option<T>), Unreadable>>,
-    ) -> Result<bool, Unreadable> {
-        for (skipped, record) in walk.enumerate() {
+    /// Whether a collection with so many records has no element. Begins a walk over them only if that is needed.
+    pub(crate) fn shows_nothing<'a>(&self, records: u64, walk: impl FnOnce() -> Walk<'a>) -> Result<bool, Unreadable> {
+        if self.outlasts(records) {
+            return Ok(false);
+        }
+        for (skipped, record) in walk().enumerate() {
             if record?.1.is_some() || (self.map.is_none() && skipped >= MAX_SKIPPED_RECORDS) {
                 return Ok(false);
             }
@@ -68,19 +73,13 @@ impl LegacyLayer {
         Ok(true)
     }
 
-    /// Returns how many elements a walk shows. A clearing may hide any number of records, so under one it only tells 0.
-    pub(crate) fn count<T>(
-        &self,
-        walk: impl Iterator<Item = Result<(Name, Option<T>), Unreadable>>,
-    ) -> Result<Option<u64>, Unreadable> {
-        if self.map.is_none() {
-            return Ok(self.shows_nothing(walk)?.then_some(0));
+    /// Counts the elements of a collection with so many records, if it may be empty. A clearing may hide any number of records,
+    /// so under one it only tells 0.
+    pub(crate) fn count<'a>(&self, records: u64, walk: impl FnOnce() -> Walk<'a>) -> Result<Option<u64>, Unreadable> {
+        if self.map.is_none() || self.outlasts(records) {
+            return Ok(self.shows_nothing(records, walk)?.then_some(0));
         }
-        let mut count = 0;
-        for record in walk {
-            count += u64::from(record?.1.is_some());
-        }
-        Ok(Some(count))
+        walk().map(|record| Ok(u64::from(record?.1.is_some()))).sum::<Result<_, _>>().map(Some)
     }
 
     /// Returns the addresses and names of the layer's own elements in a range, in its order.

@@ -6,10 +6,13 @@ use super::clearing::is_cleared;
 use crate::causality::WallMs;
 use crate::types::record::CollectionType::Hash;
 use crate::types::record::{LegacyValue, Map, Sibling, Siblings, Value};
+use crate::types::view::counter::counter;
 use crate::types::view::life::Life;
+use crate::types::view::number::RecordResets;
+use crate::types::view::shown::KeyValue;
 
 /// The beginning of the life to which all old forms belong.
-pub(crate) const SINCE: WallMs = WallMs(0);
+pub(super) const SINCE: WallMs = WallMs(0);
 
 pub(crate) fn old_part(value: &Value) -> Option<i128> {
     if let Value::Legacy(LegacyValue::Part(total)) = value { Some(*total) } else { None }
@@ -24,15 +27,46 @@ pub(super) fn has_fields(value: &Value) -> bool {
 }
 
 /// Returns what an old part or map says as a head. The expiry of a map without fields is only that of its marks.
-pub(crate) fn life(sibling: &Sibling) -> Option<Life> {
+pub(super) fn life(sibling: &Sibling) -> Option<Life> {
     let is_head = old_part(&sibling.value).is_some() || has_fields(&sibling.value);
     is_head.then(|| Life { since: SINCE, ..Life::of_plain(sibling) })
 }
 
-/// Like [`life`], but only for a part.
-pub(crate) fn life_of_part(sibling: &Sibling) -> Option<Life> {
-    old_part(&sibling.value)?;
-    life(sibling)
+/// Returns what a head of a collection says, which is `own` unless the head is an old map, or a clearing hides it.
+pub(crate) fn corrected_life(key: &Siblings, head: &Sibling, own: Life) -> Option<Life> {
+    if old_map(&head.value).is_some() {
+        return life(head);
+    }
+    (!is_cleared(&key.tally, head.value.collection_type()?, head)).then_some(own)
+}
+
+/// Whether a head is an old map whose marks belong to this life. They do so even if the map has no field.
+pub(crate) fn has_marks_of(head: &Sibling, life: Life) -> bool {
+    old_map(&head.value).is_some() && life.since == SINCE
+}
+
+/// Whether a value writes or deletes a collection as a whole.
+pub(crate) fn is_whole_collection(value: &Value) -> bool {
+    matches!(value, Value::Legacy(LegacyValue::Map(_) | LegacyValue::Clearing))
+}
+
+/// Returns the counters of a key, given the one that its other siblings form. Old parts join that one, unless it has a base:
+/// they are never added to a base, and form a second counter then.
+pub(crate) fn with_old_parts<'a>(
+    key: &'a Siblings,
+    current: Option<KeyValue<'a>>,
+    base: Option<&Sibling>,
+    life_of_member: impl Fn(&Sibling) -> Option<Life>,
+) -> [Option<KeyValue<'a>>; 2] {
+    if key.iter().all(|sibling| old_part(&sibling.value).is_none()) {
+        return [current, None];
+    }
+    let life_of_part = |sibling: &Sibling| old_part(&sibling.value).and_then(|_| life(sibling));
+    let resets = RecordResets::of(key);
+    if base.is_some() || key.iter().any(|sibling| resets.carried_base(sibling).is_some()) {
+        return [current, counter(key, life_of_part, None)];
+    }
+    [counter(key, |sibling| life_of_part(sibling).or_else(|| life_of_member(sibling)), None), None]
 }
 
 /// Returns the merge of the maps among some siblings.
@@ -51,10 +85,11 @@ pub(crate) fn needs_tombstones(key: &Siblings) -> bool {
 }
 
 /// Whether an old map goes with the lives that began `before`. It goes ahead of their elements if a newer head keeps its end,
-/// or the removal of an element would uncover its field.
-pub(crate) fn is_garbage(key: &Siblings, map: &Sibling, before: WallMs, has_elements: bool) -> bool {
+/// or the removal of an element would uncover its field. Returns `None` for any other head.
+pub(crate) fn is_garbage(key: &Siblings, map: &Sibling, before: WallMs, has_elements: bool) -> Option<bool> {
+    old_map(&map.value)?;
     let keeps_end = |head: &Sibling| {
         old_map(&head.value).is_none() && !is_cleared(&key.tally, Hash, head) && head.expiry >= map.expiry
     };
-    before > SINCE && (!has_elements || key.heads(Hash).any(keeps_end))
+    Some(before > SINCE && (!has_elements || key.heads(Hash).any(keeps_end)))
 }

@@ -1,8 +1,10 @@
 //! Keys without new forms: strings, old parts and old maps. Each sibling expires by itself.
+//!
+//! The functions that stand in for a current rule return `None` for any other key.
 
 use super::elements::LegacyLayer;
 use super::forms::{self, SINCE, has_fields, old_map, old_part};
-use crate::causality::{Hlc, WallMs};
+use crate::causality::WallMs;
 use crate::types::record::CollectionType::Hash;
 use crate::types::record::{Expiry, LegacyValue, Sibling, Siblings, Value};
 use crate::types::view::collection::Collection;
@@ -27,13 +29,22 @@ pub(crate) fn unexpired(key: &Siblings, now: WallMs) -> impl Iterator<Item = &Si
     key.iter().filter(move |sibling| expiry_of(key, sibling).is_live(now))
 }
 
-pub(crate) fn counter(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
+pub(crate) fn values(key: &Siblings, now: WallMs) -> Option<Vec<KeyValue<'_>>> {
+    if key.has_new_forms() {
+        return None;
+    }
+    let mut values = Vec::with_capacity(1);
+    values.extend(counter(key, now).into_iter().chain(hash(key, now)));
+    Some(values)
+}
+
+fn counter(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
     let parts: Vec<_> = unexpired(key, now).filter(|sibling| sibling.value.is_part()).collect();
     let sum = parts.iter().filter_map(|part| old_part(&part.value)).fold(0, i128::wrapping_add);
     value_of(key, parts, ShownValue::Counter(sum))
 }
 
-pub(crate) fn hash(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
+fn hash(key: &Siblings, now: WallMs) -> Option<KeyValue<'_>> {
     let maps: Vec<_> = unexpired(key, now).filter(|sibling| old_map(&sibling.value).is_some()).collect();
     let hash = Collection::stored(Hash, SINCE, &key.tally, LegacyLayer::new(&key.tally, Hash, &maps))?;
     value_of(key, maps, ShownValue::Collection(hash))
@@ -47,27 +58,26 @@ fn value_of<'a>(key: &Siblings, members: Vec<&'a Sibling>, shown: ShownValue) ->
 }
 
 /// Counts as the stored totals of release 0.2.0 do: all parts are one value, and so are all maps.
-pub(crate) fn value_count(key: &Siblings) -> usize {
+pub(crate) fn value_count(key: &Siblings) -> Option<usize> {
+    if key.has_new_forms() {
+        return None;
+    }
     let parts = key.parts().count();
     let maps = key.heads(Hash).count();
-    key.len() - parts - maps + parts.min(1) + maps.min(1)
+    Some(key.len() - parts - maps + parts.min(1) + maps.min(1))
 }
 
 /// Iterates over the siblings, each with the time from which it may be removed. The newest string stays for as long as the
 /// others.
-pub(crate) fn removable(key: &Siblings) -> impl Iterator<Item = (&Sibling, WallMs)> {
+pub(crate) fn removable(key: &Siblings) -> Option<impl Iterator<Item = (&Sibling, WallMs)>> {
+    if key.has_new_forms() {
+        return None;
+    }
     let own_time = |sibling| expiry_of(key, sibling).removable_at();
     let last = key.iter().map(own_time).max().unwrap_or_default();
     let newest = key.newest().map(|newest| newest.dot);
-    key.iter().map(move |sibling| {
+    Some(key.iter().map(move |sibling| {
         let is_newest_string = Some(sibling.dot) == newest && sibling.value.is_string();
         (sibling, if is_newest_string { last } else { own_time(sibling) })
-    })
-}
-
-/// Returns the expiry of the first head over old forms. It must win against theirs, so that the end stays as it was shown.
-pub(crate) fn kept_expiry(value: &KeyValue<'_>) -> Expiry {
-    let shown = value.life.expiry;
-    let newest = value.members.iter().map(|member| member.expiry).fold(shown, Expiry::max);
-    if newest == shown { shown } else { Expiry { stamp: Hlc(newest.stamp.0.saturating_add(1)), ..shown } }
+    }))
 }

@@ -52,7 +52,7 @@ fn shown(siblings: &Siblings, now: WallMs) -> Vec<Vec<u8>> {
 }
 
 fn removable(siblings: &Siblings, horizon: WallMs) -> Vec<Dot> {
-    super::old_keys::removable(siblings).filter(|(_, at)| *at <= horizon).map(|(it, _)| it.dot).collect()
+    super::old_keys::removable(siblings).unwrap().filter(|(_, at)| *at <= horizon).map(|(it, _)| it.dot).collect()
 }
 
 proptest! {
@@ -144,6 +144,9 @@ fn all_maps_of_a_key_are_one_value() {
 fn old_map_that_is_the_only_head_goes_after_its_elements() {
     let key = Siblings::from(map_sibling(0, &[("x", Some("v"), 1)], Ttl::Unlimited));
     for has_elements in [true, false] {
-        assert_eq!(super::forms::is_garbage(&key, key.latest().unwrap(), WallMs::NEVER, has_elements), !has_elements);
+        assert_eq!(
+            super::forms::is_garbage(&key, key.latest().unwrap(), WallMs::NEVER, has_elements),
+            Some(!has_elements)
+        );
     }
 }

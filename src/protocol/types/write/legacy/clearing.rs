@@ -1,56 +1,60 @@
 //! Writes the [clearings](crate::types::view::legacy::clearing) of release 0.3.0.
 
 use crate::causality::WallMs;
-use crate::types::record::{CollectionType, ElementEntry, LegacyValue, Meta, Sibling, Siblings};
+use crate::types::record::{CollectionType, ElementEntry, LegacyValue, Meta, Sibling, Siblings, Unreadable};
 use crate::types::view::legacy::clearing::{cleared_through, is_cleared};
 use crate::types::view::legacy::forms::old_map;
 use crate::types::write::builder::EntryBuilder;
 
-/// How an entry removes a collection.
-pub(in crate::types::write) struct ClearingPlan {
+/// Removes a collection without a bulk removal. `name_all` names its elements, and returns whether it had room for all. If so,
+/// the entry needs no clearing.
+pub(in crate::types::write) fn clear(
+    entry: &mut EntryBuilder<'_>,
     kind: CollectionType,
-    /// Whether it tries to name the elements. If it can name all, it needs no clearing.
-    pub(in crate::types::write) names_first: bool,
-    /// The time of the clearing; `None` if the client has seen no head.
-    through: Option<WallMs>,
+    name_all: impl FnOnce(&mut EntryBuilder<'_>) -> Result<bool, Unreadable>,
+) -> Result<(), Unreadable> {
+    let siblings = entry.siblings;
+    let tally = &siblings.tally;
+    let mut heads = siblings.heads(kind).filter(|head| old_map(&head.value).is_none());
+    let mut shown = heads.clone().filter(|head| !is_cleared(tally, kind, head));
+    if let Some(cleared) = cleared_through(tally, kind)
+        && shown.clone().next().is_none()
+        && tally.values_since(kind, cleared.plus(1)) == 0
+    {
+        // A hidden head comes with elements that another node may lack when it ends the clearing. They must stay hidden.
+        if heads.any(|head| entry.has_seen(head)) {
+            write(entry, kind, cleared);
+        }
+        return Ok(());
+    }
+    let mut through = shown.clone().filter(|head| entry.has_seen(head)).map(|head| head.meta().written).max();
+    if shown.all(|head| entry.has_seen(head)) {
+        through = through.max(Some(entry.next.now));
+    }
+    // A client that has seen no head gets no clearing.
+    let Some(through) = through else { return name_all(entry).map(drop) };
+    let is_small = tally.records_of(kind) <= entry.budgets.small.elements;
+    if !(is_small && name_all(entry)?) {
+        write(entry, kind, through);
+    }
+    Ok(())
 }
 
-impl ClearingPlan {
-    pub(in crate::types::write) fn new(entry: &EntryBuilder<'_>, kind: CollectionType) -> Self {
-        let tally = &entry.siblings.tally;
-        let mut heads = entry.siblings.heads(kind).filter(|head| old_map(&head.value).is_none());
-        let mut shown = heads.clone().filter(|head| !is_cleared(tally, kind, head));
-        if let Some(cleared) = cleared_through(tally, kind)
-            && shown.clone().next().is_none()
-            && tally.values_since(kind, cleared.plus(1)) == 0
-        {
-            // A hidden head comes with elements that another node may lack when it ends the clearing. They must stay hidden.
-            let through = heads.any(|head| entry.has_seen(head)).then_some(cleared);
-            return Self { kind, names_first: false, through };
-        }
-        let mut through = shown.clone().filter(|head| entry.has_seen(head)).map(|head| head.meta().written).max();
-        if shown.all(|head| entry.has_seen(head)) {
-            through = through.max(Some(entry.next.now));
-        }
-        Self { kind, names_first: through.is_none() || tally.records_of(kind) <= entry.budgets.small.elements, through }
-    }
-
-    pub(in crate::types::write) fn write(self, entry: &mut EntryBuilder<'_>) {
-        let Some(through) = self.through else { return };
-        let clearing = ElementEntry {
-            name: LegacyValue::clearing_address(self.kind, through, entry.next.hlc),
-            value: Some(LegacyValue::Clearing.into()),
-            replaces: Vec::new(),
-            meta: Meta { written: through, ..Meta::default() }.shared(),
-            cause: None,
-        };
-        entry.push(clearing, Siblings::default());
-    }
+fn write(entry: &mut EntryBuilder<'_>, kind: CollectionType, through: WallMs) {
+    let clearing = ElementEntry {
+        name: LegacyValue::clearing_address(kind, through, entry.next.hlc),
+        value: Some(LegacyValue::Clearing.into()),
+        replaces: Vec::new(),
+        meta: Meta { written: through, ..Meta::default() }.shared(),
+        cause: None,
+    };
+    entry.push(clearing, Siblings::default());
 }
 
 /// Returns when a collection can begin anew: now, but after the stored clearings and that of the entry.
 pub(in crate::types::write) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> WallMs {
-    let own = entry.elements.iter().find(|element| element.name.is_legacy() && element.name.kind() == kind);
+    let own =
+        entry.elements.iter().find(|element| element.name.element_type().is_none() && element.name.kind() == kind);
     let own = own.and_then(|clearing| Some(clearing.meta.as_ref()?.written));
     match own.max(cleared_through(&entry.siblings.tally, kind)) {
         Some(cleared) => entry.next.now.max(cleared.plus(1)),

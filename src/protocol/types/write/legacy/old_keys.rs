@@ -3,15 +3,21 @@
 use std::sync::Arc;
 
 use crate::causality::Hlc;
-use crate::types::record::{Entry, Expiry, LegacyValue, MARK_TTL_MS, Number, Precision, Ttl, Value};
-use crate::types::view::legacy::forms::{merged_map, old_part};
+use crate::types::record::{Entry, Expiry, LegacyValue, MARK_TTL_MS, Number, Precision, Sibling, Siblings, Ttl, Value};
+use crate::types::versions::{Form, MinProtocol};
+use crate::types::view::legacy::forms::{merged_map, old_map, old_part};
 use crate::types::view::legacy::old_keys::{expiry_of, unexpired};
 use crate::types::view::{Collection, KeyValue};
 use crate::types::write::builder::{EntryBuilder, PreparedEntry};
 use crate::types::write::change::{
-    Add, ChangeError, ElementChange, ElementChanges, ElementEdit, ExpiryChange, Restart,
+    Add, Change, ChangeError, ElementChange, ElementChanges, ElementEdit, ExpiryChange, Restart,
 };
 use crate::types::write::next_op::NextOp;
+
+/// Whether a change of a counter or a hash must have an old form. A key that has new forms keeps them.
+pub(in crate::types::write) fn is_needed(writable: MinProtocol, change: &Change, key: &Siblings) -> bool {
+    !writable.max(change.min_protocol()).has(Form::Lives) && !key.has_new_forms()
+}
 
 fn whole(amount: Number) -> i128 {
     debug_assert_eq!(amount.precision(), Precision::Whole, "float increments need protocol 5");
@@ -112,4 +118,21 @@ pub(in crate::types::write) fn stamp_over(next: NextOp, continued: Option<&Colle
     let Some(collection) = continued else { return Hlc(0) };
     let overwritten = if let ElementEdit::Add(_) = change.edit { None } else { Some(next.hlc) };
     collection.legacy.stamp_over(&change.name, &change.stored, overwritten)
+}
+
+/// Whether an old map stays beside a head that continues `value`. It does if it is a part of the value, because it has elements
+/// in itself. Returns `None` for any other head.
+pub(in crate::types::write) fn outlasts_write(head: &Sibling, value: &KeyValue<'_>) -> Option<bool> {
+    old_map(&head.value).map(|_| value.has(head))
+}
+
+/// Returns the expiry of the first head over old forms. It must win against theirs, so that the end stays as it was shown.
+/// Returns `None` if the key has new forms already.
+pub(in crate::types::write) fn kept_expiry(key: &Siblings, value: &KeyValue<'_>) -> Option<Expiry> {
+    if key.has_new_forms() {
+        return None;
+    }
+    let shown = value.life.expiry;
+    let newest = value.members.iter().map(|member| member.expiry).fold(shown, Expiry::max);
+    Some(if newest == shown { shown } else { Expiry { stamp: Hlc(newest.stamp.0.saturating_add(1)), ..shown } })
 }

@@ -1,0 +1,43 @@
+//! The fields of a sibling's fingerprint. Nodes of different releases compare hashes of them, so a sibling has only the fields
+//! of the oldest protocol that can carry it.
+
+use crate::types::{Expiry, LegacyValue, Meta, MinProtocol, Reset, Sibling, Value};
+
+impl Sibling {
+    /// Passes on all that must be equal on every node, field by field.
+    pub fn fingerprint(&self, field: &mut impl FnMut(&[u8])) {
+        field(self.dot.to_string().as_bytes());
+        field(&self.value.bytes());
+        if let Value::Legacy(LegacyValue::Map(map)) = &self.value {
+            // The bytes of a map show neither its stamps nor its marks.
+            for (name, stored) in map.stored() {
+                field(name);
+                field(&stored.stamp.0.to_be_bytes());
+            }
+        }
+        if self.min_protocol() >= MinProtocol::V3 {
+            // The bytes of an old part equal those of a string.
+            let is_old_part = matches!(self.value, Value::Legacy(LegacyValue::Part(_)));
+            let Expiry { stamp, at, ttl_ms } = self.expiry;
+            field([is_old_part.into(), stamp.0, at.0, ttl_ms].map(u64::to_be_bytes).as_flattened());
+        }
+        if self.min_protocol() >= MinProtocol::V4 {
+            of_meta(self.meta(), field);
+        }
+    }
+}
+
+fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
+    let Meta { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog } = meta;
+    field([since.0, written.0, (*is_apart).into(), over.0].map(u64::to_be_bytes).as_flattened());
+    field(name.as_deref().unwrap_or_default());
+    for Reset { part, run, total, at } in resets {
+        field(format!("{part} {run} {total} {}", at.0).as_bytes());
+    }
+    if *ordinal > 0 {
+        field(&ordinal.to_be_bytes());
+    }
+    if *is_hyperloglog {
+        field(b"hyperloglog");
+    }
+}

@@ -1,0 +1,137 @@
+//! The versions of the protocol: which one a record, an entry or a change needs, and which forms a node may write.
+//!
+//! A node knows the newest version that all its peers speak. The layers ask whether that version [has](MinProtocol::has) a
+//! [`Form`], and name no version themselves.
+
+use super::record::{
+    ByteString, CollectionType, DataType, Entry, Expiry, LegacyValue, Meta, Number, Sibling, Siblings, Ttl, Value,
+};
+use super::write::{Change, ExpiryChange};
+use MinProtocol::{V1, V3, V4, V5};
+
+/// The oldest version of the protocol that can carry a value, an op or a key. Formats follow it, so that older releases
+/// can read all that needs no newer one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MinProtocol {
+    /// Text that never expires.
+    #[default]
+    V1 = 1,
+    /// Other bytes, expiries, and the [old forms](super::LegacyValue) of counters and hashes.
+    V3 = 3,
+    /// Counters with resets, and collections.
+    V4 = 4,
+    /// Streams; HyperLogLogs; bulk removals; parts of float increments, and their resets.
+    V5 = 5,
+}
+
+/// Something in an op that not every release can read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Form {
+    /// The hash and the sums of a request that has an idempotency key.
+    RequestRecord,
+    /// Heads, renewals, parts with resets, and the records of elements. They take the place of the old parts and maps.
+    Lives,
+    BulkRemoval,
+    KeyCause,
+    FloatIncrement,
+    Ordinal,
+    HyperLogLog,
+}
+
+impl MinProtocol {
+    pub(crate) fn has(self, form: Form) -> bool {
+        self >= match form {
+            Form::RequestRecord => V3,
+            Form::Lives => V4,
+            Form::BulkRemoval | Form::KeyCause | Form::FloatIncrement | Form::Ordinal | Form::HyperLogLog => V5,
+        }
+    }
+}
+
+impl Change {
+    /// Returns the oldest protocol that has a form for the change. Float increments, ordinals and causes don't count:
+    /// a transaction makes them only if its op may have them.
+    pub(crate) fn min_protocol(&self) -> MinProtocol {
+        match self {
+            Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => of_value(value),
+            Self::Set(value, ExpiryChange::Set(Ttl::Millis(_))) => of_value(value).max(V3),
+            Self::Set(value, ExpiryChange::Keep(expiry)) => of_value(value).max(of_expiry(*expiry)),
+            Self::HyperLogLog(_) => V5,
+            Self::Elements(changes, _) if changes.kind != CollectionType::Hash => changes.kind.min_protocol(),
+            Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => V3,
+            Self::Delete | Self::RemoveExpired(_) => V1,
+            Self::Caused(_, change) => change.min_protocol(),
+        }
+    }
+}
+
+impl Entry {
+    pub(crate) fn min_protocol(&self) -> MinProtocol {
+        if !self.removals.is_empty() || self.cause.is_some() {
+            return V5;
+        }
+        let mut needed = of_sibling(self.value.as_ref(), self.meta.as_deref()).max(of_expiry(self.expiry));
+        for element in &self.elements {
+            needed = needed.max(element.name.kind().min_protocol());
+            needed = needed.max(of_sibling(element.value.as_ref(), element.meta.as_deref()));
+        }
+        needed
+    }
+}
+
+impl Siblings {
+    pub fn min_protocol(&self) -> MinProtocol {
+        let of_tally = if self.tally.is_empty() { V1 } else { V4 };
+        self.iter().map(Sibling::min_protocol).fold(of_tally, MinProtocol::max)
+    }
+
+    /// Whether the key has more than strings, old parts and old maps.
+    pub(crate) fn has_new_forms(&self) -> bool {
+        !self.tally.is_empty() || self.min_protocol().has(Form::Lives)
+    }
+}
+
+impl Sibling {
+    pub(crate) fn min_protocol(&self) -> MinProtocol {
+        of_sibling(Some(&self.value), self.meta.as_deref()).max(of_expiry(self.expiry))
+    }
+}
+
+impl CollectionType {
+    /// Returns the oldest protocol that has records for the elements.
+    pub(super) fn min_protocol(self) -> MinProtocol {
+        if self == Self::Stream { V5 } else { V4 }
+    }
+}
+
+fn of_sibling(value: Option<&Value>, meta: Option<&Meta>) -> MinProtocol {
+    value.map_or(V1, of_value).max(meta.map_or(V1, of_meta))
+}
+
+fn of_value(value: &Value) -> MinProtocol {
+    match value {
+        Value::String(ByteString::Text(_)) | Value::NotLoaded => V1,
+        Value::String(ByteString::Binary(_)) | Value::Legacy(LegacyValue::Part(_) | LegacyValue::Map(_)) => V3,
+        Value::Part(part) => of_total(part.total),
+        Value::Head(kind) | Value::Renewal(DataType::Collection(kind)) => kind.min_protocol(),
+        Value::Renewal(_) | Value::Member | Value::Score(_) | Value::Tombstone => V4,
+        Value::Legacy(LegacyValue::Clearing) => V4,
+    }
+}
+
+fn of_meta(meta: &Meta) -> MinProtocol {
+    let of_fields = if meta.ordinal > 0 || meta.is_hyperloglog { V5 } else { V4 };
+    meta.resets.iter().map(|reset| of_total(reset.total)).fold(of_fields, MinProtocol::max)
+}
+
+fn of_expiry(expiry: Expiry) -> MinProtocol {
+    if expiry.is_set() { V3 } else { V1 }
+}
+
+/// Returns the oldest protocol in which a part or a reset can have this total.
+fn of_total(total: Number) -> MinProtocol {
+    match total {
+        Number::Whole(_) => V4,
+        Number::Decimal(_) => V5,
+    }
+}
