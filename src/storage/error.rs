@@ -14,7 +14,7 @@ pub enum StorageError {
     Engine(String),
     /// A file can't be read or written. The error names it.
     #[error("{0}")]
-    File(#[source] io::Error),
+    File(#[from] io::Error),
     /// The content of a record is not valid.
     #[error("{record} is damaged: {problem}")]
     Damaged { record: String, problem: String },

@@ -17,7 +17,6 @@ mod holds;
 mod oplog;
 mod redis_files;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -27,14 +26,16 @@ use causeway_protocol::causality::{Dot, Hlc, NodeId, VersionVector};
 use causeway_protocol::format;
 pub use causeway_protocol::replica::PeerState;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates, KeyUpdate};
-use causeway_protocol::types::{Address, Key, MinProtocol, Number, Removal, Siblings};
+use causeway_protocol::types::{Address, Key, Number, Removal, Siblings};
 pub use damage::Damage;
-pub use disk::{CountedKeys, DirectoryBuilder, DiskOptions, DiskStorage, StateBuilder};
+pub use disk::{CountedKeys, DiskOptions, DiskStorage, StateBuilder, StoredVersions};
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;
-pub use redis_files::{REDIS_FILE_REMEDY, has_redis_header, has_redis_name};
+pub use redis_files::{REDIS_FILE_REMEDY, has_redis_name};
 
+use self::disk::DirectoryBuilder;
 use self::holds::Holds;
+use self::redis_files::has_redis_header;
 
 /// The cluster and node that a data directory belongs to. Checked at every start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,17 +69,6 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError>;
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError>;
-}
-
-/// What a store remembers about the versions in its cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoredVersions {
-    /// The newest version that an op or sibling in the store has ever needed.
-    pub held: MinProtocol,
-    /// False for a store that release 0.1.0 made, or that 0.2.0 restored from a backup.
-    pub began_empty: bool,
-    /// For the address of each peer that was heard, the newest version of the protocol that it last spoke.
-    pub peers: BTreeMap<String, u32>,
 }
 
 /// The data of this node into which a peer's state is merged.

@@ -13,6 +13,6 @@ pub fn has_redis_name(path: &Path) -> bool {
 }
 
 /// Whether a file that begins with these bytes is a snapshot or an append-only file.
-pub fn has_redis_header(bytes: &[u8]) -> bool {
+pub(crate) fn has_redis_header(bytes: &[u8]) -> bool {
     ["REDIS0", "VALKEY0", "*2\r\n$6\r\nSELECT\r\n"].iter().any(|header| bytes.starts_with(header.as_bytes()))
 }

@@ -13,7 +13,7 @@ use super::engine::CommitChanges;
 use super::rebuild::state_transfer::StateBuilder;
 use super::values::value_file_gc::ValueFileGc;
 use super::values::value_files::{self, NewPointers};
-use super::{DiskOptions, record};
+use super::{DiskOptions, migration, record};
 use crate::oplog::{Appender, OpLog};
 use crate::{CommitBatch, StorageError};
 
@@ -46,9 +46,9 @@ impl CommitState {
         let (engine, appends) = (keys.engine(), &batch.appends);
         engine.compactor.wait_for_room()?;
         let needed = appends.iter().map(|append| append.op.min_protocol()).max().unwrap_or_default();
-        engine.directory.allow(needed).map_err(StorageError::File)?;
+        engine.directory.allow(needed)?;
         let durable = appender.append(&batch.ops, checkpoint, || base(keys, before, floor))?;
-        engine.directory.check_lock().map_err(StorageError::File)?;
+        engine.directory.check_lock()?;
         let may_point = !batch.large_values.is_empty()
             && !is_cut_off
             && engine.directory.allow_pointers()
@@ -137,7 +137,7 @@ fn change<'a>(
     checkpoint: &Checkpoint,
     pointers: NewPointers<'a>,
 ) -> Result<(), StorageError> {
-    correct_removals(keys, checkpoint.position)?;
+    migration::removals::correct(keys, checkpoint.position)?;
     // If several ops write a key, only its last state counts.
     let mut states = IndexMap::<&str, _, _>::with_capacity_and_hasher(batch.entry_count(), RandomState::default());
     let mut changes = CommitChanges { pointers, ..CommitChanges::default() };
@@ -160,15 +160,4 @@ fn change<'a>(
     keys.empty_ranges.written(checkpoint.position, written);
     keys.empty_ranges.written(checkpoint.position, changes.indexes.removals());
     keys.engine().write(CommitChanges { states: states.into_iter().collect(), ..changes })
-}
-
-fn correct_removals(keys: &KeyStore, position: u64) -> Result<(), StorageError> {
-    let engine = keys.engine();
-    let due = |key: &str| Some(engine.siblings_in_line(&engine.now(), key).ok()?.summary().removal);
-    let records = keys.stale_removals.take_corrections(due);
-    if records.is_empty() {
-        return Ok(());
-    }
-    keys.empty_ranges.written(position, records.iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key));
-    engine.write(CommitChanges { records, ..CommitChanges::default() })
 }

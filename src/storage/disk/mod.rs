@@ -19,6 +19,7 @@ mod directory;
 mod elements;
 mod engine;
 mod indexes;
+mod migration;
 mod rebuild;
 mod record;
 mod snapshot;
@@ -27,7 +28,6 @@ mod space;
 mod tests;
 mod values;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,13 +38,14 @@ use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
 use causeway_protocol::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 pub use indexes::census::CountedKeys;
+pub use migration::StoredVersions;
 use parking_lot::{Mutex, MutexGuard};
-pub use rebuild::directory_builder::DirectoryBuilder;
+pub(crate) use rebuild::directory_builder::DirectoryBuilder;
 pub use rebuild::state_transfer::StateBuilder;
 
 use self::commits::{CommitState, base};
+use self::directory::LockedDirectory;
 use self::directory::generation::{self, FileRemover, Generations, KeyStore};
-use self::directory::{BASE_FORMAT, LockedDirectory};
 use self::engine::Engine;
 use self::indexes::census::Census;
 use self::rebuild::recovery;
@@ -56,7 +57,7 @@ use super::files::{self, FileResult};
 use super::oplog;
 use super::{
     BatchLimit, CommitBatch, DiskSpace, Holds, LogHold, LogId, LogSection, LogSize, MergeBase, OpenError, PeerState,
-    Snapshot, Storage, StorageError, StoreIdentity, StoredOp, StoredVersions, check_order,
+    Snapshot, Storage, StorageError, StoreIdentity, StoredOp, check_order,
 };
 
 const STORE: &str = "store";
@@ -140,7 +141,7 @@ impl DiskStorage {
         let log_id = claimed.log_id();
         let store = path.join(STORE);
         if !store.try_exists().map_err(|error| directory::io_error(&store, error))? {
-            claimed.raise_format(BASE_FORMAT).map_err(|error| directory::io_error(path, error))?;
+            claimed.allow_writes().map_err(|error| directory::io_error(path, error))?;
             claimed.set_new(true).map_err(|error| directory::io_error(path, error))?;
             create(path, &claimed, options).map_err(|error| directory::unusable(path, error))?;
             tracing::info!("there was no data yet: this node begins with an empty store");
@@ -148,16 +149,16 @@ impl DiskStorage {
         let (remover, found) = (Arc::new(FileRemover::default()), DamageCount::default());
         let generations = Generations { store: store.clone(), directory: claimed.clone(), options, remover, found };
         let open = || {
-            files::check_writable(&store).map_err(StorageError::File)?;
+            files::check_writable(&store)?;
             let (appender, log) =
                 oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, generations.found.clone())?;
             let keys = KeyStore::new(generations.open(log.last_base().generation)?, options);
-            let recovered = recovery::recover(keys.engine(), &log, &appender, || claimed.raise_format(BASE_FORMAT))?;
-            generations.remove_others(keys.generation.number).map_err(StorageError::File)?;
+            let recovered = recovery::recover(keys.engine(), &log, &appender, || claimed.allow_writes())?;
+            generations.remove_others(keys.generation.number)?;
             Ok((appender, log, Arc::new(keys), recovered))
         };
         let (appender, log, keys, recovered) = open().map_err(|error| directory::unusable(path, error))?;
-        claimed.raise_format(BASE_FORMAT).map_err(|error| directory::io_error(path, error))?;
+        claimed.allow_writes().map_err(|error| directory::io_error(path, error))?;
         let Recovered { checkpoint, ancestry, floor, .. } = recovered.clone();
         let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
@@ -267,15 +268,6 @@ impl DiskStorage {
         checks.into_iter().collect::<Result<(), _>>().map_err(StorageError::File)
     }
 
-    pub fn versions(&self) -> StoredVersions {
-        self.generations.directory.versions()
-    }
-
-    /// Replaces [`StoredVersions::peers`], durably.
-    pub fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
-        self.generations.directory.store_peer_versions(peers).map_err(StorageError::File)
-    }
-
     /// Whether this store began empty or from a backup, and its node has not caught up with a peer since.
     pub fn is_new(&self) -> bool {
         self.generations.directory.is_new()
@@ -325,19 +317,13 @@ impl Drop for DiskStorage {
 /// Creates an empty store under a temporary name first, so that a store under its final name is always complete.
 fn create(path: &Path, claimed: &Arc<LockedDirectory>, options: DiskOptions) -> Result<(), StorageError> {
     let unfinished = path.join(UNFINISHED_STORE);
-    let create = || {
-        files::remove_dir(&unfinished)?;
-        fs::create_dir_all(unfinished.join(LOG)).at(&unfinished)?;
-        oplog::create(&unfinished.join(LOG))
-    };
-    create().map_err(StorageError::File)?;
+    files::remove_dir(&unfinished)?;
+    fs::create_dir_all(unfinished.join(LOG)).at(&unfinished)?;
+    oplog::create(&unfinished.join(LOG))?;
     drop(Engine::open(&unfinished.join(generation::KEYS), claimed.clone(), options, DamageTracker::default())?);
-    let name = || {
-        files::sync_all(&unfinished)?;
-        fs::rename(&unfinished, path.join(STORE)).at(&path.join(STORE))?;
-        files::sync_dir(path)
-    };
-    name().map_err(StorageError::File)
+    files::sync_all(&unfinished)?;
+    fs::rename(&unfinished, path.join(STORE)).at(&path.join(STORE))?;
+    Ok(files::sync_dir(path)?)
 }
 
 impl Storage for DiskStorage {

@@ -26,7 +26,7 @@ pub(crate) enum RecordKey<'a> {
     Checkpoint,
     /// Holds the usage of all [value files](super::values::value_files).
     FileUsage,
-    /// Says that writes of elements follow format 9. Holds nothing.
+    /// Says that the [migration](super::migration::elements) of the elements has begun. Holds nothing.
     Layout,
     /// Holds the position of the checkpoint with which the counts were saved.
     CountsPosition,

@@ -53,7 +53,9 @@ impl DiskSnapshot {
         let keys = self.stored(RecordRange::of(RecordKey::Siblings, "", after.map(|after| &*after.key)));
         let later = keys.flat_map(move |record| {
             let own = record.and_then(|(key, value)| {
-                decode(&snapshot.keys, &snapshot.version, &key, &value).map(|(key, it)| (Address::from(key), it))
+                let engine = snapshot.engine();
+                let decode = |key| Ok((Address::from(key), engine.decode(&snapshot.version, key, &value)?));
+                engine.track_damage(text(&key).and_then(decode))
             });
             let with_elements = own.as_ref().ok().filter(|(_, siblings)| !siblings.tally.is_empty());
             let elements = with_elements.map(|(address, _)| snapshot.addressed(address.key.clone(), &NameRange::all()));
@@ -116,7 +118,7 @@ impl DiskSnapshot {
 
     /// Whether some of the keys are known to be damaged.
     pub(super) fn is_damaged(&self) -> bool {
-        self.keys.engine().is_damaged()
+        self.engine().is_damaged()
     }
 
     /// Whether a newer snapshot would read other tables. The old ones stay on disk for this one.
@@ -137,7 +139,7 @@ impl DiskSnapshot {
     pub(super) fn uncached_in_line(&self, key: &str) -> Result<Siblings, StorageError> {
         match self.keys.hot.get(key, self.position) {
             Some(siblings) => Ok(siblings),
-            None => self.keys.engine().siblings_in_line(&self.version, key),
+            None => self.engine().siblings_in_line(&self.version, key),
         }
     }
 
@@ -146,7 +148,7 @@ impl DiskSnapshot {
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let range = |RecordRange { first, end }| self.keys.engine().range(&self.version, &*first..&*end);
+        let range = |RecordRange { first, end }| self.engine().range(&self.version, &*first..&*end);
         wanted.map(range).into_iter().flatten()
     }
 
@@ -155,17 +157,13 @@ impl DiskSnapshot {
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        wanted.map(|range| self.listing(range)).into_iter().flatten()
-    }
-
-    fn listing(
-        &self,
-        RecordRange { first, end }: RecordRange,
-    ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        // The engine keeps what an iterator reads only while its read version is held.
-        let (keys, version) = (self.keys.clone(), self.version.clone());
-        let read = move |range: Range<&[u8]>| keys.engine().range(&version, range);
-        Listing::new(self.keys.empty_ranges.clone(), first..end, false, self.position, read)
+        let listing = |RecordRange { first, end }| {
+            // The engine keeps what an iterator reads only while its read version is held.
+            let (keys, version) = (self.keys.clone(), self.version.clone());
+            let read = move |range: Range<&[u8]>| keys.engine().range(&version, range);
+            Listing::new(self.keys.empty_ranges.clone(), first..end, false, self.position, read)
+        };
+        wanted.map(listing).into_iter().flatten()
     }
 }
 
@@ -178,7 +176,7 @@ impl Snapshot for DiskSnapshot {
         if let Some(siblings) = self.keys.hot.get(key, self.position) {
             return Ok(siblings);
         }
-        let siblings = self.keys.engine().siblings(&self.version, key)?;
+        let siblings = self.engine().siblings(&self.version, key)?;
         self.keys.hot.keep(key, self.position, &siblings);
         Ok(siblings)
     }
@@ -191,7 +189,7 @@ impl Snapshot for DiskSnapshot {
         Box::new(self.listed(RecordRange::of(RecordKey::Siblings, prefix, after)).map(|record| {
             let (key, record) = record?;
             let decoded = text(&key).and_then(|key| Ok((key.into(), out_of_line::decode(key, &record)?.siblings)));
-            self.keys.engine().track_damage(decoded)
+            self.engine().track_damage(decoded)
         }))
     }
 
@@ -200,7 +198,7 @@ impl Snapshot for DiskSnapshot {
             return Ok(siblings);
         }
         // A walk must not displace the keys that are read often.
-        self.keys.hot.get(key, self.position).map_or_else(|| self.keys.engine().siblings(&self.version, key), Ok)
+        self.keys.hot.get(key, self.position).map_or_else(|| self.engine().siblings(&self.version, key), Ok)
     }
 
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError> {
@@ -224,7 +222,7 @@ impl Snapshot for DiskSnapshot {
         while keys.len() < limit
             && let Some((record, key)) = records.next().transpose()?
         {
-            let key = self.keys.engine().track_damage(text(&key).map(Key::from))?;
+            let key = self.engine().track_damage(text(&key).map(Key::from))?;
             match self.uncached_in_line(&key)?.summary().removal {
                 Some(due) if removal_key(due, &key) == *record => keys.push(key),
                 _ => self.keys.stale_removals.note(&record, key),
@@ -236,7 +234,7 @@ impl Snapshot for DiskSnapshot {
     fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
         Box::new(self.stored(RecordRange::of(RecordKey::Conflict, prefix, after)).map(|record| {
             let (key, _) = record?;
-            let key = self.keys.engine().track_damage(text(&key[RecordKey::Conflict("").tag().len()..]))?;
+            let key = self.engine().track_damage(text(&key[RecordKey::Conflict("").tag().len()..]))?;
             Ok((key.into(), self.uncached_in_line(key)?))
         }))
     }
@@ -251,7 +249,7 @@ impl KeyStates for DiskSnapshot {
         if let Some(siblings) = self.keys.hot.get(key, self.position) {
             return Ok(siblings);
         }
-        let siblings = self.keys.engine().siblings_in_line(&self.version, key)?;
+        let siblings = self.engine().siblings_in_line(&self.version, key)?;
         if siblings.is_loaded() {
             self.keys.hot.keep(key, self.position, &siblings);
         }
@@ -259,7 +257,7 @@ impl KeyStates for DiskSnapshot {
     }
 
     fn digest(&self, key: &str, dot: Dot) -> Result<Option<StringDigest>, Unreadable> {
-        Ok(self.keys.engine().key_record(&self.version, key)?.digest(dot))
+        Ok(self.engine().key_record(&self.version, key)?.digest(dot))
     }
 
     fn string_part(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringPart, Unreadable> {
@@ -284,7 +282,7 @@ impl KeyStates for DiskSnapshot {
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
         match self.keys.small_collections.get(key, self.position) {
             Some(small) => Ok(small.get(name)),
-            None => Ok(self.keys.engine().element(&self.version, key, name)?),
+            None => Ok(self.engine().element(&self.version, key, name)?),
         }
     }
 
@@ -300,17 +298,6 @@ impl KeyStates for DiskSnapshot {
             Err(error) => Box::new(std::iter::once(Err(error.into()))),
         }
     }
-}
-
-/// Decodes the record of a key.
-fn decode<'k>(
-    keys: &KeyStore,
-    version: &ReadVersion,
-    key: &'k [u8],
-    value: &[u8],
-) -> Result<(&'k str, Siblings), StorageError> {
-    let engine = keys.engine();
-    engine.track_damage(text(key).and_then(|key| Ok((key, engine.decode(version, key, value)?))))
 }
 
 fn text(key: &[u8]) -> Result<&str, StorageError> {

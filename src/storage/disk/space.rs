@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use causeway_protocol::causality::VersionVector;
-use causeway_protocol::types::MinProtocol;
 
 use super::DiskStorage;
 use super::commits::{CommitState, base};
@@ -16,18 +15,6 @@ impl DiskStorage {
         let published = self.shared.published.load();
         let engine = published.engine();
         published.reads_old_tables() || engine.wants_flush() || !engine.sparse_files(self.log_start()).is_empty()
-    }
-
-    /// Raises the directory to format 9, and plans the sweep that migrates its elements.
-    pub fn migrate_elements(&self) -> Result<(), StorageError> {
-        if self.shared.published.load().engine().has_begun_format_9() {
-            return Ok(());
-        }
-        let commits = self.lock_commits()?;
-        self.generations.directory.allow(MinProtocol::V5).map_err(StorageError::File)?;
-        commits.keys.engine().begin_format_9();
-        self.publish(&commits);
-        Ok(())
     }
 
     /// Returns how many sweeps are unfinished: one for each bulk removal whose space is not freed yet, one for a migration,

@@ -15,13 +15,13 @@ impl LogFileReader {
     /// `first` is the position of the file's first op.
     pub(crate) fn open(path: &Path, first: u64) -> Result<Self, StorageError> {
         let segment = Arc::new(open_segment(path, first)?);
-        Ok(Self(segment.walk(segment.start, segment.file_bytes().map_err(StorageError::File)?)))
+        Ok(Self(segment.walk(segment.start, segment.file_bytes()?)))
     }
 
     /// Passes the `format::op` bytes of the next op to `read`. Returns `None` at the end of the file.
     pub(crate) fn next_op<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StorageError> {
         loop {
-            match self.0.step().map_err(StorageError::File)? {
+            match self.0.step()? {
                 RecordStep::Record(_, LogRecord::Op { bytes, .. }) => return Ok(Some(read(bytes))),
                 RecordStep::Record(..) => {}
                 RecordStep::End => return Ok(None),

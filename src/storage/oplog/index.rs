@@ -3,7 +3,6 @@
 //! about 2 MB.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use causeway_protocol::causality::{Dot, Origin, VersionVector};
 use causeway_protocol::replica::OpRange;
@@ -72,16 +71,7 @@ impl LogIndex {
 
     /// Adds an op of so many bytes at the end.
     pub(super) fn note(&mut self, dot: Dot, position: u64, place: LogPlace, bytes: u64) -> Result<(), StorageError> {
-        let of_origin = match self.origins.entry(dot.origin) {
-            Entry::Vacant(new) => new.insert(OriginIndex::default()),
-            Entry::Occupied(known) => {
-                let known = known.into_mut();
-                if goes_on(self.leap.as_ref(), known, dot, place.segment)? {
-                    *known = OriginIndex::default();
-                }
-                known
-            }
-        };
+        let of_origin = self.continued_by(dot, place.segment)?;
         let is_same_block = |anchor: &Anchor| {
             anchor.place.segment == place.segment && anchor.place.offset / BLOCK_BYTES == place.offset / BLOCK_BYTES
         };
@@ -97,22 +87,21 @@ impl LogIndex {
     pub(super) fn extend(&mut self, segment: LogIndex) -> Result<(), StorageError> {
         for (origin, added) in segment.origins {
             let Some(first) = added.anchors.first() else { continue };
-            let known = match self.origins.entry(origin) {
-                Entry::Vacant(new) => {
-                    new.insert(added);
-                    continue;
-                }
-                Entry::Occupied(known) => known.into_mut(),
-            };
-            if goes_on(self.leap.as_ref(), known, origin.dot(first.counter), first.place.segment)? {
-                *known = added;
-                continue;
-            }
+            let known = self.continued_by(origin.dot(first.counter), first.place.segment)?;
             let base = known.bytes;
             known.anchors.extend(added.anchors.iter().map(|anchor| Anchor { before: base + anchor.before, ..*anchor }));
             (known.last, known.bytes) = (added.last, base + added.bytes);
         }
         Ok(())
+    }
+
+    /// Returns the index of an op's origin, to which the caller adds the op. It is empty after a gap.
+    fn continued_by(&mut self, dot: Dot, segment: u64) -> Result<&mut OriginIndex, StorageError> {
+        let known = self.origins.entry(dot.origin).or_default();
+        if !known.anchors.is_empty() && goes_on(self.leap.as_ref(), known, dot, segment)? {
+            *known = OriginIndex::default();
+        }
+        Ok(known)
     }
 
     /// The index of the last segment alone.

@@ -40,7 +40,7 @@ use causeway_protocol::causality::{Dot, Hlc, VersionVector};
 use causeway_protocol::format::FormatError;
 use causeway_protocol::format::base::Base;
 use causeway_protocol::replica::Checkpoint;
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::RwLock;
 
 pub(super) use self::file_reader::LogFileReader;
 use self::index::{LogIndex, LogPlace};
@@ -142,13 +142,13 @@ pub(super) fn create(directory: &Path) -> io::Result<()> {
 impl OpLog {
     /// Passes the commits after a position to `to`, in order.
     pub(super) fn replay(&self, after: u64, to: &mut impl Replay) -> Result<(), StorageError> {
-        let committed = self.read_committed();
+        let committed = self.committed.read();
         let from = committed.segments.range(..=after + 1).next_back().map_or(0, |(first, _)| *first);
         for CommittedSegment { segment, end, .. } in committed.segments.range(from..).map(|(_, part)| part) {
             let mut walk = segment.walk(segment.start, *end);
             loop {
                 let offset = walk.offset();
-                match walk.step().map_err(StorageError::File)? {
+                match walk.step()? {
                     RecordStep::Record(_, LogRecord::Op { position, bytes, .. }) if position > after => {
                         to.op(position, bytes)?
                     }
@@ -165,7 +165,7 @@ impl OpLog {
     /// Returns the start of a segment that nearly all ops newer than `recent` come after. Looks only at the last
     /// segments that have `max_bytes` together.
     pub(super) fn position_before(&self, recent: Hlc, max_bytes: u64) -> Result<u64, StorageError> {
-        let committed = self.read_committed();
+        let committed = self.committed.read();
         let (mut position, mut bytes) = (committed.next - 1, 0);
         for (first, part) in committed.segments.iter().rev() {
             (position, bytes) = (first - 1, bytes + part.end);
@@ -183,31 +183,27 @@ impl OpLog {
 
     /// The last op of every origin.
     pub(super) fn ends(&self) -> Vec<Dot> {
-        self.read_committed().index.ends().collect()
+        self.committed.read().index.ends().collect()
     }
 
     pub(super) fn size(&self) -> LogSize {
-        self.read_committed().index.size()
+        self.committed.read().index.size()
     }
 
     /// The position after which the log has no gap.
     pub(super) fn start(&self) -> u64 {
-        self.read_committed().start()
+        self.committed.read().start()
     }
 
     /// The base of the last segment.
     pub(super) fn last_base(&self) -> Base {
-        self.read_committed()
-            .segments
-            .values()
-            .next_back()
-            .and_then(|part| part.segment.base.clone())
-            .unwrap_or_default()
+        let committed = self.committed.read();
+        committed.segments.values().next_back().and_then(|part| part.segment.base.clone()).unwrap_or_default()
     }
 
     /// The version vector of all ops before the log's first.
     pub(super) fn first_vector(&self) -> VersionVector {
-        let committed = self.read_committed();
+        let committed = self.committed.read();
         let first = committed.segments.values().next().and_then(|part| part.segment.base.as_ref());
         first.map_or_else(VersionVector::new, |base| base.vector.clone())
     }
@@ -216,7 +212,7 @@ impl OpLog {
     /// that is appended to. `None`: no damage is known.
     pub(super) fn damaged_through(&self) -> Option<(u64, bool)> {
         let first = self.damaged.load(Ordering::SeqCst);
-        let committed = self.read_committed();
+        let committed = self.committed.read();
         let CommittedSegment { last, .. } = committed.segments.get(&first)?;
         let section = committed.sections().into_iter().map(|(section, _)| section.last).find(|end| end >= last);
         Some((section.unwrap_or(committed.next - 1), section.is_none()))
@@ -227,18 +223,13 @@ impl OpLog {
         self.damaged.fetch_max(segment.first, Ordering::SeqCst);
         self.found.count();
     }
-
-    fn read_committed(&self) -> RwLockReadGuard<'_, Committed> {
-        // A thread that panicked with the lock was reading, or had added ops that are durable.
-        self.committed.read()
-    }
 }
 
 /// The clock reading of a segment's first commit.
 fn first_reading(part: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
     let mut walk = part.segment.walk(part.segment.start, part.end);
     loop {
-        match walk.step().map_err(StorageError::File)? {
+        match walk.step()? {
             RecordStep::Record(_, LogRecord::Commit(commit)) => return Ok(Some(commit.hlc)),
             RecordStep::Record(..) => {}
             RecordStep::End | RecordStep::Broken => return Ok(None),
@@ -299,8 +290,8 @@ impl Appender {
         }
         parts.push(IoSlice::new(rest));
         (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
-        self.write(&mut parts, start).at(&self.segment.path).map_err(StorageError::File)?;
-        files::check_exists(&self.segment.path).map_err(StorageError::File)?;
+        self.write(&mut parts, start).at(&self.segment.path)?;
+        files::check_exists(&self.segment.path)?;
         Ok(DurableCommit { ops, heads, segment: self.segment.clone(), end: self.end })
     }
 
@@ -360,8 +351,8 @@ impl Appender {
     }
 
     fn begin_segment(&mut self, first: u64, base: Option<Base>) -> Result<(), StorageError> {
-        self.close().at(&self.segment.path).map_err(StorageError::File)?;
-        let segment = Segment::create(&self.directory, first, base).map_err(StorageError::File)?;
+        self.close().at(&self.segment.path)?;
+        let segment = Segment::create(&self.directory, first, base)?;
         (self.end, self.preallocated) = (segment.start, segment.start);
         self.segment = Arc::new(segment);
         Ok(())
@@ -371,7 +362,7 @@ impl Appender {
         self.segment.file.set_len(self.end)?;
         self.preallocated = self.end;
         self.segment.file.sync_all()?;
-        let index = self.log.read_committed().index.of_last_segment(self.segment.first);
+        let index = self.log.committed.read().index.of_last_segment(self.segment.first);
         summary::write(&self.segment, self.end, self.last_position(), index)
     }
 }

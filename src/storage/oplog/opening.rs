@@ -28,7 +28,7 @@ pub(crate) fn open(
     tail_bytes: usize,
     found: DamageCount,
 ) -> Result<(Appender, Arc<OpLog>), StorageError> {
-    files::check_writable(directory).map_err(StorageError::File)?;
+    files::check_writable(directory)?;
     let mut closed = open_segments(directory)?;
     let last = closed
         .pop()
@@ -38,11 +38,10 @@ pub(crate) fn open(
     let mut next = None;
     for segment in closed {
         begin(&segment, next, &mut index)?;
-        let SegmentSummary { end, last, index: of_segment } =
-            match summary::read(&segment).map_err(StorageError::File)? {
-                Some(summary) => summary,
-                None => scan_whole(&segment)?,
-            };
+        let SegmentSummary { end, last, index: of_segment } = match summary::read(&segment)? {
+            Some(summary) => summary,
+            None => scan_whole(&segment)?,
+        };
         index.extend(of_segment)?;
         segments.insert(segment.first, CommittedSegment { segment, end, last });
         next = Some(last + 1);
@@ -51,7 +50,7 @@ pub(crate) fn open(
     begin(&segment, next, &mut index)?;
     let (SegmentScan { begin, end, next, index: of_segment, .. }, rest) = scan_last(&segment)?;
     index.extend(of_segment)?;
-    let preallocated = settle(&segment, begin, end, &rest).at(&segment.path).map_err(StorageError::File)?;
+    let preallocated = settle(&segment, begin, end, &rest).at(&segment.path)?;
     segments.insert(segment.first, CommittedSegment { segment: segment.clone(), end, last: next - 1 });
     let committed = Committed { segments, index, tail: LogTail::new(tail_bytes), next };
     let log = Arc::new(OpLog { committed: RwLock::new(committed), damaged: AtomicU64::new(0), found });
@@ -61,14 +60,14 @@ pub(crate) fn open(
 }
 
 pub(super) fn open_segment(path: &Path, first: u64) -> Result<Segment, StorageError> {
-    let segment = Segment::open(path, first).at(path).map_err(StorageError::File)?;
+    let segment = Segment::open(path, first).at(path)?;
     segment.ok_or_else(|| StorageError::damaged("the op log", format!("{} is not a valid segment", path.display())))
 }
 
 /// Opens all segments, in order. Deletes those that an interrupted trim left.
 fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
     let mut segments = Vec::new();
-    for (first, path) in segment::list(directory).map_err(StorageError::File)? {
+    for (first, path) in segment::list(directory)? {
         segments.push(Arc::new(open_segment(&path, first)?));
     }
     // Without a base, the state before a segment is unknown, unless it is the very first.
@@ -77,7 +76,7 @@ fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
         let problem = format!("its beginning is missing before {}", segments[0].path.display());
         let based = based.ok_or_else(|| StorageError::damaged("the op log", problem))?;
         for segment in segments.drain(..based) {
-            segment.delete().map_err(StorageError::File)?;
+            segment.delete()?;
         }
     }
     Ok(segments)
@@ -121,7 +120,7 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
     let mut walk = segment.walk(segment.start, until);
     let mut open = Vec::new();
     loop {
-        match walk.step().map_err(StorageError::File)? {
+        match walk.step()? {
             RecordStep::Record(offset, LogRecord::Op { position, bytes, .. }) => {
                 if position != scan.next + open.len() as u64 {
                     return Err(broken(segment, offset));
@@ -148,7 +147,7 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
 
 /// Scans a closed segment that has no summary.
 fn scan_whole(segment: &Arc<Segment>) -> Result<SegmentSummary, StorageError> {
-    let bytes = segment.file_bytes().map_err(StorageError::File)?;
+    let bytes = segment.file_bytes()?;
     let SegmentScan { end, next, index, .. } = scan(segment, bytes)?;
     // The next segment has later commits, so the last one here must be complete.
     if end == bytes { Ok(SegmentSummary { end, last: next - 1, index }) } else { Err(broken(segment, end)) }
@@ -156,9 +155,9 @@ fn scan_whole(segment: &Arc<Segment>) -> Result<SegmentSummary, StorageError> {
 
 /// Scans the segment that is appended to. Also returns the bytes after its last commit: an interrupted one, or zeros.
 fn scan_last(segment: &Arc<Segment>) -> Result<(SegmentScan, Vec<u8>), StorageError> {
-    let bytes = segment.file_bytes().map_err(StorageError::File)?;
+    let bytes = segment.file_bytes()?;
     let scan = scan(segment, bytes)?;
-    let rest = segment.read(scan.end, bytes).map_err(StorageError::File)?;
+    let rest = segment.read(scan.end, bytes)?;
     match scan.broken {
         Some(at) if record::has_commit_from_behind(scan.end, &rest, segment.salt) => Err(broken(segment, at)),
         _ => Ok((scan, rest)),

@@ -22,7 +22,7 @@ impl OpLog {
     /// Returns the ops of these ranges that the log has, as many as fit.
     pub(crate) fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let mut batch = OpBatch { ops: Vec::new(), room: limit.room() };
-        let committed = self.read_committed();
+        let committed = self.committed.read();
         let wanted: Vec<OpRange> = ranges.iter().filter_map(|range| committed.index.clip(range)).collect();
         if committed.tail.has(&wanted) {
             merge_tail(&committed, wanted, &mut batch);
@@ -34,13 +34,12 @@ impl OpLog {
     }
 
     pub(crate) fn has_in_memory(&self, ranges: &[OpRange]) -> bool {
-        self.read_committed().tail.has(ranges)
+        self.committed.read().tail.has(ranges)
     }
 
     /// Returns the ops after a position, as many as fit.
     pub(crate) fn ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        let start = self.read_committed().start();
-        self.retained_ops_after(position.max(start), limit)
+        self.retained_ops_after(position.max(self.start()), limit)
     }
 
     /// Like [`ops_after`](Self::ops_after), but also returns ops before the start of the log. A gap ends a batch, and
@@ -48,7 +47,7 @@ impl OpLog {
     pub(crate) fn retained_ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let mut batch = OpBatch { ops: Vec::new(), room: limit.room() };
         let walk = {
-            let committed = self.read_committed();
+            let committed = self.committed.read();
             let first = position.saturating_add(1);
             if first >= committed.next {
                 return Ok(Vec::new());
@@ -83,7 +82,7 @@ impl OpLog {
         let mut bytes = 0;
         for range in ranges {
             let (first, behind) = {
-                let committed = self.read_committed();
+                let committed = self.committed.read();
                 let Some(range) = committed.index.clip(range) else { continue };
                 (
                     committed.path_to(range.origin.dot(range.first))?,
@@ -150,7 +149,7 @@ impl OpLog {
         batch: &mut OpBatch,
         missing: Dot,
     ) -> Result<(), StorageError> {
-        let left = self.read_committed().left(&wanted);
+        let left = self.committed.read().left(&wanted);
         if left == wanted {
             Err(index::missing(missing))
         } else if batch.ops.is_empty() {
@@ -163,7 +162,7 @@ impl OpLog {
     /// Walks from the anchor before the first wanted op. `None` if the log has no wanted op any more, or if it lost some
     /// and the batch would get a gap.
     fn walk_to_first(&self, wanted: &mut BTreeMap<Origin, OpRange>, batch: &OpBatch) -> Option<RecordWalk> {
-        let committed = self.read_committed();
+        let committed = self.committed.read();
         let left = committed.left(wanted);
         if left != *wanted && !batch.ops.is_empty() {
             return None;
@@ -176,7 +175,7 @@ impl OpLog {
 
     /// The committed part of the first segment from a position on.
     fn segment(&self, from: Bound<u64>) -> Option<CommittedSegment> {
-        self.read_committed().segments.range((from, Bound::Unbounded)).next().map(|(_, part)| part.clone())
+        self.committed.read().segments.range((from, Bound::Unbounded)).next().map(|(_, part)| part.clone())
     }
 }
 
@@ -255,16 +254,12 @@ impl LogScan<'_> {
                 Ok(ScanStep::Op { position, dot, bytes: OpBytes(bytes, shared), sums })
             }
             Ok(RecordStep::Record(..) | RecordStep::End) => Ok(ScanStep::Other),
-            Ok(RecordStep::Broken) => {
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(StorageError::File(error)),
+            // A record is invalid, or the file is shorter than what was written to it.
+            Ok(RecordStep::Broken) | Err(_) => {
                 log.note_damage(&segment);
                 Err(broken(&segment, offset))
             }
-            // The file is shorter than what was written to it.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                log.note_damage(&segment);
-                Err(broken(&segment, offset))
-            }
-            Err(error) => Err(StorageError::File(error)),
         }
     }
 }

@@ -240,7 +240,7 @@ fn several_files() -> Subject {
 fn summary_matches_a_scan_of_its_file() {
     let mut subject = several_files();
     subject.reopen();
-    let with = subject.log.read_committed().index.clone();
+    let with = subject.log.committed.read().index.clone();
     let summaries = subject.files("index");
     for (file, bytes) in [(0, None), (1, Some(vec![])), (2, Some(b"no summary".to_vec())), (3, Some(vec![7; 999]))] {
         match bytes {
@@ -251,7 +251,7 @@ fn summary_matches_a_scan_of_its_file() {
     // This summary belongs to another file.
     fs::copy(&summaries[3], &summaries[4]).unwrap();
     subject.reopen();
-    assert_eq!(subject.log.read_committed().index, with);
+    assert_eq!(subject.log.committed.read().index, with);
 }
 
 #[test]

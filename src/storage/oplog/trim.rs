@@ -13,21 +13,21 @@ use crate::{LogSection, StorageError};
 impl OpLog {
     /// The sections that can be dropped, oldest first.
     pub(crate) fn sections(&self) -> Vec<LogSection> {
-        self.read_committed().sections().into_iter().map(|(section, _)| section).collect()
+        self.committed.read().sections().into_iter().map(|(section, _)| section).collect()
     }
 
     /// Returns the bytes of the commits in the segment that is appended to.
     pub(crate) fn open_bytes(&self) -> u64 {
-        self.read_committed().segments.values().next_back().map_or(0, |part| part.end - part.segment.start)
+        self.committed.read().segments.values().next_back().map_or(0, |part| part.end - part.segment.start)
     }
 
     /// Drops the sections that end at or before `through`. After an error, some of them may be gone. Call only between
     /// commits.
     pub(crate) fn trim(&self, through: u64) -> Result<(), StorageError> {
-        let sections = self.read_committed().sections();
+        let sections = self.committed.read().sections();
         for (_, segments) in sections.into_iter().take_while(|(section, _)| section.last <= through) {
             for segment in &segments {
-                segment.delete().map_err(StorageError::File)?;
+                segment.delete()?;
             }
             let mut committed = self.committed.write();
             let Committed { segments: left, index, .. } = &mut *committed;

@@ -11,6 +11,23 @@ const PROTOCOL_LAYERS: [&str; 5] = ["causality", "types", "replica", "format", "
 /// The layers of `types`. Each may import only earlier ones.
 const TYPE_LAYERS: [&str; 4] = ["record", "view", "write", "transaction"];
 
+/// Code that looks into a form of an earlier release, or names a version of the protocol.
+const OLD_FORMS: &[&str] =
+    &["::Legacy", "LegacyValue::", "legacy::clearing", "legacy::forms", "legacy::old_keys", "MinProtocol::"];
+
+/// Where such code belongs.
+const BOUNDARY: [&str; 9] = [
+    "src/protocol/types/record/legacy",
+    "src/protocol/types/record/value.rs",
+    "src/protocol/types/view/legacy",
+    "src/protocol/types/write/legacy",
+    "src/protocol/types/versions.rs",
+    "src/protocol/format",
+    "src/protocol/replica/protocol.rs",
+    "src/storage/disk/migration",
+    "src/node/versions.rs",
+];
+
 /// The documented names at the top of lsm-tree that the engine uses.
 const LSM_TREE_API: &str = "AbstractTree AnyTree Cache Config DescriptorTable Error Guard Result SeqNo \
                             SequenceNumberCounter UserKey UserValue ValueType compaction config";
@@ -146,24 +163,27 @@ fn wrong_imports(source: &Source) -> Vec<String> {
     wrong.map(|name| source.problem(0, &format!("must not import {name}"))).collect()
 }
 
-/// A file of `types` names other layers by `crate::types::layer`, and leaves the forms of earlier releases to `legacy`.
+/// A file of `types` names other layers by `crate::types::layer`. Any layer may ask `versions`.
 fn wrong_layers(source: &Source) -> Vec<String> {
     let Ok(path) = source.path.strip_prefix("src/protocol/types") else { return Vec::new() };
-    if source.is_test || path == Path::new("mod.rs") {
+    if source.is_test || path == Path::new("mod.rs") || path == Path::new("versions.rs") {
         return Vec::new();
     }
     let Some(own) = TYPE_LAYERS.iter().position(|layer| path.starts_with(layer)) else {
         return vec![source.problem(0, "is in no layer")];
     };
     let code = source.code().join("\n").replace("crate::causality", "").replace("crate::types::", "crate::");
-    let wrong = imported(&code).into_iter().filter(|name| !TYPE_LAYERS[..=own].contains(&name.as_str()));
+    let wrong =
+        imported(&code).into_iter().filter(|name| name != "versions" && !TYPE_LAYERS[..=own].contains(&name.as_str()));
     let mut problems: Vec<_> = wrong.map(|name| source.problem(0, &format!("must not import {name}"))).collect();
     let depth = path.iter().count() - usize::from(path.ends_with("mod.rs"));
     problems.extend(lines_with(source, &[&"super::".repeat(depth)]));
-    if !path.iter().any(|part| part == "legacy") {
-        problems.extend(lines_with(source, &["LegacyValue::"]));
-    }
     problems
+}
+
+fn old_forms_outside_the_boundary(source: &Source) -> Vec<String> {
+    let may_know = source.is_test || BOUNDARY.iter().any(|place| source.path.starts_with(place));
+    if may_know { Vec::new() } else { lines_with(source, OLD_FORMS) }
 }
 
 /// The name of the struct, enum or trait that a line declares.
@@ -241,6 +261,11 @@ fn modules_of_the_protocol_import_only_earlier_ones() {
 #[test]
 fn layers_of_types_import_only_earlier_ones() {
     assert_none(sources().iter().flat_map(wrong_layers).collect());
+}
+
+#[test]
+fn only_the_boundary_knows_old_forms_and_versions() {
+    assert_none(sources().iter().flat_map(old_forms_outside_the_boundary).collect());
 }
 
 #[test]
@@ -337,7 +362,12 @@ fn planted_breaches_are_found() {
 
     let layers = |text: &str| wrong_layers(&source("src/protocol/types/view/x.rs", text)).len();
     assert_eq!(layers("use crate::types::record::A;\nuse super::B;\nuse crate::causality::Dot;"), 0);
-    assert_eq!(layers("use crate::types::{write::A, B};\nuse super::super::C;\nLegacyValue::Clearing"), 4);
+    assert_eq!(layers("use crate::types::{write::A, B};\nuse super::super::C;"), 3);
+
+    let old = "LegacyValue::Clearing\nValue::Legacy(_)\nMinProtocol::V5\nlegacy::old_part(value)";
+    let old_forms = |path: &str| old_forms_outside_the_boundary(&source(path, old)).len();
+    assert_eq!(old_forms("src/protocol/types/view/x.rs"), 3);
+    assert_eq!(old_forms("src/protocol/types/view/legacy/x.rs"), 0);
 
     let declaring = |path: &str| test_modules(&source(path, "#[cfg(test)]\npub(super) mod c;\nmod d;"));
     assert_eq!(declaring("src/storage/lib.rs"), [PathBuf::from("src/storage/c")]);

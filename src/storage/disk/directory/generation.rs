@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::LockedDirectory;
 use crate::StorageError;
@@ -21,7 +21,7 @@ use crate::disk::caches::hot_keys::HotKeyCache;
 use crate::disk::caches::small::SmallCollection;
 use crate::disk::engine::Engine;
 use crate::disk::engine::strays::HiddenStrays;
-use crate::disk::indexes::StaleRemovals;
+use crate::disk::migration::removals::StaleRemovals;
 use crate::disk::values::pages::PageCache;
 use crate::files::{self, FileResult};
 
@@ -65,7 +65,7 @@ impl Generations {
     /// Opens the generation that the log names. Creates it if it is the first and does not exist.
     pub(crate) fn open(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
-        if number > 0 && !path.try_exists().at(&path).map_err(StorageError::File)? {
+        if number > 0 && !path.try_exists().at(&path)? {
             return Err(StorageError::damaged("the store", format!("{} is missing", path.display())));
         }
         self.generation(number, path, true)
@@ -74,14 +74,14 @@ impl Generations {
     /// Creates an empty generation. Its files go with it, unless the log names it by then.
     pub(crate) fn create(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
-        files::remove_dir(&path).map_err(StorageError::File)?;
+        files::remove_dir(&path)?;
         let generation = self.generation(number, path, false)?;
-        files::sync_dir(&self.store).map_err(StorageError::File)?;
+        files::sync_dir(&self.store)?;
         Ok(generation)
     }
 
     fn generation(&self, number: u64, path: PathBuf, stays: bool) -> Result<Generation, StorageError> {
-        let _hidden = HiddenStrays::hide(&path).map_err(StorageError::File)?;
+        let _hidden = HiddenStrays::hide(&path)?;
         let engine =
             Some(Engine::open(&path, self.directory.clone(), self.options, DamageTracker::new(self.found.clone()))?);
         Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), remover: self.remover.clone() })
@@ -149,7 +149,7 @@ impl FileRemover {
     pub(crate) fn begin(&self, work: impl FnOnce() + Send + 'static) {
         match thread::Builder::new().name("remove".to_owned()).spawn(work) {
             Ok(thread) => {
-                let mut threads = self.threads();
+                let mut threads = self.0.lock();
                 // Forgets finished threads: a store may outlive any number of generations.
                 threads.extract_if(.., |thread| thread.is_finished()).for_each(join);
                 threads.push(thread);
@@ -160,12 +160,8 @@ impl FileRemover {
 
     /// Waits for the deletions that have begun.
     pub(crate) fn wait(&self) {
-        let threads = std::mem::take(&mut *self.threads());
+        let threads = std::mem::take(&mut *self.0.lock());
         threads.into_iter().for_each(join);
-    }
-
-    fn threads(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        self.0.lock()
     }
 }
 
@@ -188,10 +184,10 @@ mod tests {
         let remover = FileRemover::default();
         for _ in 0..3 {
             remover.begin(|| {});
-            while remover.threads().iter().any(|thread| !thread.is_finished()) {
+            while remover.0.lock().iter().any(|thread| !thread.is_finished()) {
                 thread::yield_now();
             }
         }
-        assert_eq!(remover.threads().len(), 1);
+        assert_eq!(remover.0.lock().len(), 1);
     }
 }

@@ -10,36 +10,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use causeway_protocol::format::FormatError;
 use causeway_protocol::format::identity::{self, StoredIdentity};
-use causeway_protocol::types::MinProtocol;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
-use super::STORE;
+use super::{STORE, migration};
 use crate::files::{self, FileResult};
-use crate::{
-    DiskSpace, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, StoredVersions, has_redis_name,
-};
-
-/// The oldest format that can be opened. Its log was never trimmed, and its keys had one generation.
-pub(super) const OLDEST_FORMAT: u32 = 3;
-
-/// The least format of an open directory. The format rises only when the data needs it, so that older releases can open
-/// the directory until then.
-pub(super) const BASE_FORMAT: u32 = 4;
-
-/// Adds [out-of-line values](super::values::out_of_line).
-pub(super) const OUT_OF_LINE_FORMAT: u32 = 5;
-
-/// Adds binary values, expiries, counters and maps.
-const PROTOCOL_3_FORMAT: u32 = 6;
-/// Adds [values in files of the log](super::values::value_files).
-pub(super) const POINTER_FORMAT: u32 = 7;
-/// Adds records of elements, and the other forms of protocol 4.
-const PROTOCOL_4_FORMAT: u32 = 8;
-/// Adds the forms of protocol 5.
-const PROTOCOL_5_FORMAT: u32 = 9;
-pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_5_FORMAT;
+use crate::{DiskSpace, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, has_redis_name};
 
 pub(super) const IDENTITY: &str = "identity";
 const UNFINISHED_IDENTITY: &str = "identity.new";
@@ -54,7 +30,7 @@ const IGNORED_NAMES: [&str; 2] = [LOCK, UNFINISHED_IDENTITY];
 pub(crate) struct LockedDirectory {
     path: PathBuf,
     /// The content of the identity file.
-    identity: Mutex<StoredIdentity>,
+    pub(super) identity: Mutex<StoredIdentity>,
     has_hard_links: OnceLock<bool>,
     /// Holds the lock while it is open.
     lock: File,
@@ -100,59 +76,12 @@ pub(super) fn remove_restored(path: &Path) -> io::Result<()> {
 
 impl LockedDirectory {
     pub(super) fn log_id(&self) -> LogId {
-        LogId(self.identity().log)
+        LogId(self.identity.lock().log)
     }
 
-    pub(super) fn versions(&self) -> StoredVersions {
-        let identity = self.identity();
-        StoredVersions {
-            held: held_protocol(&identity),
-            began_empty: identity.began_empty,
-            peers: identity.peer_versions.clone(),
-        }
-    }
-
-    /// Raises the format to at least `to`. Must be called before anything is written that needs this format.
-    pub(super) fn raise_format(&self, to: u32) -> io::Result<()> {
-        let from = self.identity().format;
-        if from < to {
-            self.update(|identity| {
-                identity.is_plain |= identity.format < PROTOCOL_3_FORMAT && to == POINTER_FORMAT;
-                identity.format = identity.format.max(to);
-            })?;
-            tracing::info!(from, to, "raised the format of the data directory: older releases can't open it");
-        }
-        Ok(())
-    }
-
-    /// Must be called before an op or a sibling is written that needs this version of the protocol.
-    pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
-        match needed {
-            MinProtocol::V1 => Ok(()),
-            MinProtocol::V5 => self.raise_format(PROTOCOL_5_FORMAT),
-            MinProtocol::V4 => self.raise_format(PROTOCOL_4_FORMAT),
-            MinProtocol::V3 => {
-                self.raise_format(PROTOCOL_3_FORMAT)?;
-                if self.identity().is_plain { self.update(|identity| identity.is_plain = false) } else { Ok(()) }
-            }
-        }
-    }
-
-    /// Raises the format for out-of-line values, and returns whether they may be written. They only save time, so they
-    /// never close the way back to the release that a directory came from.
-    pub(super) fn allow_out_of_line(&self, needed: u32) -> bool {
-        let StoredIdentity { format, began_empty, .. } = *self.identity();
-        (format > BASE_FORMAT || began_empty) && self.raise_format(needed).is_ok()
-    }
-
-    /// Whether records may point into files of the log. The first call tests the file system.
-    pub(super) fn allow_pointers(&self) -> bool {
+    /// Whether the file system has hard links that value files can use. The first call tests it.
+    pub(super) fn has_hard_links(&self) -> bool {
         *self.has_hard_links.get_or_init(|| hard_links::are_coherent(&self.path.join(STORE)))
-            && self.allow_out_of_line(POINTER_FORMAT)
-    }
-
-    pub(super) fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> io::Result<()> {
-        self.update(|identity| identity.peer_versions = peers)
     }
 
     pub(super) fn check_in_place(&self) -> io::Result<()> {
@@ -166,34 +95,20 @@ impl LockedDirectory {
     }
 
     pub(super) fn is_new(&self) -> bool {
-        self.identity().is_new
+        self.identity.lock().is_new
     }
 
     pub(super) fn set_new(&self, is_new: bool) -> io::Result<()> {
         if self.is_new() == is_new { Ok(()) } else { self.update(|identity| identity.is_new = is_new) }
     }
 
-    fn update(&self, change: impl FnOnce(&mut StoredIdentity)) -> io::Result<()> {
-        let mut identity = self.identity();
+    pub(super) fn update(&self, change: impl FnOnce(&mut StoredIdentity)) -> io::Result<()> {
+        let mut identity = self.identity.lock();
         let mut changed = identity.clone();
         change(&mut changed);
         write_identity(&self.path, &changed)?;
         *identity = changed;
         Ok(())
-    }
-
-    fn identity(&self) -> MutexGuard<'_, StoredIdentity> {
-        // The value is only ever replaced as a whole.
-        self.identity.lock()
-    }
-}
-
-fn held_protocol(identity: &StoredIdentity) -> MinProtocol {
-    match identity.format {
-        PROTOCOL_5_FORMAT.. => MinProtocol::V5,
-        PROTOCOL_4_FORMAT => MinProtocol::V4,
-        PROTOCOL_3_FORMAT.. if !identity.is_plain => MinProtocol::V3,
-        _ => MinProtocol::V1,
     }
 }
 
@@ -206,20 +121,7 @@ fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>
         }
         Err(error) => return Err(io_error(&path.join(IDENTITY), error)),
     };
-    let newer = |found| OpenError::NewerFormat { path: path.to_owned(), found, newest: NEWEST_FORMAT };
-    let stored = identity::decode(&bytes).map_err(|error| match error {
-        FormatError::Version { found, .. } => newer(found.into()),
-        other => {
-            OpenError::Damaged { path: path.to_owned(), problem: format!("{}: {other}", path.join(IDENTITY).display()) }
-        }
-    })?;
-    let format = stored.format;
-    if format > NEWEST_FORMAT {
-        return Err(newer(format));
-    }
-    if format < OLDEST_FORMAT {
-        return Err(OpenError::OldFormat { path: path.to_owned(), found: format, oldest: OLDEST_FORMAT });
-    }
+    let stored = migration::read_identity(path, &bytes)?;
     let found = StoreIdentity { cluster: stored.cluster.clone(), node: stored.node };
     if found != *identity {
         return Err(OpenError::OtherIdentity { path: path.to_owned(), found, expected: identity.clone() });
@@ -266,7 +168,7 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
     let log = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
     let StoreIdentity { cluster, node } = identity.clone();
     let stored = StoredIdentity {
-        format: BASE_FORMAT,
+        format: migration::BASE_FORMAT,
         cluster,
         node,
         log,

@@ -4,7 +4,7 @@
 //! All counts are in memory, at less than a byte for an element with a short name, and each read version has its own. The changed
 //! ones are saved with each checkpoint, and a replay corrects them like any write.
 //!
-//! The counts include hidden elements until a reader needs those of the last life. These are not saved, because format 9 has no place
+//! The counts include hidden elements until a reader needs those of the last life. These are not saved, because their format has no place
 //! for a life.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
 //! Garbage collection of elements. A *sweep* rewrites the records in some ranges as readers see them, and then drops its mask.
-//! That changes nothing for readers, so it needs no op and no peer. Another sweep migrates the records of format 8.
+//! That changes nothing for readers, so it needs no op and no peer. A sweep without a removal [migrates](crate::disk::migration::elements) records.
 //!
 //! A sweep is a record of the engine, which each step changes together with the elements. So it survives any restart.
 
@@ -10,12 +10,13 @@ use causeway_protocol::format::removal::Sweep;
 use causeway_protocol::types::{End, Name, NameRange, RemovalMask};
 use parking_lot::Mutex;
 
-use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
+use super::layout::{ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::ElementState;
 use super::read;
 use crate::StorageError;
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, EngineWrite, UserKey};
+use crate::disk::migration::elements::ElementLayout;
 use crate::disk::record::{self, RecordKey, RecordRange};
 
 /// What one step reads. Commits wait only while it writes.
@@ -51,7 +52,7 @@ pub(crate) struct SweepStep {
 
 impl Engine {
     /// Returns the id of the sweep.
-    pub(super) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
+    pub(crate) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
         let id = self.unique_number();
         write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
         self.sweeps.0.lock().push_back((id, sweep));
@@ -65,7 +66,7 @@ impl Engine {
             return Ok(());
         }
         let mut state = ElementState::default();
-        state.layout = ElementLayout::Format9;
+        state.layout = ElementLayout::Current;
         let ancestry = Arc::new(self.ancestry(&version)?);
         let RecordRange { first, end } = RecordRange::sweeps();
         for record in self.range(&version, &*first..&*end) {
@@ -175,7 +176,7 @@ impl SweepStep {
         sweeps.remove(place);
         engine.versions.change_elements(|state| match masked {
             Some(prefix) => state.remove_mask(&prefix, id),
-            None => state.layout = ElementLayout::Format9,
+            None => state.layout = ElementLayout::Current,
         });
         Ok(())
     }

@@ -7,7 +7,7 @@
 //! | `0x91`, type, address | nothing: says that the element [carries resets](ResetNeed::Carried) |
 //! | `0x92`, type, origin, address | nothing: says that the element has a part of this origin |
 //!
-//! The last two are the *reset index*. Format 8 has only the first row, also for tombstones.
+//! The last two are the *reset index*. Before its [migration](crate::disk::migration::elements), an engine has only the first row.
 
 use std::ops::{Bound, Range};
 
@@ -16,21 +16,12 @@ use causeway_protocol::format;
 use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 use itertools::{EitherOrBoth, Itertools};
 
+use crate::disk::migration::elements::ElementLayout;
 use crate::disk::record::{self, RecordKey};
 
 const TOMBSTONES: u8 = 0x90;
 const CARRIED: u8 = 0x91;
 const PARTS: u8 = 0x92;
-
-/// How far an engine has come from format 8 to format 9.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ElementLayout {
-    #[default]
-    Format8,
-    /// Writes follow format 9, and a sweep moves the older records.
-    Migrating,
-    Format9,
-}
 
 /// What the engine's keys of one client's key begin with.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -173,7 +164,7 @@ impl ElementPrefix {
         mut put: impl FnMut(&[u8], Option<&[u8]>),
     ) {
         let encoded = (!after.is_empty()).then(|| format::siblings::encode(after));
-        if layout == ElementLayout::Format8 || !may_have_resets(name) {
+        if layout == ElementLayout::Unmigrated || !may_have_resets(name) {
             return put(&self.value(name), encoded.as_deref());
         }
         if is_tombstone(after) {

@@ -7,12 +7,13 @@ use causeway_protocol::types::{BlockCounts, Name, RemovalMask, Siblings};
 use rpds::RedBlackTreeMapSync;
 
 use super::counts::CountsId;
-use super::layout::{ElementLayout, ElementPrefix};
+use super::layout::ElementPrefix;
+use crate::disk::migration::elements::ElementLayout;
 
 /// Each read version has its own. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct ElementState {
-    pub(super) layout: ElementLayout,
+    pub(crate) layout: ElementLayout,
     masks: RedBlackTreeMapSync<ElementPrefix, KeyMasks>,
     pub(super) counts: RedBlackTreeMapSync<CountsId, Arc<BlockCounts>>,
 }

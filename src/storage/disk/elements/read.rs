@@ -7,13 +7,14 @@ use causeway_protocol::format;
 use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 use itertools::{Either, Itertools};
 
-use super::layout::{ElementLayout, ElementPlace, ElementPrefix, may_have_resets};
+use super::layout::{ElementPlace, ElementPrefix, may_have_resets};
 use super::masks::KeyMasks;
 use crate::StorageError;
 use crate::disk::caches::empty_ranges::{Listing, ShownListing};
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::tree_reader::TreeReader;
 use crate::disk::engine::{Engine, UserKey, UserValue};
+use crate::disk::migration::elements::ElementLayout;
 
 type Result<T> = std::result::Result<T, StorageError>;
 type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
@@ -36,7 +37,7 @@ impl Engine {
         let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
         // A range that is known to have no values may still have tombstones, until a sweep has moved them.
-        let is_settled = version.elements.layout == ElementLayout::Format9 && walk.masks.is_empty();
+        let is_settled = version.elements.layout == ElementLayout::Current && walk.masks.is_empty();
         let values: StoredElements = if names.has_tombstones && !is_settled {
             let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
@@ -66,7 +67,7 @@ impl Engine {
         key: &str,
         kind: CollectionType,
     ) -> StoredElements {
-        if version.elements.layout != ElementLayout::Format9 {
+        if version.elements.layout != ElementLayout::Current {
             return self.elements(version, key, &NameRange::of(kind));
         }
         let walk = ElementWalk::new(self, version, ElementPrefix::new(key));

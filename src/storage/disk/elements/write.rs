@@ -3,31 +3,10 @@
 use causeway_protocol::format::removal::Sweep;
 use causeway_protocol::replica::{AppliedRemoval, RecordChange};
 
-use super::layout::{ElementLayout, ElementPrefix};
+use super::layout::ElementPrefix;
 use crate::disk::engine::{Engine, EngineWrite};
-use crate::disk::record::{RecordKey, RecordRange};
 
 impl Engine {
-    /// Lets all further writes follow format 9, which the directory must have. Call only between writes.
-    pub(crate) fn begin_format_9(&self) {
-        if self.has_begun_format_9() {
-            return;
-        }
-        let RecordRange { first, end } = RecordRange::elements();
-        let has_elements = self.range(&self.now(), &*first..&*end).next().is_some();
-        let write = self.begin_write();
-        write.put(&RecordKey::Layout.encode(), Some(&[]));
-        if has_elements {
-            self.add_sweep(&write, Sweep { removal: None, ranges: Vec::from([first..end]) });
-        }
-        let layout = if has_elements { ElementLayout::Migrating } else { ElementLayout::Format9 };
-        self.versions.change_elements(|state| state.layout = layout);
-    }
-
-    pub(crate) fn has_begun_format_9(&self) -> bool {
-        self.versions.elements().layout != ElementLayout::Format8
-    }
-
     /// Hides what the removals have taken, and plans their sweeps.
     pub(crate) fn put_removals(&self, write: &EngineWrite, removals: &[(&str, &AppliedRemoval)]) {
         if removals.is_empty() {

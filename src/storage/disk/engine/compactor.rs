@@ -103,6 +103,10 @@ struct CompactorState {
 }
 
 impl CompactorState {
+    fn sealed_bytes(&self) -> u64 {
+        self.sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum()
+    }
+
     fn goes_on(&self) -> bool {
         !self.stopping && self.failure.is_none()
     }
@@ -164,7 +168,7 @@ impl Compactor {
 
     /// Whether the disk and level 0 have room for a flush that no commit needs. A flush that fails ends all commits.
     pub(crate) fn has_room_for(&self, buffer: &WriteBuffer) -> bool {
-        let sealed: u64 = self.shared.state.lock().sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum();
+        let sealed = self.shared.state.lock().sealed_bytes();
         sealed + buffer.memory_bytes() < self.shared.free_bytes()
             && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_UPKEEP
     }
@@ -195,8 +199,7 @@ impl Compactor {
     pub(crate) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
             let has_room = state.is_stuck || state.awaits_space || tree.l0_run_count() < MAX_L0_DEPTH;
-            let sealed_bytes: u64 = state.sealed.iter().map(|sealed| sealed.buffer.memory_bytes()).sum();
-            has_room && state.sealed.len() < MAX_SEALED_BUFFERS && sealed_bytes < MAX_SEALED_BYTES
+            has_room && state.sealed.len() < MAX_SEALED_BUFFERS && state.sealed_bytes() < MAX_SEALED_BYTES
         })
     }
 

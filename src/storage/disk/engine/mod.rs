@@ -145,7 +145,7 @@ impl Engine {
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
-        let (files, pointed_bytes) = (ValueFiles::open(path).map_err(StorageError::File)?, AtomicU64::new(0));
+        let (files, pointed_bytes) = (ValueFiles::open(path)?, AtomicU64::new(0));
         let engine = Self {
             compactor,
             reader: TreeReader { tree, damage }.into(),
@@ -178,7 +178,7 @@ impl Engine {
     pub(super) fn write(&self, changes: CommitChanges) -> Result<(), StorageError> {
         let CommitChanges { states, elements, removals, indexes, pointers, records } = changes;
         if !removals.is_empty() {
-            self.begin_format_9();
+            self.begin_migration();
         }
         let write = self.begin_write();
         for &(key, siblings) in &states {
@@ -274,8 +274,7 @@ impl Engine {
 
     /// Returns the bytes of the tables, of the write buffers and of the values in value files.
     pub(super) fn bytes(&self) -> u64 {
-        let buffered: u64 = self.versions.buffers().iter().map(|buffer| buffer.memory_bytes()).sum();
-        self.reader.tree.disk_space() + buffered + self.files.used_bytes()
+        self.reader.tree.disk_space() + self.unflushed_bytes() + self.files.used_bytes()
     }
 
     /// Writes a record to a table as it is.

@@ -26,20 +26,17 @@ const TRAILER: &[u8] = b"SFA!";
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     let (current, tables) = (path.join("current"), path.join(TABLES));
     // The engine's own errors name no file.
-    [path, &tables, &path.join(VALUE_FILES)]
-        .into_iter()
-        .try_for_each(files::check_writable)
-        .map_err(StorageError::File)?;
+    [path, &tables, &path.join(VALUE_FILES)].into_iter().try_for_each(files::check_writable)?;
     let found = match fs::read(&current) {
         // The tree does not exist yet.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        other => other.at(&current).map_err(StorageError::File)?,
+        other => other.at(&current)?,
     };
-    if !fits_version(path, &found).map_err(StorageError::File)? {
+    if !fits_version(path, &found)? {
         return Err(StorageError::damaged(current.display(), "it does not match the file that it names"));
     }
-    for table in list(&tables).map_err(StorageError::File)? {
-        if !has_contents(&table).at(&table).map_err(StorageError::File)? {
+    for table in list(&tables)? {
+        if !has_contents(&table).at(&table)? {
             return Err(StorageError::damaged(table.display(), "its table of contents is too long"));
         }
     }

@@ -14,7 +14,7 @@ use foldhash::quality::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use lsm_tree::{InternalValue, SeqNo, UserKey, UserValue, ValueType};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock};
 
 use super::key_group::{GroupedKey, KeyGroup};
 
@@ -135,7 +135,7 @@ impl WriteBuffer {
 
     fn read<T>(&self, key: &[u8], seqno: SeqNo, read: impl FnOnce(Option<&[u8]>) -> T) -> Option<T> {
         let hash = self.hasher.hash_one(key) as u32;
-        let BufferContent { bytes, records, newest, .. } = &*self.content();
+        let BufferContent { bytes, records, newest, .. } = &*self.content.read();
         let at = |index: u32| &records[index as usize];
         let slot = newest.find(widen(hash), |slot| slot.hash == hash && at(slot.record).key(bytes) == key)?;
         let mut history = iter::successors(Some(at(slot.record)), |record| record.previous.map(at));
@@ -175,7 +175,7 @@ impl WriteBuffer {
 
     /// Like [`get`](Self::get), for a key whose first record is known.
     fn get_listed(&self, key: &[u8], first: u32, seqno: SeqNo) -> Option<BufferedValue> {
-        let content = self.content();
+        let content = self.content.read();
         let record = &content.records[first as usize];
         if record.is_newest {
             return (record.seqno < seqno).then(|| (!record.is_tombstone).then(|| record.value(&content.bytes).into()));
@@ -188,7 +188,7 @@ impl WriteBuffer {
         let mut sorted = self.sorted[group.index()].lock();
         let (count, mut new) = (self.record_count(), Vec::new());
         for first in (sorted.records..count).step_by(KEYS_PER_LOCK) {
-            let BufferContent { bytes, records, .. } = &*self.content();
+            let BufferContent { bytes, records, .. } = &*self.content.read();
             for (index, record) in (first as u32..).zip(&records[first..count]).take(KEYS_PER_LOCK) {
                 if record.previous.is_none() && group.has(record.key(bytes)) {
                     new.push((group.place(record.key(bytes).into(), &self.hasher), index));
@@ -206,7 +206,7 @@ impl WriteBuffer {
 
     /// Returns the newest record of each key, in order. Older read versions keep the buffer, so no table needs the others.
     pub(crate) fn for_table(&self) -> impl Iterator<Item = InternalValue> {
-        let content = self.content();
+        let content = self.content.read();
         let key = |index: usize| content.records[index].key(&content.bytes);
         let newest = (0..content.records.len()).filter(|index| content.records[*index].is_newest);
         let mut order: Vec<_> = newest.map(|index| (sort_prefix(key(index)), index)).collect();
@@ -219,25 +219,21 @@ impl WriteBuffer {
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
-        let content = self.content();
+        let content = self.content.read();
         (content.bytes.len() + content.records.len() * RECORD_BYTES) as u64
     }
 
     /// Whether a write came late enough to be in this buffer.
     pub(crate) fn has_write(&self, seqno: SeqNo) -> bool {
-        self.content().records.first().is_some_and(|first| first.seqno <= seqno)
+        self.content.read().records.first().is_some_and(|first| first.seqno <= seqno)
     }
 
     pub(crate) fn record_count(&self) -> usize {
-        self.content().records.len()
+        self.content.read().records.len()
     }
 
     pub(crate) fn tombstone_count(&self) -> u64 {
-        self.content().tombstones
-    }
-
-    fn content(&self) -> RwLockReadGuard<'_, BufferContent> {
-        self.content.read()
+        self.content.read().tombstones
     }
 }
 

@@ -11,7 +11,7 @@ use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::KeyUpdate;
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{KeyCounts, ShownSpan, Siblings, Unreadable};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::timeline::{MAX_MOMENTS, Timeline};
 use crate::disk::DiskStorage;
@@ -81,12 +81,7 @@ impl CensusChanges {
 impl Census {
     /// Drops the counts, because the state is replaced. Call between commits.
     pub(crate) fn reset(&self) {
-        self.lock().timeline = None;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CensusState> {
-        // No commit follows one that panicked.
-        self.state.lock()
+        self.state.lock().timeline = None;
     }
 }
 
@@ -101,9 +96,9 @@ impl DiskStorage {
     /// Makes the state after a commit visible, and counts its changes.
     pub(crate) fn publish_commit(&self, batch: &CommitBatch, after: DiskSnapshot) {
         let published = &self.shared.published;
-        let is_counted = self.census.lock().timeline.is_some();
+        let is_counted = self.census.state.lock().timeline.is_some();
         let changes = is_counted.then(|| CensusChanges::of_commit(batch, &published.load(), &after));
-        let mut state = self.census.lock();
+        let mut state = self.census.state.lock();
         match (changes, &mut state.timeline) {
             (Some(Ok(changes)), Some(timeline)) => changes.apply(timeline),
             // The next count meets the unreadable record, and reports it.
@@ -117,13 +112,13 @@ impl DiskStorage {
     /// Returns the counts at the cluster time `now`, or the last known ones while the keys must be read again. Never waits
     /// for the disk.
     pub fn recent_key_counts(&self, now: WallMs) -> Option<KeyCounts> {
-        let mut state = self.census.lock();
+        let mut state = self.census.state.lock();
         state.at(now).or(state.last)
     }
 
     /// Returns the last commit's state with its counts at the cluster time `now`, unless the keys must be read for that.
     pub fn counted_keys(&self, now: WallMs) -> Option<CountedKeys> {
-        let mut state = self.census.lock();
+        let mut state = self.census.state.lock();
         state.at(now).map(|databases| CountedKeys { snapshot: self.shared.published.load_full(), databases })
     }
 
@@ -142,7 +137,7 @@ impl DiskStorage {
     fn read_all_keys(&self, now: WallMs) -> Result<(), StorageError> {
         let snapshot = {
             let _between_commits = self.commits.lock();
-            let mut state = self.census.lock();
+            let mut state = self.census.state.lock();
             (state.timeline, state.is_complete) = (Some(Timeline::new(now, MAX_MOMENTS)), false);
             self.shared.published.load_full()
         };
@@ -153,12 +148,12 @@ impl DiskStorage {
                 let (key, siblings) = record?;
                 changes.note(&key, &siblings, &snapshot, 1).map_err(|Unreadable(why)| StorageError::Engine(why))?;
             }
-            match &mut self.census.lock().timeline {
+            match &mut self.census.state.lock().timeline {
                 Some(timeline) => changes.apply(timeline),
                 None => return Ok(()),
             }
         }
-        self.census.lock().is_complete = true;
+        self.census.state.lock().is_complete = true;
         Ok(())
     }
 }

@@ -7,7 +7,6 @@ mod timeline;
 use std::collections::BTreeMap;
 
 use causeway_protocol::types::{Key, KeySummary, Removal};
-use parking_lot::Mutex;
 
 use super::record::RecordKey;
 
@@ -45,38 +44,6 @@ impl IndexChanges {
     /// The keys of the records that the written keys have in the index of removals.
     pub(super) fn removals(&self) -> impl Iterator<Item = Vec<u8>> {
         self.0.iter().filter_map(|(key, (_, after))| Some(removal_key(after.removal?, key)))
-    }
-}
-
-/// Records in the index of removals that are earlier than their keys say. Earlier releases wrote them: they could remove the
-/// newest value of a key before older ones. A listing notes them, and the next commit corrects them.
-#[derive(Default)]
-pub(crate) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
-
-impl StaleRemovals {
-    const MAX_RECORDS: usize = 1_024;
-
-    pub(super) fn note(&self, record: &[u8], key: Key) {
-        let mut stale = self.0.lock();
-        if stale.len() < Self::MAX_RECORDS {
-            stale.insert(record.to_vec(), key);
-        }
-    }
-
-    /// Returns the changes of the index. `due` returns the present removal of a key, or `None` if it can't be read.
-    pub(super) fn take_corrections(
-        &self,
-        due: impl Fn(&str) -> Option<Option<Removal>>,
-    ) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
-        let mut records = Vec::new();
-        for (stale, key) in std::mem::take(&mut *self.0.lock()) {
-            let Some(right) = due(&key).map(|due| due.map(|due| removal_key(due, &key))) else { continue };
-            if right.as_ref() != Some(&stale) {
-                records.push((stale, None));
-                records.extend(right.map(|right| (right, Some(key.as_bytes().to_vec()))));
-            }
-        }
-        records
     }
 }
 

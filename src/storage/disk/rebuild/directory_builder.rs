@@ -16,7 +16,7 @@ use crate::files::{self, FileResult};
 use crate::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
-pub struct DirectoryBuilder {
+pub(crate) struct DirectoryBuilder {
     path: PathBuf,
     identity: StoreIdentity,
     /// `None` once the store is closed.
@@ -29,7 +29,7 @@ pub struct DirectoryBuilder {
 impl DirectoryBuilder {
     /// Begins a directory for a node, with the vector and ancestry of the saved state. The directory must be unused, or
     /// have an unfinished restore.
-    pub fn begin(path: &Path, identity: &StoreIdentity, state: PeerState) -> Result<Self, OpenError> {
+    pub(crate) fn begin(path: &Path, identity: &StoreIdentity, state: PeerState) -> Result<Self, OpenError> {
         let lock = directory::reserve(path)?;
         remove_unfinished(path).map_err(|error| directory::io_error(path, error))?;
         let (store, _) = DiskStorage::open(&path.join(RESTORING), identity)?;
@@ -40,7 +40,7 @@ impl DirectoryBuilder {
     }
 
     /// Adds the next records, in order.
-    pub fn put(&mut self, keys: Vec<(Address, Siblings)>) -> Result<(), OpenError> {
+    pub(crate) fn put(&mut self, keys: Vec<(Address, Siblings)>) -> Result<(), OpenError> {
         let Some((last, _)) = keys.last() else { return Ok(()) };
         let (last, count) = (
             last.clone(),
@@ -53,7 +53,7 @@ impl DirectoryBuilder {
     }
 
     /// Completes the directory, after the last key. Once this returns, the directory survives a power cut.
-    pub fn finish(mut self) -> Result<(), OpenError> {
+    pub(crate) fn finish(mut self) -> Result<(), OpenError> {
         let (store, mut builder) = self.open_store.take().expect("it is taken only here");
         let unusable = |error| directory::unusable(&self.path, error);
         builder.put(Vec::new(), None).map_err(unusable)?;

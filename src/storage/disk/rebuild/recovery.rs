@@ -99,7 +99,7 @@ impl<F: Fn() -> io::Result<()>> Recovery<'_, F> {
     fn write(&mut self) -> Result<(), StorageError> {
         self.redo.write()?;
         if self.engine.is_full() {
-            (self.before_files)().map_err(StorageError::File)?;
+            (self.before_files)()?;
             self.engine.seal(&self.recovered.checkpoint);
         }
         Ok(())

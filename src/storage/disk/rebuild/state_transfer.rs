@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format;
 use causeway_protocol::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, RecordChange};
-use causeway_protocol::types::{Address, Key, KeySummary, MinProtocol, Siblings};
+use causeway_protocol::types::{Address, Key, KeySummary, Siblings};
 use parking_lot::MutexGuard;
 
 use super::replayed::ReplayedChanges;
@@ -71,9 +71,7 @@ impl StateBuilder {
         let number = shared.newest.fetch_add(1, Ordering::SeqCst) + 1;
         drop(commits);
         let generation = generations.create(number)?;
-        if generations.directory.versions().held >= MinProtocol::V5 {
-            generation.engine().begin_format_9();
-        }
+        generation.engine().follow_directory();
         let ancestry = incoming.ancestry().iter();
         let records = ancestry.map(|(origin, parents)| record::ancestry(origin, parents)).collect();
         generation.engine().write(CommitChanges { records, ..CommitChanges::default() })?;
@@ -151,7 +149,7 @@ impl StateBuilder {
         self.check(&self.shared)?;
         self.incoming.check(&keys, through)?;
         let needed = keys.iter().map(|(_, siblings)| siblings.min_protocol()).max().unwrap_or_default();
-        self.generation.engine().directory.allow(needed).map_err(StorageError::File)?;
+        self.generation.engine().directory.allow(needed)?;
         let is_behind = |key: &Address| through.is_some_and(|through| key > through);
         let own = self.own.as_ref().map(|own| own.records_after(self.incoming.through())).into_iter().flatten();
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));

@@ -24,7 +24,7 @@ fn a_directory_of_format_3_is_opened_and_upgraded() {
             assert_eq!((recovered.checkpoint.position, recovered.checkpoint.totals.keys), (4, 3));
             assert!(recovered.floor.is_empty() && store.log_sections().is_empty());
             assert_eq!(store.ops_after(0, ALL).unwrap().len(), 4);
-            assert_eq!(stored_format(&directory), directory::BASE_FORMAT);
+            assert_eq!(stored_format(&directory), migration::BASE_FORMAT);
         }
     }
 }

@@ -21,6 +21,7 @@ mod trimming;
 mod value_files;
 mod write_buffer;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -178,8 +179,8 @@ fn the_directory_of_another_node_or_cluster_is_refused() {
 #[test]
 fn a_newer_format_is_refused() {
     let directory = written();
-    let newer = identity_of_format(directory::NEWEST_FORMAT + 1);
-    for bytes in [identity::encode(&newer), frame::seal(directory::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
+    let newer = identity_of_format(migration::NEWEST_FORMAT + 1);
+    for bytes in [identity::encode(&newer), frame::seal(migration::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
         assert!(matches!(refusal(&path(&directory)), OpenError::NewerFormat { found: 10, newest: 9, .. }));
@@ -190,7 +191,7 @@ fn a_newer_format_is_refused() {
 #[test]
 fn an_old_format_is_refused() {
     let directory = written();
-    for format in 1..directory::OLDEST_FORMAT {
+    for format in 1..migration::OLDEST_FORMAT {
         let old = identity_of_format(format);
         fs::write(path(&directory).join("identity"), identity::encode(&old)).unwrap();
         let refusal = refusal(&path(&directory));
@@ -227,7 +228,7 @@ fn file_at_the_directory_path_is_an_error() {
 /// Tries all that an interrupted first start may leave.
 #[test]
 fn interrupted_first_start_is_repeated() {
-    let whole_identity = identity::encode(&identity_of_format(directory::NEWEST_FORMAT));
+    let whole_identity = identity::encode(&identity_of_format(migration::NEWEST_FORMAT));
     let begun: [(&str, &[u8]); 6] = [
         ("lock", b""),
         ("identity.new", &whole_identity[..4]),

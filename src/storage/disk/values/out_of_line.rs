@@ -9,7 +9,6 @@ use causeway_protocol::types::{Sibling, Siblings, StringDigest, Value};
 
 use super::value_files::NewPointers;
 use crate::StorageError;
-use crate::disk::directory::OUT_OF_LINE_FORMAT;
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, EngineWrite, SeqNo};
 use crate::disk::record::RecordKey;
@@ -99,7 +98,7 @@ impl Engine {
                 unused.retain(|other| *other != dot || last.is_some());
                 digests.extend(digest.filter(|_| last.is_none()).map(|digest| (dot, digest)));
                 last
-            } else if wants_own_record(key, source, min_bytes) && self.directory.allow_out_of_line(OUT_OF_LINE_FORMAT) {
+            } else if wants_own_record(key, source, min_bytes) && self.directory.allow_own_records() {
                 put_value(write, key, dot, &source.value.bytes());
                 digests.push((dot, StringDigest::of(&source.value.bytes())));
                 None

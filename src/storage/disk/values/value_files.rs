@@ -15,7 +15,7 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::format;
 use causeway_protocol::format::siblings::ValuePointer;
 use causeway_protocol::types::Value;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::batch::{CommitBatch, LargeValue};
 use crate::disk::engine::SeqNo;
@@ -82,7 +82,7 @@ impl ValueFiles {
     /// If the file can't be opened, a read will report why.
     fn keep_open(&self, file: u64) {
         let Ok(handle) = File::open(self.path(file)) else { return };
-        let open = &mut self.lock().open;
+        let open = &mut self.state.lock().open;
         open.insert(file, handle.into());
         if open.len() > MAX_OPEN_FILES {
             open.pop_first();
@@ -93,20 +93,21 @@ impl ValueFiles {
     fn handle(&self, file: u64) -> io::Result<Arc<File>> {
         File::open(self.path(file)).map(Arc::new).or_else(|error| {
             let are_keys_gone = self.directory.parent().is_some_and(|keys| !keys.exists());
-            self.lock().open.get(&file).filter(|_| are_keys_gone).cloned().ok_or(error)
+            self.state.lock().open.get(&file).filter(|_| are_keys_gone).cloned().ok_or(error)
         })
     }
 
     /// Returns the counts to store with a checkpoint; `None` if there are no files.
     pub(crate) fn save(&self) -> Option<Vec<u8>> {
-        let files = &self.lock().files;
+        let files = &self.state.lock().files;
         let used = files.iter().map(|(file, usage)| (*file, usage.used)).filter(|(_, used)| *used > 0);
         (!files.is_empty()).then(|| format::file_usage::encode(&used.collect()))
     }
 
     pub(crate) fn restore(&self, saved: &[u8]) -> Result<(), StorageError> {
         let saved = format::file_usage::decode(saved).map_err(|error| StorageError::damaged("the store", error))?;
-        self.lock()
+        self.state
+            .lock()
             .files
             .extend(saved.into_iter().map(|(file, used)| (file, FileUsage { used, ..Default::default() })));
         Ok(())
@@ -115,7 +116,7 @@ impl ValueFiles {
     /// Links the file of a commit. Returns whether records may point into it: some file systems have no hard links.
     pub(crate) fn link(&self, commit: &DurableCommit) -> bool {
         let (file, source) = commit.file();
-        let last = self.lock().last_link;
+        let last = self.state.lock().last_link;
         if let Some((_, worked)) = last.filter(|(last, _)| *last == file) {
             return worked;
         }
@@ -124,7 +125,7 @@ impl ValueFiles {
             tracing::warn!("can't make a hard link to the op log, so large values are written twice: {error}");
         }
         self.keep_open(file);
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.files.entry(file).or_default();
         state.last_link = Some((file, outcome.is_ok()));
         outcome.is_ok()
@@ -145,7 +146,7 @@ impl ValueFiles {
 
     /// Counts the pointers of a record that the write `seqno` changes.
     pub(crate) fn count(&self, before: &[ValuePointer], after: &[ValuePointer], seqno: SeqNo) {
-        let files = &mut self.lock().files;
+        let files = &mut self.state.lock().files;
         for added in after.iter().filter(|pointer| !before.contains(pointer)) {
             files.entry(added.file).or_default().used += u64::from(added.length);
         }
@@ -176,7 +177,7 @@ impl ValueFiles {
     /// Returns the files that have left a log which starts after `log_start`, and of which less than half is used. For a
     /// file that uses at most `spare_bytes`, an unused sixteenth is enough.
     pub(crate) fn sparse(&self, log_start: u64, spare_bytes: u64) -> Vec<(u64, FileUsage)> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let sparse = state.files.range_mut(..=log_start).filter_map(|(file, usage)| {
             usage.length = usage.length.or_else(|| Some(fs::metadata(self.path(*file)).ok()?.len()));
             let min_unused = if usage.used <= spare_bytes { usage.used / 15 } else { usage.used };
@@ -187,30 +188,25 @@ impl ValueFiles {
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
-        self.lock().files.values().map(|usage| usage.used).sum()
+        self.state.lock().files.values().map(|usage| usage.used).sum()
     }
 
     pub(crate) fn is_used(&self, file: u64) -> bool {
-        self.lock().files.get(&file).is_some_and(|usage| usage.used > 0)
+        self.state.lock().files.get(&file).is_some_and(|usage| usage.used > 0)
     }
 
     pub(crate) fn note_searched(&self, file: u64) {
-        self.lock().files.entry(file).and_modify(|usage| usage.is_searched = true);
+        self.state.lock().files.entry(file).and_modify(|usage| usage.is_searched = true);
     }
 
     /// Forgets an unused file. If the caller does not remove it, the next start finds it again.
     pub(crate) fn forget(&self, file: u64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.files.remove(&file);
         state.open.remove(&file);
     }
 
     pub(crate) fn path(&self, file: u64) -> PathBuf {
         self.directory.join(format!("{file:020}"))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ValueFileState> {
-        // No commit follows one that panicked.
-        self.state.lock()
     }
 }

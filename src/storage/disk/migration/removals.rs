@@ -1,0 +1,46 @@
+//! Corrects the index of removals. Earlier releases could remove the newest value of a key before older ones, and so listed some
+//! keys too early. A listing notes these records, and the next commit corrects them.
+
+use std::collections::BTreeMap;
+
+use causeway_protocol::types::Key;
+use parking_lot::Mutex;
+
+use crate::StorageError;
+use crate::disk::directory::generation::KeyStore;
+use crate::disk::engine::CommitChanges;
+use crate::disk::indexes::removal_key;
+
+const MAX_NOTED_RECORDS: usize = 1_024;
+
+/// Records in the index of removals that are earlier than their keys say.
+#[derive(Default)]
+pub(crate) struct StaleRemovals(Mutex<BTreeMap<Vec<u8>, Key>>);
+
+impl StaleRemovals {
+    pub(crate) fn note(&self, record: &[u8], key: Key) {
+        let mut stale = self.0.lock();
+        if stale.len() < MAX_NOTED_RECORDS {
+            stale.insert(record.to_vec(), key);
+        }
+    }
+}
+
+/// Replaces the noted records, as a part of the commit at `position`. Skips a key that can't be read.
+pub(crate) fn correct(keys: &KeyStore, position: u64) -> Result<(), StorageError> {
+    let engine = keys.engine();
+    let mut records = Vec::new();
+    for (stale, key) in std::mem::take(&mut *keys.stale_removals.0.lock()) {
+        let Ok(siblings) = engine.siblings_in_line(&engine.now(), &key) else { continue };
+        let right = siblings.summary().removal.map(|due| removal_key(due, &key));
+        if right.as_ref() != Some(&stale) {
+            records.push((stale, None));
+            records.extend(right.map(|right| (right, Some(key.as_bytes().to_vec()))));
+        }
+    }
+    if records.is_empty() {
+        return Ok(());
+    }
+    keys.empty_ranges.written(position, records.iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key));
+    engine.write(CommitChanges { records, ..CommitChanges::default() })
+}
