@@ -78,16 +78,20 @@ impl Flooded {
 impl Flood {
     /// Plays the flood on this thread. An answer that is neither correct nor a refusal ends it.
     pub fn run_for(&self, time: Duration) -> Result<Flooded> {
-        block_on(self.play(move |due| due >= time))
+        block_on(self.play(|| (), move |due| due >= time))
     }
 
-    /// Like `run_for`, until the flag is set.
-    pub fn run_until(&self, is_done: Arc<AtomicBool>) -> Result<Flooded> {
-        block_on(self.play(move |_| is_done.load(Ordering::Relaxed)))
+    /// Like `run_for`, until the flag is set. Calls `on_ready` when all clients have connected.
+    pub fn run_until(&self, on_ready: impl FnOnce(), is_done: Arc<AtomicBool>) -> Result<Flooded> {
+        block_on(self.play(on_ready, move |_| is_done.load(Ordering::Relaxed)))
     }
 
     /// `is_over` gets the time from the flood's beginning until a client's next request.
-    async fn play(&self, is_over: impl Fn(Duration) -> bool + Clone + 'static) -> Result<Flooded> {
+    async fn play(
+        &self,
+        on_ready: impl FnOnce(),
+        is_over: impl Fn(Duration) -> bool + Clone + 'static,
+    ) -> Result<Flooded> {
         let flooded = Flooded { accepted: histogram(), refused: histogram(), lost: 0, seconds: 0.0, steps: Vec::new() };
         let flooded = Rc::new(RefCell::new(flooded));
         let mut clients = Vec::new();
@@ -100,6 +104,7 @@ impl Flood {
             Pace::Closed => Duration::ZERO,
             Pace::Open(rate) => Duration::from_secs_f64(self.clients as f64 / rate),
         };
+        on_ready();
         let (began, mut playing) = (Instant::now(), JoinSet::new());
         for (index, client) in clients.into_iter().enumerate() {
             // Each client begins at its own time, so that all requests together are evenly spaced.

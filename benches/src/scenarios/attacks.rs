@@ -126,9 +126,8 @@ impl Attack {
                 Ok(0)
             }
             Self::Flood(flood) => {
-                drop(preparing);
                 // Requests may be lost, because the node may close the connection during one.
-                let flooded = flood.run_until(is_done.clone())?;
+                let flooded = flood.run_until(|| drop(preparing), is_done.clone())?;
                 ensure!(flooded.refused.is_empty(), "an attack is refused as overload");
                 Ok(flooded.accepted.len())
             }
