@@ -291,7 +291,7 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
     tail.contains(&IDEMPOTENCY_KEY) && (0..tail.len()).any(begins)
 }
 
-/// Decodes an op in any encoding, and without checks of its content. Tests hold [`decode`] against it.
+/// Decodes an op in any encoding, and without checks of its content. Tests hold [`decode()`] against it.
 pub fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
     let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
