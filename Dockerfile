@@ -8,18 +8,18 @@
 # The image needs a C++ compiler, which the `slim` variant lacks.
 ARG BUILD_IMAGE=rust:1.95-bookworm
 
-# The workspace with an empty file for each crate, and without the tests and benchmarks, whose files cargo would ask for.
-# An edit of the sources does not change it.
+# The workspace's manifests, with an empty file for each crate. An edit of the sources does not change it. The manifests lose their
+# programs and tests, whose files cargo would ask for.
 FROM ${BUILD_IMAGE} AS skeleton
 WORKDIR /skeleton
 COPY . .
-RUN find src clients -type f ! -name Cargo.toml -delete && find src clients -type l -delete && find . -type d -empty -delete \
+RUN find src clients ! -type d ! -name Cargo.toml -delete && find . -type d -empty -delete \
  && for manifest in $(find . -name Cargo.toml); do \
-      awk '/^\[/ { skip = /^\[\[(bench|test|example)\]\]/ } !skip' "$manifest" >Cargo.deps && mv Cargo.deps "$manifest" || exit; \
+      awk '/^\[/ { skip = /^\[\[/ } !skip' "$manifest" >Cargo.deps && mv Cargo.deps "$manifest" || exit; \
     done \
  && for member in src/*/; do touch "$member/lib.rs"; done \
- && for member in . benches clients/* tests/*; do mkdir -p "$member/src" && echo 'fn main() {}' >"$member/src/main.rs"; done \
- && for member in benches clients/* tests/*; do touch "$member/src/lib.rs"; done
+ && for member in benches clients/* tests/*; do mkdir "$member/src" && touch "$member/src/lib.rs"; done \
+ && echo 'fn main() {}' >src/main.rs
 
 FROM ${BUILD_IMAGE} AS build
 # `dev` builds faster and serves to test this file.
