@@ -25,6 +25,10 @@ MISSING_COMMANDS = {
     "migration/restore": "RESTORE",
 }
 
+# A driver ends each scenario after 60 s, by SIGALRM. With 10,000 writes one by one, that would test the speed of the
+# machine. The timeout of `check` still ends a scenario that hangs.
+WITHOUT_ALARM = {"laravel/many_due_jobs"}
+
 
 def all_scenarios() -> list[str]:
     """Returns the functions that a driver registers, by `scenario` or by a decorator of its own."""
@@ -43,6 +47,8 @@ def check(scenario: str, port: int) -> None:
     driver, name = scenario.split("/")
     python = more_apps_python() if DRIVERS[driver].parent.name == "more-apps" else apps_python()
     command = [python, str(DRIVERS[driver]), "127.0.0.1", str(port), name]
+    if scenario in WITHOUT_ALARM:
+        command = ["env", "--block-signal=ALRM", *command]
     # The colon adds the system's gems. Those have Sidekiq 6, which test_ordered.py uses.
     environment = os.environ | {"GEM_PATH": os.environ["CAUSEWAY_TEST_SIDEKIQ_7"] + ":"}
     with running(command, env=environment, stdout=subprocess.PIPE) as process:

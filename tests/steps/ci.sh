@@ -14,7 +14,7 @@ declare -A tests_of=(
 own_steps=$(IFS='|' && echo "${tests_of[*]}")
 pasted_readme='test(/^deploy::compose::readme::pasted_readme/)'
 process_tests='(binary_id(causeway::it) | binary_id(causeway::system))'
-long_tests='test(/(^|::)long_/) | (package(causeway-checker) & test(/^speed::/))'
+long_tests='test(/(^|::)(long|endurance)_/) | (package(causeway-checker) & test(/^speed::/))'
 
 run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that match; it fails if none does
   need_nextest
@@ -86,7 +86,7 @@ step_planted() {
 
 step_simulation() {
   need_simulator
-  timeout --verbose 1200 cargo test --locked "${simulation[@]}" --test model -- --include-ignored --skip long_
+  timeout --verbose 1200 cargo test --locked "${simulation[@]}" --test model -- --include-ignored --skip endurance_
   simulate run 10000
   simulate run 5000 --extended
   simulate run 1500 --first 5000 --messages

@@ -1,14 +1,15 @@
 # shellcheck shell=bash disable=SC2034,SC2154
-# The steps before a release. The steps `hour`, `soak` and `reproducible` run only by name.
+# The steps before a release. The step `reproducible` runs only by name.
 
 release_steps=(
-  tools build licences kubernetes images docs client package static conformance metrics upgrades openapi generated redis benches console
-  long removals cliffs pods 'schedules&' compose swarm guide readme dockerfile
+  tools build licences kubernetes images docs client static conformance metrics upgrades openapi generated redis benches console long
+  removals cliffs guide install 'schedules&' pods compose swarm readme dockerfile
 )
 
 long_faults='test(/^faults::.*::long_/)'
 long_removals='test(/^redis::removals::.*::long_/)'
 long_cliffs='test(/^redis::cliffs::/)'
+endurance='test(/::endurance_/)'
 
 step_licences() {
   need_python licences tests/licences/requirements.txt
@@ -40,14 +41,34 @@ step_client() {
   cargo test --locked --package causeway-client --no-default-features --lib
 }
 
-step_package() {
-  cargo package --locked --quiet --allow-dirty "${released_packages[@]}"
+# Installs the program outside the checkout: from its packages, and from the URL of this repository's last commit.
+step_install() {
+  local package member
+  cargo package --locked --quiet --no-verify --allow-dirty --target-dir "$scratch" "${released_packages[@]}"
+  mkdir -p "$scratch/unpacked/.cargo"
+  # The packages are on no registry, so the program finds its crates by their directories.
+  echo '[patch.crates-io]' >"$scratch/unpacked/.cargo/config.toml"
+  for package in "$scratch"/package/*.crate; do
+    tar --extract --touch --file "$package" --directory "$scratch/unpacked"
+    member=$(basename "$package" "-$(version).crate")
+    [ "$member" = causeway ] || echo "$member.path = \"$member-$(version)\"" >>"$scratch/unpacked/.cargo/config.toml"
+  done
+  package=$scratch/unpacked/causeway-$(version)
+  # This changes only the sources of these crates in the package's Cargo.lock.
+  (cd "$package" && cargo fetch --quiet)
+  install_and_check --path "$package"
+  install_and_check --git "file://$PWD" causeway
+}
+
+install_and_check() { # install_and_check OPTION...: options of `cargo install`
+  CARGO_PROFILE_RELEASE_OPT_LEVEL=0 cargo install --locked --force --root "$scratch/installed" --target-dir "$target/tmp/unoptimized" "$@"
+  check_conformance "$scratch/installed/bin/causeway"
 }
 
 # The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `long`, `removals` and `cliffs`
 # have the others.
 step_static() {
-  local others="test(/^cluster::scenarios::/) | $long_faults | $long_removals | $long_cliffs"
+  local others="test(/^cluster::scenarios::/) | $long_faults | $long_removals | $long_cliffs | $endurance"
   need_static_binary
   need_haproxy
   need_nextest
@@ -57,15 +78,18 @@ step_static() {
     --filterset "($process_tests | binary_id(causeway-client::nodes)) - ($own_steps | $others | $(without_shared))"
 }
 
-# The reference's own script for its scenarios.
 step_conformance() {
-  local script=../shared/conformance/seed-scenarios.sh
   need_static_binary
+  check_conformance "$binary"
+}
+
+check_conformance() { # check_conformance BINARY: runs the reference's own script for its scenarios
+  local script=../shared/conformance/seed-scenarios.sh
   if [ -e "$script" ]; then
-    timeout --verbose 600 bash "$script" "$binary"
+    timeout --verbose 600 bash "$script" "$1"
   else
     leave_out "$script, which is missing; the project's own scenarios replace it"
-    run_ignored 'test(/^cluster::scenarios::/)'
+    CAUSEWAY_TEST_BINARY=$1 run_ignored 'test(/^cluster::scenarios::/)'
   fi
 }
 
@@ -186,12 +210,12 @@ step_console() {
 step_long() {
   need_static_binary
   run_ignored "$long_faults | (test(/(^|::)long_/) - $process_tests)"
-  cargo test --locked "${simulation[@]}" --test model -- --ignored long_
   cargo test --locked --profile simulation --package causeway-checker -- --ignored
 }
 
 step_removals() {
-  run_capped "$long_removals"
+  need_static_binary
+  run_ignored "$long_removals" --test-threads 1 --success-output final
 }
 
 step_cliffs() {
@@ -206,29 +230,19 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
   run_ignored "$1" --test-threads 1 --success-output final
 }
 
+# The seeds follow those of CI.
 step_schedules() {
   need_simulator
-  simulate run 20000 --first 10000
-  simulate run 10000 --first 5000 --extended
-  simulate run 10000 --first 15000 --messages
-  simulate run 500000 --types
-  simulate run 500000 --hyperloglogs
-  simulate run 500000 --ordered
-  simulate run 500000 --streams
+  simulate run 10000 --first 10000
+  simulate run 5000 --first 5000 --extended
+  simulate run 5000 --first 15000 --messages
+  for mode in types hyperloglogs ordered streams; do simulate run 30000 --first 15000 "--$mode"; done
 }
 
 step_compose() {
   need_examples
   need_python_client
   CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(hour|readme|partitions)::/)"
-}
-
-step_hour() {
-  run_compose 'test(/^deploy::compose::hour::/)' --no-capture
-}
-
-step_soak() {
-  run_compose 'test(/^deploy::compose::soak::/)'
 }
 
 run_compose() { # run_compose FILTER [OPTION...]

@@ -10,6 +10,8 @@ use serde_json::json;
 
 /// A large command may have to wait for many others.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(300);
+/// The largest setting. With the default, a large script would test the speed of the machine.
+const MAX_SCRIPT_MS: u32 = 60_000;
 
 /// Runs `docker` with arguments that blanks separate.
 fn docker(arguments: &str) -> String {
@@ -38,7 +40,8 @@ impl CappedNode {
         let peers = [0, 1, 2].map(|peer| format!("{peer}=http://127.0.0.1:{}", peer_ports[peer])).join(",");
         let container = docker(&format!(
             "run --detach --memory 1g --memory-swap 1g --network host --volume /data --no-healthcheck \
-            --env CAUSEWAY_NODE_ID={id} --env CAUSEWAY_PEERS={peers} --env CAUSEWAY_LISTEN=127.0.0.1:{http_port} \
+            --env CAUSEWAY_MAX_SCRIPT_MS={MAX_SCRIPT_MS} --env CAUSEWAY_NODE_ID={id} \
+            --env CAUSEWAY_PEERS={peers} --env CAUSEWAY_LISTEN=127.0.0.1:{http_port} \
             --env CAUSEWAY_REDIS_LISTEN=127.0.0.1:{redis_port} --env CAUSEWAY_PEER_LISTEN=127.0.0.1:{} {}",
             peer_ports[id],
             setting("CAUSEWAY_IMAGE")

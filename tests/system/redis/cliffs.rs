@@ -1,4 +1,4 @@
-//! The large commands of real programs pass with the default settings, on nodes with 1 GiB of memory.
+//! The large commands of real programs pass with the default limits on sizes, on nodes with 1 GiB of memory.
 
 use std::thread;
 use std::time::Instant;

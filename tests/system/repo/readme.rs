@@ -73,8 +73,8 @@ impl Drop for Shell {
 #[test]
 #[ignore = "needs a network namespace and iptables, and builds a binary"]
 fn tutorial_works_with_processes() {
-    // Optimizing would take minutes, and change nothing that the tutorial shows.
-    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/guide");
+    // Optimizing would take minutes, and change nothing that the tutorial shows. The step `install` shares this build.
+    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/unoptimized");
     let unoptimized = [("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_TARGET_DIR", target)];
     let mut build = Command::new("cargo");
     build.args(["build", "--release", "--bin", "causeway"]).envs(unoptimized).current_dir(env!("CARGO_MANIFEST_DIR"));

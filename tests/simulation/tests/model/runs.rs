@@ -136,20 +136,20 @@ fn two_processes_share_a_node_id() {
 
 #[test]
 #[ignore = "takes minutes"]
-fn long_three_nodes_write_delete_and_write_both_keys_more() {
+fn endurance_three_nodes_write_delete_and_write_both_keys_more() {
     explore_long(bounds(THREE, BOTH_KEYS, [4, 0, 0]));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn long_three_nodes_crash_and_come_back_from_copies() {
+fn endurance_three_nodes_crash_and_come_back_from_copies() {
     explore_long(bounds(THREE, BOTH_KEYS, [3, 1, 1]));
     explore_long(bounds(THREE, VALUES, [4, 1, 1]));
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn long_two_processes_share_a_node_id() {
+fn endurance_two_processes_share_a_node_id() {
     explore_long(bounds(TWO_OWNERS, VALUES, [4, 1, 0]));
     explore_long(bounds(TWO_OWNERS, VALUES, [3, 1, 1]));
 }

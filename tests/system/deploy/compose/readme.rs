@@ -140,10 +140,15 @@ fn stopped_and_started(clone: &mut Clone) {
     }
 }
 
-/// A change of the image reaches one node, as docs/operating/upgrading.md upgrades them, and then all.
+/// An edit of the sources builds no dependency again. The new image reaches one node, as docs/operating/upgrading.md
+/// upgrades them, and then all.
 fn built_anew(clone: &mut Clone, image: &str) {
     clone.adds("Dockerfile", "LABEL edited=yes");
-    ["docker compose build", "docker compose up -d node0"].iter().for_each(|line| clone.types(line));
+    clone.adds("src/redis/lib.rs", "// An edit.");
+    let log = clone.shell.run("docker compose build 2>&1");
+    let compiled = Vec::from_iter(log.split("Compiling").skip(1).filter_map(|rest| rest.split(' ').nth(1)));
+    assert!(compiled.contains(&"causeway-redis") && compiled.iter().all(|name| name.starts_with("causeway")), "{log}");
+    clone.types("docker compose up -d node0");
     let of_node = |node| docker(&["inspect", "-f", "{{.Image}}", node]);
     let have_it = || NODES.map(|node| of_node(node) == docker(&["inspect", "-f", "{{.Id}}", image]));
     assert_eq!(have_it(), [true, false, false]);

@@ -18,6 +18,8 @@ const KEY_BYTES: u64 = 100 + 3 * 8;
 const SLACK_BYTES: u64 = 64 * MIB;
 /// The log of a node whose peers have all writes.
 const MAX_LOG_BYTES: u64 = 256 * MIB;
+/// A node hangs if it frees nothing, or does not answer, for this long. The whole work may take longer on a busy machine.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn write(client: &mut Client, keys: u64, value_bytes: u64) {
     let value = "v".repeat(value_bytes as usize);
@@ -39,9 +41,12 @@ async fn disk_bytes(api: &Api) -> u64 {
 async fn until_bounded(api: &Api, keys: u64, value_bytes: u64, log_bytes: u64) {
     let (before, began) = (disk_bytes(api).await, Instant::now());
     let bound = 2 * keys * (KEY_BYTES + value_bytes) + SLACK_BYTES + log_bytes;
-    let is_bounded = async || Some(disk_bytes(api).await).filter(|bytes| *bytes <= bound);
-    let describe = async || format!("{} MiB on disk, not {}", disk_bytes(api).await / MIB, bound / MIB);
-    let after = until_within(Duration::from_secs(60 + 120 * before / (1 << 30)), is_bounded, describe).await;
+    let mut after = before;
+    while after > bound {
+        let has_shrunk = async || Some(disk_bytes(api).await).filter(|bytes| *bytes < after);
+        let describe = async || format!("{} MiB on disk, not {}", disk_bytes(api).await / MIB, bound / MIB);
+        after = until_within(STALL_TIMEOUT, has_shrunk, describe).await;
+    }
     let [before, after, bound] = [before, after, bound].map(|bytes| bytes / MIB);
     println!("{keys} keys: from {before} to {after} MiB (bound: {bound}) in {:.0?}", began.elapsed());
 }
@@ -101,7 +106,7 @@ async fn log_is_empty_ten_minutes_after_the_last_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes 5 GB, and takes minutes"]
-async fn long_space_of_5_gb_comes_back_while_another_client_writes() {
+async fn endurance_space_of_5_gb_comes_back_while_another_client_writes() {
     write_and_delete(625_000, &[], MAX_LOG_BYTES).await;
 }
 
@@ -110,6 +115,9 @@ async fn write_and_delete(keys: u64, settings: &[(&str, &str)], log_bytes: u64) 
     const VALUE_BYTES: u64 = 8_000;
     let node = RedisNode::start(settings).await;
     let (mut client, mut other) = (node.client(), node.client());
+    for client in [&client, &other] {
+        client.stream.set_read_timeout(Some(STALL_TIMEOUT)).unwrap();
+    }
     write(&mut client, keys, VALUE_BYTES);
     other.call("SET other 0");
     let (stop, stopped) = mpsc::channel::<()>();

@@ -1,9 +1,8 @@
-//! Three nodes with 1 GiB of memory each remove 2 GB of elements.
+//! Three nodes with 1 GiB of memory each remove 2 GB of elements. `memory` tests the same removals with less data.
 
 use causeway_testkit::scaled;
 
-use super::memory::{hdel_all_but_ten, hset_all, write_large_elements};
-use super::{context, delete_with_context};
+use super::memory::{delete_all_but_a_later_field, expire_and_push, hdel_all_but_ten, hset_all, write_large_elements};
 use crate::redis::capped_node::{CappedNode, check_nodes_survive};
 
 const ELEMENTS: usize = 20_000;
@@ -23,70 +22,64 @@ async fn check_removal(write: &str, removal: &str, read: &str, expected: usize) 
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_del_fits_the_memory() {
+async fn endurance_del_fits_the_memory() {
     check_removal("RPUSH k", "DEL k", "LLEN k", 0).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_overwrite_fits_the_memory() {
+async fn endurance_overwrite_fits_the_memory() {
     check_removal("HSET k", "SET k v", "STRLEN k", 1).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_rename_fits_the_memory() {
+async fn endurance_rename_fits_the_memory() {
     check_removal("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_flushdb_fits_the_memory() {
+async fn endurance_flushdb_fits_the_memory() {
     check_removal("HSET k", "FLUSHDB", "HLEN k", 0).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_trim_fits_the_memory() {
+async fn endurance_trim_fits_the_memory() {
     check_removal("RPUSH k", "LTRIM k -10 -1", "LLEN k", 10).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_trim_in_a_transaction_fits_the_memory() {
+async fn endurance_trim_in_a_transaction_fits_the_memory() {
     check_removal("RPUSH k", "MULTI; LTRIM k 0 9; EXEC", "LLEN k", 10).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_hdel_fits_the_memory() {
+async fn endurance_hdel_fits_the_memory() {
     check_removal("HSET k", &hdel_all_but_ten(scaled(ELEMENTS)), "HLEN k", 10).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_hset_fits_the_memory() {
+async fn endurance_hset_fits_the_memory() {
     check_removal("HSET k", &hset_all(scaled(ELEMENTS)), "HSTRLEN k e00007", "short".len()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_expiry_fits_the_memory() {
+async fn endurance_expiry_fits_the_memory() {
     let nodes = filled_cluster("RPUSH k").await;
-    let mut client = nodes[0].client();
-    client.call("PEXPIRE k 100");
-    let end = client.time_ms() + 100;
-    client.until_after(end).await;
-    client.call("RPUSH k anew");
+    expire_and_push(&mut nodes[0].client()).await;
     check_nodes_survive(&nodes, "LLEN k", 1).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn long_http_delete_fits_the_memory() {
+async fn endurance_http_delete_fits_the_memory() {
     let nodes = filled_cluster("HSET k").await;
-    let old_context = context(&nodes[0].api).await;
-    nodes[0].client().call("HSET k later 1");
-    delete_with_context(&nodes[0].api, "k", &old_context).await;
+    delete_all_but_a_later_field(&mut nodes[0].client(), &nodes[0].api).await;
     check_nodes_survive(&nodes, "HLEN k", 1).await;
 }

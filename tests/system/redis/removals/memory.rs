@@ -1,10 +1,13 @@
 //! An op needs memory for itself, not for the values that it replaces: at its node, at a peer, and in a replay.
 
+use causeway_testkit::api::Api;
 use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::costs::SMALL_CACHE;
 use causeway_testkit::redis::removals::names;
 use causeway_testkit::redis::{cluster, until_newer};
 use serde_json::json;
+
+use super::{context, delete_with_context};
 
 const REPLACED_MIB: usize = 128;
 
@@ -35,8 +38,33 @@ pub(super) fn hset_all(count: usize) -> String {
     format!("HSET k {} short", Vec::from_iter(names(count)).join(" short "))
 }
 
-/// Writes `count` large elements and runs `removal`. After it, `read` must return `expected`.
+/// Lets the list `k` expire, and begins it again with one item.
+pub(super) async fn expire_and_push(client: &mut Client) {
+    client.call("PEXPIRE k 100");
+    let end = client.time_ms() + 100;
+    client.until_after(end).await;
+    client.call("RPUSH k anew");
+}
+
+/// Deletes the hash `k` through HTTP, with a context that lacks its last field.
+pub(super) async fn delete_all_but_a_later_field(client: &mut Client, api: &Api) {
+    let old_context = context(api).await;
+    client.call("HSET k later 1");
+    delete_with_context(api, "k", &old_context).await;
+}
+
 async fn check_memory(write: &str, count: usize, removal: &str, read: &str, expected: usize) {
+    check_memory_of(write, count, async |client, _| drop(client.call(removal)), read, expected).await;
+}
+
+/// Writes `count` large elements and removes them at node 0. After that, `read` must return `expected`.
+async fn check_memory_of(
+    write: &str,
+    count: usize,
+    remove: impl AsyncFnOnce(&mut Client, &Api),
+    read: &str,
+    expected: usize,
+) {
     let (mut cluster, ports) = cluster(&[SMALL_CACHE]).await;
     cluster.nodes[2].crash();
     write_large_elements(&mut Client::connect(ports[0]), write, count, (REPLACED_MIB << 20) / count, 1);
@@ -44,7 +72,9 @@ async fn check_memory(write: &str, count: usize, removal: &str, read: &str, expe
     cluster.restart(0).await;
     cluster.restart(1).await;
     let before = [0, 1].map(|node| cluster.nodes[node].most_memory());
-    Client::connect(ports[0]).call(&format!("{removal}; WAIT 1 0"));
+    let mut client = Client::connect(ports[0]);
+    remove(&mut client, cluster.api(0)).await;
+    client.call("SET mark 1; WAIT 1 0");
     let [node, peer] = [0, 1].map(|node| cluster.nodes[node].most_memory().saturating_sub(before[node]) >> 20);
     cluster.restart(1).await;
     let replay = cluster.nodes[1].most_memory().saturating_sub(before[1]) >> 20;
@@ -77,6 +107,33 @@ async fn hdel_holds_no_values() {
 #[ignore = "takes long"]
 async fn hset_holds_no_old_values() {
     check_memory("HSET k", 1_300, &hset_all(1_300), "HSTRLEN k e00007", "short".len()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn long_removals_of_whole_keys_and_trims_hold_no_values() {
+    for (write, removal, read, expected) in [
+        ("RPUSH k", "DEL k", "LLEN k", 0),
+        ("HSET k", "SET k v", "STRLEN k", 1),
+        ("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1),
+        ("HSET k", "FLUSHDB", "HLEN k", 0),
+        ("RPUSH k", "LTRIM k -10 -1", "LLEN k", 10),
+    ] {
+        println!("{removal}");
+        check_memory(write, 1_300, removal, read, expected).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn long_expiry_holds_no_values() {
+    check_memory_of("RPUSH k", 1_300, async |client, _| expire_and_push(client).await, "LLEN k", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn long_http_delete_holds_no_values() {
+    check_memory_of("HSET k", 1_300, delete_all_but_a_later_field, "HLEN k", 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

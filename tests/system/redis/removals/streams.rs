@@ -38,7 +38,7 @@ fn pass_batch(client: &mut Client, batch: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn long_capped_stream_keeps_memory_and_disk_flat() {
+async fn endurance_capped_stream_keeps_memory_and_disk_flat() {
     let (cluster, ports) = cluster(&[SMALL_CACHE, ("CAUSEWAY_LOG_MAX_BYTES", &LOG_BYTES.to_string())]).await;
     let mut client = Client::connect(ports[0]);
     client.call("XGROUP CREATE s workers 0 MKSTREAM");

@@ -1,0 +1,28 @@
+# shellcheck shell=bash disable=SC2034,SC2154
+# The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
+
+soak_steps=(tools build gigabytes models many_schedules hour two_hours)
+
+step_gigabytes() {
+  run_capped "$endurance"
+}
+
+step_models() {
+  cargo test --locked "${simulation[@]}" --test model -- --ignored endurance_
+}
+
+step_many_schedules() {
+  need_simulator
+  simulate run 20000 --first 10000
+  simulate run 10000 --first 5000 --extended
+  simulate run 10000 --first 15000 --messages
+  for mode in types hyperloglogs ordered streams; do simulate run 500000 "--$mode"; done
+}
+
+step_hour() {
+  run_compose 'test(/^deploy::compose::hour::/)' --no-capture
+}
+
+step_two_hours() {
+  CAUSEWAY_TEST_SOAK_SECONDS=7200 run_compose 'test(/^deploy::compose::soak::/)'
+}
