@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use causeway_client::{Client, Error};
+use causeway_testkit::until;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -65,8 +66,11 @@ async fn tokens_are_sent_and_certificates_are_checked() {
 
     // The system does not trust the certificate, so nothing was sent.
     let client = Client::builder([&url]).timeout(Duration::from_millis(500)).build().unwrap();
-    let error = client.session().set("k", "v").await.unwrap_err();
-    let Error::Unreachable { reasons } = error else { panic!("{error}") };
-    assert!(reasons[&url].contains("certificate"), "{reasons:?}");
+    let reason = async || match client.session().set("k", "v").await.unwrap_err() {
+        Error::Unreachable { reasons } => reasons[&url].clone(),
+        error => panic!("{error}"),
+    };
+    // On a busy machine, the timeout can end an attempt before its handshake.
+    until(async || reason().await.contains("certificate").then_some(()), &reason).await;
     assert!(requests.try_recv().is_err());
 }
