@@ -51,16 +51,7 @@ fn spawn_write(node: &NodeHandle, key: &str, value: &str) -> JoinHandle<Result<A
 }
 
 pub(crate) fn statement(node: NodeId, boot: u64, vector: VersionVector) -> Statement {
-    Statement {
-        node,
-        boot,
-        number: 1,
-        vector,
-        protocol: Protocol::OWN,
-        wants_state: false,
-        is_full: false,
-        clock: None,
-    }
+    Statement::new(node, boot, 1, vector)
 }
 
 fn digest(sender: Statement) -> Push {

@@ -34,16 +34,7 @@ fn transport_with(url: &str, keys: SharedKeyring) -> Transport {
 }
 
 fn an_answer() -> PushAnswer {
-    let receiver = Statement {
-        node: NodeId(1),
-        boot: 1,
-        number: 1,
-        vector: VersionVector::new(),
-        protocol: Protocol::OWN,
-        wants_state: false,
-        is_full: false,
-        clock: None,
-    };
+    let receiver = Statement::new(NodeId(1), 1, 1, VersionVector::new());
     PushAnswer { receiver, implied: Vec::new(), missing: Vec::new(), redundant: 0, duplicate_ms: None }
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
-    Effect, Input, LinkId, MonoMs, Now, Op, Protocol, Push, PushAnswer, Recovered, Replica, ReplicaOptions, RequestId,
-    Seed, Statement, Write,
+    Effect, Input, LinkId, MonoMs, Now, Op, Push, PushAnswer, Recovered, Replica, ReplicaOptions, RequestId, Seed,
+    Statement, Write,
 };
 use causeway_protocol::types::{ElementRecords, Key, KeyStates, Name, NameRange, Siblings, Unreadable};
 
@@ -92,16 +92,7 @@ impl Node {
 
     /// Returns this node's push with this number. Each node's boot is its id.
     fn push(&self, to: u32, number: usize, ops: Vec<Arc<Op>>) -> Push {
-        let sender = Statement {
-            node: NodeId(self.id),
-            boot: self.id.into(),
-            number: number as u64,
-            vector: self.replica.view().vector,
-            protocol: Protocol::OWN,
-            wants_state: false,
-            is_full: false,
-            clock: None,
-        };
+        let sender = Statement::new(NodeId(self.id), self.id.into(), number as u64, self.replica.view().vector);
         Push { cluster: "bench".into(), to: Some(NodeId(to)), sender, ops, echo: None }
     }
 

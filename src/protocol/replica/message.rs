@@ -30,6 +30,13 @@ pub struct Statement {
     pub clock: Option<WallMs>,
 }
 
+impl Statement {
+    /// Returns the statement of a healthy node of this release, without its clock.
+    pub fn new(node: NodeId, boot: u64, number: u64, vector: VersionVector) -> Self {
+        Self { node, boot, number, vector, protocol: Protocol::OWN, wants_state: false, is_full: false, clock: None }
+    }
+}
+
 /// Ops for a peer, in an order in which the peer can deliver them, as far as the sender knows. A push without ops is a
 /// *digest*: it asks for the peer's statement.
 #[derive(Clone, Debug, PartialEq, Eq)]

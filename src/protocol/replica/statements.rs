@@ -3,7 +3,6 @@
 use super::deferred::DeferredWork;
 use super::log::LogState;
 use super::message::Statement;
-use super::protocol::Protocol;
 use super::removal::DiskShortage;
 use crate::causality::{NodeId, WallMs};
 
@@ -30,14 +29,10 @@ impl OwnStatements {
         self.count += 1;
         let is_full = self.disk_shortage == DiskShortage::PeerOps;
         Statement {
-            node: self.node,
-            boot: self.boot,
-            number: self.count,
-            vector: log.applied().vector.clone(),
-            protocol: Protocol::OWN,
             wants_state: self.is_damaged || deferred.has_oversized_op() || is_full,
             is_full,
             clock: Some(now),
+            ..Statement::new(self.node, self.boot, self.count, log.applied().vector.clone())
         }
     }
 }

@@ -54,18 +54,7 @@ impl Subject {
             *counter += 1;
             let entry = Entry::new("k".into(), Some("v".repeat(*bytes).into()), vec![]);
             let (dot, hlc, entries) = (origin.dot(*counter), self.checkpoint.hlc, vec![entry]);
-            let op = Op {
-                dot,
-                parents: vec![],
-                deps: vec![],
-                hlc,
-                entries,
-                trace: None,
-                idempotency_key: None,
-                request: None,
-                publication: None,
-                is_ordered: false,
-            };
+            let op = Op::new(dot, hlc, entries);
             self.checkpoint.position += 1;
             let position = self.checkpoint.position;
             self.checkpoint.vector.raise(dot);

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use causeway_testkit::api::Answer;
+use causeway_testkit::Answer;
 use serde_json::json;
 
 use crate::local::{Cluster, DEADLINE, Node, Setup};

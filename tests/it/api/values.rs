@@ -3,8 +3,7 @@
 mod counters;
 mod prefixes;
 
-use causeway_testkit::api::Answer;
-use causeway_testkit::until;
+use causeway_testkit::{Answer, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use causeway_testkit::api::{Api, send_ok};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::sse::Events;
-use causeway_testkit::until;
+use causeway_testkit::{Api, Cluster, Events, send_ok, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 

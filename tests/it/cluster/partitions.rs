@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::{sized, until};
+use causeway_testkit::{Api, Cluster, sized, until};
 use serde_json::Value;
 
 async fn write_many(api: Api, count: usize, key: impl Fn(usize) -> String, value: String) {

@@ -6,10 +6,8 @@ mod extended;
 use std::collections::BTreeMap;
 use std::fs;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::cluster::Cluster;
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::until;
+use causeway_testkit::{Api, Cluster, until};
 use serde_json::Value;
 
 /// Four writes of this size fill a segment of the log.

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use causeway_testkit::process::Launch;
+use causeway_testkit::Launch;
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -21,11 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use causeway_net::security::auth::{Keyring, RequestSigner, Secrets, digest};
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
-use causeway_testkit::api::{Answer, Api, send_ok};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::ask;
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Answer, Api, Cluster, Launch, Process, ask, free_ports, send_ok, until};
 use serde_json::{Value, json};
 use tap::{Caught, Does, Tap};
 use tempfile::TempDir;

@@ -7,13 +7,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use causeway_checker::history::{Volume, What};
-use causeway_testkit::api::Api;
-use causeway_testkit::command::copy_directory;
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan, read_all};
-use causeway_testkit::process::Launch;
-use causeway_testkit::random::Random;
-use causeway_testkit::{free_ports, sized, until};
+use causeway_testkit::{Api, Launch, Random, copy_directory, free_ports, sized, until};
 use tempfile::TempDir;
 
 /// With this many kills, at least one must hit a starting node.

@@ -8,11 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_protocol::format::backup::{BackupPart, BackupReader};
-use causeway_testkit::api::{Api, send_ok};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::{self, ask, back_up};
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::sized;
+use causeway_testkit::{Api, Cluster, ask, back_up, send_ok, sized};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -24,7 +21,7 @@ fn text(path: &Path) -> &str {
 async fn restore(cluster: &mut Cluster, node: usize, from: &Path) {
     let data = cluster.launches[node].data_dir(node as u32);
     fs::remove_dir_all(&data).unwrap();
-    command::restore(from, &data, node as u32).printed();
+    causeway_testkit::restore(from, &data, node as u32).printed();
     cluster.nodes.insert(node, cluster.launches[node].start_ready().await);
 }
 

@@ -19,10 +19,7 @@ use axum::Router;
 use axum::http::Uri;
 use axum::response::Redirect;
 use causeway_protocol::causality::Dot;
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::{Run, ask, run, run_with};
-use causeway_testkit::free_ports;
-use causeway_testkit::process::{Launch, Process, causeway};
+use causeway_testkit::{Cluster, Launch, Process, Run, ask, causeway, free_ports, run, run_with};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

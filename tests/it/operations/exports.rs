@@ -1,9 +1,7 @@
 //! A process's logs and traces, as its environment configures them.
 
-use causeway_testkit::authority::{Authority, TlsFiles};
 use causeway_testkit::otlp::Collector;
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
+use causeway_testkit::{Authority, HANG_TIMEOUT, Launch, Process, TlsFiles, free_ports, until};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;

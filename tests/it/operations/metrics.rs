@@ -5,11 +5,8 @@ mod scrape;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::cluster;
-use causeway_testkit::{sized, until};
+use causeway_testkit::redis::{Client, cluster};
+use causeway_testkit::{Api, Cluster, send, sized, until};
 use reqwest::Method;
 use scrape::Scrape;
 

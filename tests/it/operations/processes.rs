@@ -7,9 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::{Api, send, send_ok};
-use causeway_testkit::process::{Launch, causeway};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, sized};
+use causeway_testkit::{Api, HANG_TIMEOUT, Launch, causeway, free_ports, send, send_ok, sized};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use causeway_testkit::authority::{Authority, TlsFiles};
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, assert_error, is_error};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, is_error};
 use causeway_testkit::tokens::{self, Issued, issue};
-use causeway_testkit::until;
+use causeway_testkit::{Authority, TlsFiles, until};
 use rustix::process::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

@@ -1,8 +1,8 @@
 //! Pops that wait for an element.
 
-use causeway_testkit::redis::client::{Client, encode};
-use causeway_testkit::redis::info::until_blocked;
-use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, heal_by_state_transfer};
+use causeway_testkit::redis::{
+    Client, RedisNode, SHORT_LOG_BYTES, cluster, encode, heal_by_state_transfer, until_blocked,
+};
 use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::until;
 use serde_json::json;

@@ -3,12 +3,10 @@
 mod messages;
 mod readiness;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::command::back_up;
-use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::{
-    RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
+    Client, RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
 };
+use causeway_testkit::{Api, back_up};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::command::until_few_records;
-use causeway_testkit::redis::client::{BINARY, Client, EMPTY, strings};
-use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere, until_newer};
-use causeway_testkit::sized;
+use causeway_testkit::redis::{BINARY, Client, EMPTY, RedisNode, cluster, expect_everywhere, strings, until_newer};
+use causeway_testkit::{Api, sized, until_few_records};
 use serde_json::json;
 
 /// The most that a write of one short element may add to the log.

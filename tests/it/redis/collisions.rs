@@ -1,7 +1,6 @@
 //! The address of a long name has its first 256 bytes and its hash. Two names with one address never share a value.
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, assert_error};
+use causeway_testkit::redis::{Client, RedisNode, assert_error};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -2,8 +2,7 @@
 //!
 //! Such writes are usually concurrent, but one may reach the other's node first. The tests accept both orders.
 
-use causeway_testkit::redis::client::{Client, encode, is_error, strings};
-use causeway_testkit::redis::{cluster, expect_everywhere, until_newer};
+use causeway_testkit::redis::{Client, cluster, encode, expect_everywhere, is_error, strings, until_newer};
 use causeway_testkit::sized;
 use serde_json::{Value, json};
 

@@ -4,9 +4,8 @@ mod clusters;
 mod streams;
 
 use causeway_testkit::free_ports;
-use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::copy::{copy, copy_with, linked_cluster, url};
-use causeway_testkit::redis::{RedisNode, expect_everywhere};
+use causeway_testkit::redis::{Client, RedisNode, expect_everywhere};
 use causeway_testkit::tokens::issue;
 use serde_json::json;
 

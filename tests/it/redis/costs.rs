@@ -3,11 +3,8 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 
-use causeway_testkit::api::send;
-use causeway_testkit::command::back_up;
-use causeway_testkit::redis::client::{Client, EMPTY};
-use causeway_testkit::redis::costs::{SMALL_CACHE, measured};
-use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::redis::{Client, EMPTY, RedisNode, SMALL_CACHE, cluster, measured};
+use causeway_testkit::{back_up, send};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::client::{Client, next_message};
 use causeway_testkit::redis::events::{CASES, Listener};
-use causeway_testkit::redis::generator::Generator;
-use causeway_testkit::redis::{RedisNode, cluster, until_newer};
-use causeway_testkit::sized;
+use causeway_testkit::redis::{Client, Generator, RedisNode, cluster, next_message, until_newer};
 use causeway_testkit::tokens::issue;
+use causeway_testkit::{Random, sized};
 use serde_json::json;
 
 use super::access::{client_with, node_with};

@@ -4,10 +4,8 @@
 
 use std::time::Instant;
 
-use causeway_testkit::clocks::{Clocks, until_removal_ran};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::redis::client::{Client, is_error};
-use causeway_testkit::redis::{cluster, cluster_with, until_newer};
+use causeway_testkit::redis::{Client, cluster, cluster_with, is_error, until_newer};
+use causeway_testkit::{Clocks, Cluster, until_removal_ran};
 use serde_json::Value;
 
 const PAGE: &str = include_str!("../../../docs/redis/data-types.md");

@@ -5,10 +5,8 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use causeway_net::listen::WireProtocol;
 use causeway_redis::RedisServer;
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::client::encode;
-use causeway_testkit::redis::generator::Generator;
-use causeway_testkit::{HANG_TIMEOUT, sized, until};
+use causeway_testkit::redis::{Generator, encode};
+use causeway_testkit::{HANG_TIMEOUT, Random, sized, until};
 use causeway_util::budget::Budget;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 use tokio::time::timeout;

@@ -1,7 +1,6 @@
 //! Float increments of several nodes add up. The amounts are quarters, so their sums are exact.
 
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::{cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, cluster, expect_everywhere};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,9 +8,8 @@ mod patience;
 use std::collections::BTreeSet;
 use std::thread;
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, assert_error};
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
+use causeway_testkit::redis::{Client, RedisNode, assert_error};
 use causeway_testkit::tokens::{self, issue};
 use serde_json::json;
 use tempfile::NamedTempFile;

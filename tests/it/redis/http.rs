@@ -4,11 +4,8 @@ mod collections;
 mod ranked;
 mod watch;
 
-use causeway_testkit::api::send;
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{BINARY, assert_error};
-use causeway_testkit::sse::Events;
-use causeway_testkit::until;
+use causeway_testkit::redis::{BINARY, RedisNode, assert_error};
+use causeway_testkit::{Events, send, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
+use causeway_testkit::causeway;
 use causeway_testkit::corpus::damaged_values;
-use causeway_testkit::process::causeway;
-use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add, add_concurrently};
 use causeway_testkit::redis::ordered::OrderedNodes;
-use causeway_testkit::redis::{SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::redis::{Client, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
 use serde_json::json;
 
 use crate::repo::corpus::targets;

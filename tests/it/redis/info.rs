@@ -1,8 +1,6 @@
 //! `INFO`, `CLIENT INFO` and `CLIENT LIST`.
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::encode;
-use causeway_testkit::redis::info::{Fields, clients, fields, info};
+use causeway_testkit::redis::{Fields, RedisNode, clients, encode, fields, info};
 use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
 use serde_json::json;

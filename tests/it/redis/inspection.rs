@@ -1,7 +1,6 @@
 //! What a node tells of its keys, and of commands that it lacks.
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{RealRedis, RedisNode};
 use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
 

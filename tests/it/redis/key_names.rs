@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 
 use causeway_protocol::types::key_name::{DATABASES, counted_bytes, database_of, name_of, stored_key, stored_prefix};
-use causeway_testkit::api::{send, send_ok};
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{assert_error, strings};
+use causeway_testkit::redis::{RedisNode, assert_error, strings};
 use causeway_testkit::tokens::issue;
+use causeway_testkit::{Random, send, send_ok};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::json;

@@ -1,8 +1,6 @@
 //! Each limit admits what is within it, and tells the operator what it has refused.
 
-use causeway_testkit::redis::bulk::fill;
-use causeway_testkit::redis::client::{Client, assert_error, strings};
-use causeway_testkit::redis::{RedisNode, cluster_with, expect_everywhere};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster_with, expect_everywhere, fill, strings};
 use causeway_testkit::until;
 use serde_json::json;
 

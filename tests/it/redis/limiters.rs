@@ -2,8 +2,7 @@
 
 use std::thread;
 
-use causeway_testkit::redis::client::{Client, is_error};
-use causeway_testkit::redis::{cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, cluster, expect_everywhere, is_error};
 use serde_json::json;
 
 const WINDOW_MS: u64 = 3_600_000;

@@ -1,9 +1,7 @@
 //! Concurrent writes of which readers see only one.
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::redis::client::{Client, is_error};
-use causeway_testkit::redis::cluster;
-use causeway_testkit::until;
+use causeway_testkit::redis::{Client, cluster, is_error};
+use causeway_testkit::{Cluster, until};
 
 const WARNING: &str = "an update was lost";
 

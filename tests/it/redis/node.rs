@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::thread;
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, assert_error, encode};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, encode};
 use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};

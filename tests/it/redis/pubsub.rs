@@ -2,9 +2,7 @@
 
 use std::io::{ErrorKind, Read};
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{assert_error, encode, next_message};
-use causeway_testkit::redis::info::{clients, info};
+use causeway_testkit::redis::{RedisNode, assert_error, clients, encode, info, next_message};
 use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::until;
 use serde_json::{Value, json};

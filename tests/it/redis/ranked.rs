@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use causeway_testkit::redis::client::{Client, strings};
-use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, RedisNode, cluster, expect_everywhere, strings};
 use causeway_testkit::sized;
 use serde_json::{Value, json};
 

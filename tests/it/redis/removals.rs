@@ -2,9 +2,7 @@
 //!
 //! In these tests, node 0 removes while it is cut off. So it has not seen the writes of node 1, although they are older.
 
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::removals::{names, write_unseen};
-use causeway_testkit::redis::{cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, cluster, expect_everywhere, names, write_unseen};
 use serde_json::json;
 
 /// Counts and deletes lists in one transaction, while another node pushes to each.

@@ -3,12 +3,9 @@
 use std::thread;
 
 use causeway_net::listen::WireProtocol;
-use causeway_testkit::api::send;
-use causeway_testkit::process::Launch;
-use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
-use causeway_testkit::redis::{RedisNode, with_port};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, encode, is_error, with_port};
 use causeway_testkit::tokens::{self, issue};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Launch, free_ports, send, until};
 use causeway_util::budget::Budget;
 use reqwest::Method;
 use serde_json::json;

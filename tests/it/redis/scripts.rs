@@ -5,8 +5,7 @@ mod language;
 pub(super) mod libraries;
 mod limits;
 
-use causeway_testkit::redis::client::{Client, assert_error};
-use causeway_testkit::redis::{RedisNode, cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, expect_everywhere};
 use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};
 

@@ -1,11 +1,8 @@
 //! Nodes as Redis Sentinels. tests/redis has the libraries of other languages.
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::ask;
-use causeway_testkit::redis::client::{Client, encode};
-use causeway_testkit::redis::{RedisNode, cluster, with_port};
+use causeway_testkit::redis::{Client, RedisNode, cluster, encode, with_port};
 use causeway_testkit::tokens::issue;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Cluster, ask, free_ports, until};
 use redis::TypedCommands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use rustix::process::Signal;

@@ -1,7 +1,7 @@
 //! The default limits admit what caches bring.
 
-use causeway_testkit::api::send;
 use causeway_testkit::redis::RedisNode;
+use causeway_testkit::send;
 use reqwest::Method;
 
 const MIB: usize = 1 << 20;

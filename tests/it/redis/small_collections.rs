@@ -1,7 +1,8 @@
 //! Small collections have the order of Redis. `differential` compares each command.
 
-use causeway_testkit::redis::client::{Client, strings};
-use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::redis::{
+    Client, RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, strings,
+};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -1,8 +1,6 @@
 //! No command holds up other clients for longer than it must, and the slow log shows those that did.
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::bulk::{DELETE_SCANNED, fill, read_long_array};
-use causeway_testkit::redis::client::{assert_error, encode, strings};
+use causeway_testkit::redis::{DELETE_SCANNED, RedisNode, assert_error, encode, fill, read_long_array, strings};
 use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
 use serde_json::json;

@@ -2,9 +2,7 @@
 
 mod cluster;
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, assert_error};
-use causeway_testkit::redis::info::until_blocked;
+use causeway_testkit::redis::{Client, RedisNode, assert_error, until_blocked};
 use causeway_testkit::sized;
 use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};

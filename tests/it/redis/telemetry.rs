@@ -1,11 +1,9 @@
 //! Metrics and spans.
 
-use causeway_testkit::HANG_TIMEOUT;
-use causeway_testkit::api::reading;
 use causeway_testkit::otlp::{Collector, WHOLE};
-use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::ordered::{ORDERED, until_primary_among};
-use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::redis::{Client, RedisNode, cluster};
+use causeway_testkit::{HANG_TIMEOUT, reading};
 
 #[tokio::test]
 async fn command_and_error_metrics_contain_no_client_input() {

@@ -2,12 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::ask;
-use causeway_testkit::redis::client::{Client, encode};
 use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
-use causeway_testkit::redis::{cluster, cluster_with, with_all};
-use causeway_testkit::until;
+use causeway_testkit::redis::{Client, cluster, cluster_with, encode, with_all};
+use causeway_testkit::{Cluster, ask, until};
 use serde_json::{Value, json};
 
 const CONCURRENT: &str = "causeway_ordered_concurrent_writes_total";

@@ -1,40 +1,53 @@
 //! The kit for all tests and benchmarks that run processes.
 //!
-//! | subject | modules |
+//! | subject | types and modules |
 //! |---|---|
-//! | nodes and commands of the real binary | [`process`], [`cluster`], [`group`], [`command`], [`init`], [`usage`] |
-//! | clients | [`api`], [`sse`], [`redis`] |
-//! | faults | [`link`], [`clocks`], [`disk`], [`namespace`] |
-//! | inputs | [`random`], [`corpus`], [`pages`] |
-//! | credentials | [`authority`], [`tokens`] |
-//! | judges of what nodes answer and export | [`document`], [`load`], [`history`], [`otlp`] |
+//! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`init`], [`usage`] |
+//! | clients | [`Api`], [`Events`], [`redis`] |
+//! | faults | [`Link`], [`Clocks`], [`Disk`], [`namespace`] |
+//! | inputs | [`Random`], [`corpus`], [`pages`] |
+//! | credentials | [`Authority`], [`tokens`] |
+//! | judges of what nodes answer and export | [`Document`], [`load`], [`history`], [`otlp`] |
 //!
 //! A function panics if it fails, and says why. The kit sees a node from outside: of the product's crates it uses only
 //! the protocol, to decode contexts.
 #![allow(clippy::unwrap_used)]
 
-pub mod api;
-pub mod authority;
-pub mod clocks;
-pub mod cluster;
-pub mod command;
+mod api;
+mod authority;
+mod clocks;
+mod cluster;
+mod command;
 pub mod corpus;
-pub mod disk;
-pub mod document;
-pub mod group;
+mod disk;
+mod document;
+mod group;
 pub mod history;
 pub mod init;
-pub mod link;
+mod link;
 pub mod load;
 pub mod namespace;
 pub mod otlp;
 pub mod pages;
-pub mod process;
-pub mod random;
+mod process;
+mod random;
 pub mod redis;
-pub mod sse;
+mod sse;
 pub mod tokens;
 pub mod usage;
+
+pub use self::api::*;
+pub use self::authority::*;
+pub use self::clocks::*;
+pub use self::cluster::*;
+pub use self::command::*;
+pub use self::disk::*;
+pub use self::document::*;
+pub use self::group::*;
+pub use self::link::*;
+pub use self::process::*;
+pub use self::random::*;
+pub use self::sse::*;
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;

@@ -1,25 +1,34 @@
 //! Nodes with a Redis port, their clients, a real Redis to compare them with, and data for tests of Redis commands.
 
-pub mod bulk;
-pub mod busy_client;
-pub mod client;
+mod bulk;
+mod busy_client;
+mod client;
 pub mod copy;
-pub mod costs;
+mod costs;
 pub mod events;
-pub mod generator;
+mod generator;
 pub mod hyperloglogs;
-pub mod info;
+mod info;
 pub mod ordered;
-pub mod readiness;
-pub mod removals;
-pub mod server;
+mod readiness;
+mod removals;
+mod server;
+
+pub use self::bulk::*;
+pub use self::busy_client::*;
+pub use self::client::*;
+pub use self::costs::*;
+pub use self::generator::*;
+pub use self::info::*;
+pub use self::readiness::*;
+pub use self::removals::*;
+pub use self::server::*;
 
 use std::path::Path;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use self::client::Client;
 use crate::cluster::Cluster;
 use crate::command::restore;
 use crate::free_ports;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
-use causeway_protocol::replica::{MonoMs, Now, Op, Protocol, Push, PushAnswer, ReplicaOptions, Statement};
+use causeway_protocol::replica::{MonoMs, Now, Op, Push, PushAnswer, ReplicaOptions, Statement};
 use causeway_protocol::types::Entry;
 
 const CLUSTER: &str = "test";
@@ -29,8 +29,7 @@ pub(crate) fn op(dot: Dot, parents: &[Dot]) -> Op {
 }
 
 pub(crate) fn statement(node: NodeId, boot: u64, number: u64, vector: &[Dot]) -> Statement {
-    let vector = vector.iter().copied().collect();
-    Statement { node, boot, number, vector, protocol: Protocol::OWN, wants_state: false, is_full: false, clock: None }
+    Statement::new(node, boot, number, vector.iter().copied().collect())
 }
 
 pub(crate) fn push(sender: Statement, ops: Vec<Arc<Op>>) -> Push {

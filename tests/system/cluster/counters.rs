@@ -6,10 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::copy_directory;
-use causeway_testkit::until;
+use causeway_testkit::{Api, Cluster, copy_directory, send, until};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::sleep;

@@ -3,12 +3,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use causeway_testkit::HANG_TIMEOUT;
-use causeway_testkit::api::{Answer, Api};
-use causeway_testkit::clocks::{Clocks, cluster_time, until_cluster_time, until_removal_ran};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::Process;
-use causeway_testkit::sse::Events;
+use causeway_testkit::{
+    Answer, Api, Clocks, Cluster, Events, HANG_TIMEOUT, Process, cluster_time, until_cluster_time, until_removal_ran,
+};
 use reqwest::Method;
 use serde_json::json;
 

@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_checker::history::{NodeId, Volume, What};
-use causeway_testkit::cluster::Cluster;
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
-use causeway_testkit::random::Random;
+use causeway_testkit::{Cluster, Random};
 use rustix::process::Signal;
 
 /// The default number of rounds.

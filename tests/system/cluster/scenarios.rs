@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use causeway_testkit::namespace::{block, enter, heal};
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::until;
+use causeway_testkit::{Launch, Process, until};
 use tempfile::TempDir;
 
 /// Starts node0 on port 8000 and node1 on port 8001, and waits until they know each other.

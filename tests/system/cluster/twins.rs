@@ -1,9 +1,6 @@
 //! Duplicate node ids: two running processes with the same id.
 
-use causeway_testkit::api::Api;
-use causeway_testkit::command::copy_directory;
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until_within};
+use causeway_testkit::{Api, HANG_TIMEOUT, Launch, Process, copy_directory, free_ports, until_within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

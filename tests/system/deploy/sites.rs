@@ -3,9 +3,8 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use causeway_testkit::HANG_TIMEOUT;
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::process::causeway;
+use causeway_testkit::{HANG_TIMEOUT, causeway};
 use tempfile::TempDir;
 
 pub(super) const SITES: &str = include_str!("../../../docs/operating/sites.md");

@@ -9,10 +9,8 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::command::docker;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::{setting, until};
+use causeway_testkit::redis::Client;
+use causeway_testkit::{Api, docker, send, setting, until};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;

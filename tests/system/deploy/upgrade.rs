@@ -20,13 +20,9 @@ use std::time::Duration;
 
 use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
 use causeway_protocol::format::identity;
-use causeway_testkit::api::{Api, send, send_ok};
-use causeway_testkit::cluster::Cluster;
 use causeway_testkit::history::{Recorder, Sent, unanswered, written};
 use causeway_testkit::load::{Load, Plan, read_all};
-use causeway_testkit::process::Launch;
-use causeway_testkit::random::Random;
-use causeway_testkit::{setting, until};
+use causeway_testkit::{Api, Cluster, Launch, Random, send, send_ok, setting, until};
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};

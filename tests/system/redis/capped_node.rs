@@ -3,9 +3,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::{command, free_ports, setting};
+use causeway_testkit::redis::Client;
+use causeway_testkit::{Api, free_ports, setting};
 use serde_json::json;
 
 /// A large command may have to wait for many others.
@@ -15,7 +14,7 @@ const MAX_SCRIPT_MS: u32 = 60_000;
 
 /// Runs `docker` with arguments that blanks separate.
 fn docker(arguments: &str) -> String {
-    command::docker(&Vec::from_iter(arguments.split(' ')))
+    causeway_testkit::docker(&Vec::from_iter(arguments.split(' ')))
 }
 
 /// A node that the kernel kills if it needs more than 1 GiB. Its container and volume are removed on drop.

@@ -3,9 +3,7 @@
 use std::thread;
 use std::time::Instant;
 
-use causeway_testkit::redis::bulk::{DELETE_SCANNED, fill, read_long_array};
-use causeway_testkit::redis::client::{Client, encode};
-use causeway_testkit::redis::info::info;
+use causeway_testkit::redis::{Client, DELETE_SCANNED, encode, fill, info, read_long_array};
 use serde_json::{Value, json};
 
 use super::capped_node::{CappedNode, check_nodes_survive};

@@ -9,16 +9,11 @@ mod streams;
 use std::fs;
 use std::process::Command;
 
-use causeway_testkit::authority::{Authority, TlsFiles};
-use causeway_testkit::command::Run;
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::process::causeway;
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
 use causeway_testkit::redis::copy::{copy, copy_with, linked_cluster, url};
-use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode};
 use causeway_testkit::tokens::{self, issue};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Authority, Run, TlsFiles, causeway, free_ports, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

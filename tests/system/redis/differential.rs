@@ -13,14 +13,9 @@ mod streams;
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::HANG_TIMEOUT;
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, encode, is_error};
-use causeway_testkit::redis::generator::Generator;
-use causeway_testkit::redis::info::{clients, info};
 use causeway_testkit::redis::ordered::OrderedNodes;
-use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{Client, Generator, RealRedis, RedisNode, clients, encode, info, is_error};
+use causeway_testkit::{HANG_TIMEOUT, Random};
 use serde_json::{Value, json};
 
 const COMMANDS: usize = 200_000;

@@ -5,8 +5,7 @@ use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, encode, is_error};
 use tokio::sync::{Mutex, MutexGuard};
 
 const MIB: usize = 1 << 20;

@@ -1,7 +1,6 @@
 //! Ranks, counts and searches in collections of many blocks, beside a real Redis.
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{RealRedis, RedisNode};
 use fastrand::Rng;
 
 const ELEMENTS: i32 = 3_000;

@@ -9,11 +9,8 @@ mod queues;
 mod recovery;
 mod streams;
 
-use causeway_testkit::api::{Api, send_ok};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::removals::{names, write_unseen};
-use causeway_testkit::redis::{cluster, expect_everywhere, until_newer};
+use causeway_testkit::redis::{Client, cluster, expect_everywhere, names, until_newer, write_unseen};
+use causeway_testkit::{Api, Cluster, send_ok};
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -2,8 +2,7 @@
 
 use std::thread;
 
-use causeway_testkit::redis::client::{Client, encode};
-use causeway_testkit::redis::{cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, cluster, encode, expect_everywhere};
 use serde_json::json;
 
 const MIB: usize = 1 << 20;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use causeway_client::{Acks, Client, Error, ProblemKind, Values, WriteOptions};
-use causeway_testkit::free_port;
-use causeway_testkit::link::Link;
+use causeway_testkit::{Link, free_port};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 

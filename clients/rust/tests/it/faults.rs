@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use causeway_client::{Client, Error, Event, ProblemKind, Siblings};
-use causeway_testkit::link::Link;
+use causeway_testkit::Link;
 use futures_util::StreamExt;
 
 use crate::nodes::{Cluster, until};

@@ -4,14 +4,14 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use causeway_client::Client;
-use causeway_testkit::{cluster, redis, until_within};
+use causeway_testkit::{redis, until_within};
 
 pub(crate) async fn until<T>(what: &str, condition: impl AsyncFnMut() -> Option<T>) -> T {
     until_within(Duration::from_secs(60), condition, async || format!("it never comes: {what}")).await
 }
 
 pub(crate) struct Cluster {
-    processes: cluster::Cluster,
+    processes: causeway_testkit::Cluster,
     urls: Vec<String>,
     pub(crate) redis_ports: [u16; 3],
 }
@@ -39,7 +39,7 @@ impl Cluster {
 }
 
 impl Deref for Cluster {
-    type Target = cluster::Cluster;
+    type Target = causeway_testkit::Cluster;
 
     fn deref(&self) -> &Self::Target {
         &self.processes

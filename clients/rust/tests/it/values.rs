@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use causeway_client::{Acks, Client, Element, Error, Event, Item, ProblemKind, Values, WriteOptions};
-use causeway_testkit::link::Link;
+use causeway_testkit::Link;
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{
-    Append, Effect, Input, MonoMs, Now, Op, Protocol, Push, Replica, ReplicaOptions, RequestId, Seed, Statement, Write,
+    Append, Effect, Input, MonoMs, Now, Op, Push, Replica, ReplicaOptions, RequestId, Seed, Statement, Write,
 };
 use causeway_protocol::types::{ElementRecords, Keyspace, KeyspaceLimits, Unreadable};
 
@@ -112,16 +112,7 @@ impl StoredNode {
 
     /// Returns the input that gives the other node the unsent ops.
     pub(super) fn push(&mut self) -> Input {
-        let sender = Statement {
-            node: self.options.node,
-            boot: 0,
-            number: 1,
-            vector: self.replica.view().vector,
-            protocol: Protocol::OWN,
-            wants_state: false,
-            is_full: false,
-            clock: None,
-        };
+        let sender = Statement::new(self.options.node, 0, 1, self.replica.view().vector);
         let (cluster, ops) = (self.options.cluster.clone(), std::mem::take(&mut self.unsent));
         Input::Push { request: RequestId(2), push: Push { cluster, to: None, sender, ops, echo: None } }
     }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use causeway_testkit::document::Document;
+use causeway_testkit::Document;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 //! Adds that meet a concurrent delete, write or touch.
 
-use causeway_testkit::api::Answer;
+use causeway_testkit::Answer;
 use serde_json::{Value, json};
 
 use super::{delete, expiry, patch};

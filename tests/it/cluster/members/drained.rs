@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::api::send;
-use causeway_testkit::command::ask;
-use causeway_testkit::group::{Config, Group};
-use causeway_testkit::until;
+use causeway_testkit::{Config, Group, ask, send, until};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]

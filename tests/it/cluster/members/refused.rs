@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use causeway_protocol::format::message;
 use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_replication::REPORT_CALL;
-use causeway_testkit::api::{Answer, Api, send};
-use causeway_testkit::command::ask;
-use causeway_testkit::group::{Config, Group};
-use causeway_testkit::until;
+use causeway_testkit::{Answer, Api, Config, Group, ask, send, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 

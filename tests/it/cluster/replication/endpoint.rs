@@ -5,7 +5,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, VersionVector, WallMs};
 use causeway_protocol::format::state_transfer::{self, StateHead};
 use causeway_protocol::format::{message, op, siblings};
-use causeway_protocol::replica::{Op, Protocol, Push, Rejection, Statement};
+use causeway_protocol::replica::{Op, Push, Rejection, Statement};
 use causeway_protocol::types::{Entry, Sibling, Siblings};
 use causeway_replication::{CALL, TRANSFER_CALL};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -17,32 +17,12 @@ const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: Incarnation(7) };
 
 fn an_op(counter: u64, key: &str) -> Op {
     let entry = Entry::new(key.into(), Some("value".into()), Vec::new());
-    Op {
-        dot: ORIGIN.dot(counter),
-        parents: Vec::new(),
-        deps: Vec::new(),
-        hlc: Hlc::at(WallMs(1)),
-        entries: vec![entry],
-        trace: None,
-        idempotency_key: None,
-        request: None,
-        publication: None,
-        is_ordered: false,
-    }
+    Op::new(ORIGIN.dot(counter), Hlc::at(WallMs(1)), vec![entry])
 }
 
 fn a_push() -> Push {
     let vector = VersionVector::from_iter([ORIGIN.dot(1)]);
-    let sender = Statement {
-        node: NodeId(1),
-        boot: 1,
-        number: 1,
-        vector,
-        protocol: Protocol::OWN,
-        wants_state: false,
-        is_full: false,
-        clock: None,
-    };
+    let sender = Statement::new(NodeId(1), 1, 1, vector);
     Push { cluster: Arc::from("test"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }
 }
 

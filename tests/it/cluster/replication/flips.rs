@@ -8,8 +8,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::Response;
 use causeway_replication::{CALL, REPORT_CALL, TRANSFER_CALL};
-use causeway_testkit::api::client;
-use causeway_testkit::until;
+use causeway_testkit::{client, until};
 use tokio::net::TcpListener;
 
 use super::node::Node;

@@ -16,9 +16,7 @@ use causeway_protocol::replica::{
 };
 use causeway_replication::{EndpointOptions, SenderOptions};
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
-use causeway_testkit::api::Api;
-use causeway_testkit::link::Link;
-use causeway_testkit::{HANG_TIMEOUT, until};
+use causeway_testkit::{Api, HANG_TIMEOUT, Link, until};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;

@@ -7,8 +7,7 @@ use std::time::Duration;
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskStorage, Storage};
 use causeway_testkit::otlp::{Collector, Span};
-use causeway_testkit::sse::Events;
-use causeway_testkit::{HANG_TIMEOUT, until};
+use causeway_testkit::{Events, HANG_TIMEOUT, until};
 use reqwest::Method;
 use serde_json::Value;
 

@@ -2,10 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use causeway_testkit::link::Link;
 use causeway_testkit::otlp::{Collector, Span, WHOLE};
-use causeway_testkit::process::Launch;
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
+use causeway_testkit::{HANG_TIMEOUT, Launch, Link, free_ports, until};
 use tempfile::TempDir;
 
 use super::node::{Node, Plan, until_equal};

@@ -9,8 +9,7 @@ use axum::routing::post;
 use causeway_protocol::causality::NodeId;
 use causeway_replication::CALL;
 use causeway_storage::BatchLimit;
-use causeway_testkit::api::client;
-use causeway_testkit::until;
+use causeway_testkit::{client, until};
 use tokio::net::TcpListener;
 
 use super::node::{Node, Plan, until_equal};

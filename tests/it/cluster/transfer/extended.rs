@@ -1,8 +1,7 @@
 //! A state transfer carries binary values, expiries and counters, and merges them with those of the receiver.
 
-use causeway_testkit::clocks::Clocks;
-use causeway_testkit::cluster::Cluster;
 use causeway_testkit::redis::SHORT_LOG_BYTES;
+use causeway_testkit::{Clocks, Cluster};
 use serde_json::json;
 
 use super::Written;

@@ -2,9 +2,7 @@
 
 use causeway_protocol::format::message;
 use causeway_replication::CALL;
-use causeway_testkit::api::{Answer, send};
-use causeway_testkit::free_ports;
-use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{Answer, Launch, Process, free_ports, send};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;

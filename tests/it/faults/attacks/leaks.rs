@@ -3,12 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use causeway_testkit::api::{reading, send};
-use causeway_testkit::authority::{Authority, TlsFiles};
-use causeway_testkit::command::Run;
 use causeway_testkit::otlp::Collector;
-use causeway_testkit::process::{Launch, causeway};
-use causeway_testkit::{free_ports, tokens, until};
+use causeway_testkit::{Authority, Launch, Run, TlsFiles, causeway, free_ports, reading, send, tokens, until};
 use reqwest::Method;
 use tempfile::TempDir;
 

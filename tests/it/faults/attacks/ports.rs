@@ -2,8 +2,7 @@
 
 use causeway_net::security::auth::{RequestSigner, digest};
 use causeway_replication::{HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
-use causeway_testkit::api::Api;
-use causeway_testkit::free_ports;
+use causeway_testkit::{Api, free_ports};
 use tempfile::TempDir;
 
 use super::tap::{Caught, Tap};

@@ -5,9 +5,7 @@
 use std::time::Duration;
 
 use causeway_net::listen::raise_open_files;
-use causeway_testkit::api::{Api, send_ok};
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
+use causeway_testkit::{Api, HANG_TIMEOUT, Launch, Process, free_ports, send_ok, until};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -8,8 +8,7 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
 use causeway_protocol::replica::{PushAnswer, Statement};
 use causeway_replication::CALL;
-use causeway_testkit::api::{self, Api};
-use causeway_testkit::until;
+use causeway_testkit::{Answer, Api, send, until};
 use reqwest::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -52,10 +51,10 @@ pub(super) struct Caught {
 
 impl Caught {
     /// Sends the unchanged request to a node.
-    pub(super) async fn send(&self, to: &Api) -> api::Answer {
+    pub(super) async fn send(&self, to: &Api) -> Answer {
         let request = to.request(Method::POST, &self.path).header("content-type", message::CONTENT_TYPE);
         let request = self.proof.iter().fold(request, |request, proof| request.header(HEADER, proof));
-        api::send(request.body(self.body.clone())).await.unwrap()
+        send(request.body(self.body.clone())).await.unwrap()
     }
 }
 

@@ -7,13 +7,9 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-use causeway_testkit::api::{Api, client, send};
-use causeway_testkit::authority::{Authority, TlsFiles};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::Run;
-use causeway_testkit::process::{Launch, Process, causeway};
-use causeway_testkit::sse::Events;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{
+    Api, Authority, Cluster, Events, Launch, Process, Run, TlsFiles, causeway, client, free_ports, send, until,
+};
 use reqwest::Method;
 use reqwest::tls::Version;
 use serde_json::json;

@@ -6,11 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use causeway_testkit::api::{Answer, Api, send};
-use causeway_testkit::process::{Launch, Process, causeway};
-use causeway_testkit::sse::{Event, Events};
 use causeway_testkit::tokens::{Issued, issue, write};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
+use causeway_testkit::{Answer, Api, Event, Events, HANG_TIMEOUT, Launch, Process, causeway, free_ports, send, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;

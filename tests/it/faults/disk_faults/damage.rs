@@ -4,10 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use causeway_testkit::api::Api;
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Api, Cluster, Launch, Process, free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
 

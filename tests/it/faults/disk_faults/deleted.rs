@@ -4,11 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use causeway_testkit::api::send;
-use causeway_testkit::command::back_up;
-use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::redis::RedisNode;
-use causeway_testkit::until;
+use causeway_testkit::{Launch, Process, back_up, send, until};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -6,11 +6,8 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use causeway_testkit::command::{back_up, restore};
-use causeway_testkit::disk::Disk;
 use causeway_testkit::namespace::enter_mounts;
-use causeway_testkit::process::Launch;
-use causeway_testkit::until;
+use causeway_testkit::{Disk, Launch, back_up, restore, until};
 
 const NOBODY: u32 = 65_534;
 

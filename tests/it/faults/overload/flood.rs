@@ -1,7 +1,6 @@
 //! How a real process deals with its limit of open files.
 
-use causeway_testkit::process::Launch;
-use causeway_testkit::{HANG_TIMEOUT, free_ports};
+use causeway_testkit::{HANG_TIMEOUT, Launch, free_ports};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -3,8 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use causeway_testkit::api::Answer;
-use causeway_testkit::until;
+use causeway_testkit::{Answer, until};
 use causeway_util::budget::Budget;
 use reqwest::Method;
 use serde_json::json;

@@ -1,9 +1,6 @@
 //! Mistakes with TLS get their cause and remedy: from a command, in the node's log, and in the status of a link.
 
-use causeway_testkit::authority::{Authority, Issued, TlsFiles};
-use causeway_testkit::command::{Run, run};
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Authority, Issued, Launch, Process, Run, TlsFiles, free_ports, run, until};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tempfile::TempDir;
 

@@ -1,9 +1,7 @@
 //! Commands with collections.
 
-use causeway_testkit::command::ask;
-use causeway_testkit::process::causeway;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::cluster;
+use causeway_testkit::redis::{Client, cluster};
+use causeway_testkit::{ask, causeway};
 
 use super::follow::{Following, rows};
 

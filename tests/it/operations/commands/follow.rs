@@ -5,10 +5,7 @@ use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::thread;
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::ask;
-use causeway_testkit::process::{Launch, causeway};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Cluster, Launch, ask, causeway, free_ports, until};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -1,8 +1,6 @@
 //! `causeway members`. The tests of `cluster::members` cover lists that differ.
 
-use causeway_testkit::command::ask;
-use causeway_testkit::free_ports;
-use causeway_testkit::process::Launch;
+use causeway_testkit::{Launch, ask, free_ports};
 use tempfile::TempDir;
 
 #[tokio::test(flavor = "multi_thread")]

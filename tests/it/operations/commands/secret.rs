@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, thread};
 
-use causeway_testkit::command::{Run, run};
+use causeway_testkit::{Run, run};
 use tempfile::TempDir;
 
 const OLD: &str = "1111111111111111111111111111111111111111\n";

@@ -1,8 +1,8 @@
 //! `causeway token`: prefixes that can't be meant literally, and where the token goes.
 
 use causeway_net::security::auth::Tokens;
-use causeway_testkit::command::run;
 use causeway_testkit::init::InitDirectory;
+use causeway_testkit::run;
 use causeway_testkit::tokens::issue;
 
 #[test]

@@ -1,8 +1,6 @@
 //! Commands with bytes, expiries, counters and prefixes.
 
-use causeway_testkit::command::{ask, back_up, restore, run, run_with};
-use causeway_testkit::process::{Launch, causeway};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Launch, ask, back_up, causeway, free_ports, restore, run, run_with, until};
 use serde_json::Value;
 use tempfile::TempDir;
 

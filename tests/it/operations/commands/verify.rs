@@ -7,10 +7,7 @@ use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
 use causeway_protocol::replica::{Append, Checkpoint, KeyUpdate, Op, Totals};
 use causeway_protocol::types::{Entry, Sibling, Siblings};
 use causeway_storage::{DiskStorage, Storage, StoreIdentity};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::{Run, run};
-use causeway_testkit::free_ports;
-use causeway_testkit::process::{Launch, Process};
+use causeway_testkit::{Cluster, Launch, Process, Run, free_ports, run};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -78,18 +75,7 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
             sum: None,
         }
     });
-    let op = Op {
-        dot,
-        parents: Default::default(),
-        deps: Vec::new(),
-        hlc,
-        entries: entries.collect(),
-        trace: None,
-        idempotency_key: None,
-        request: None,
-        publication: None,
-        is_ordered: false,
-    };
+    let op = Op::new(dot, hlc, entries.collect());
     let append = Append { position: 1, op: Arc::new(op), states: states.collect() };
     let count = values.len() as u64;
     let totals = Totals { keys: count, conflicts: 0, siblings: count };

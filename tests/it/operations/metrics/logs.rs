@@ -9,10 +9,8 @@ use causeway_protocol::format::{frame, message, op};
 use causeway_protocol::replica::{Op, Protocol, Push, Statement};
 use causeway_protocol::types::Entry;
 use causeway_replication::CALL;
-use causeway_testkit::api::send;
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Launch, Process, free_ports, send, until};
 use futures_util::future::join_all;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
@@ -61,16 +59,7 @@ const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: Incarnation(7) };
 /// A statement of node 1, which does not exist.
 fn statement(counters: &[u64], number: u64) -> Statement {
     let vector = VersionVector::from_iter(counters.iter().map(|counter| ORIGIN.dot(*counter)));
-    Statement {
-        node: NodeId(1),
-        boot: 1,
-        number,
-        vector,
-        protocol: Protocol::OWN,
-        wants_state: false,
-        is_full: false,
-        clock: None,
-    }
+    Statement::new(NodeId(1), 1, number, vector)
 }
 
 /// A push of these ops from node 1, which does not exist.
@@ -78,18 +67,7 @@ fn push(counters: &[u64]) -> Vec<u8> {
     let ops = counters.iter().map(|counter| {
         let entries = vec![Entry::new(format!("k{counter}").into(), Some("v".into()), Vec::new())];
         let (dot, hlc) = (ORIGIN.dot(*counter), Hlc::at(WallMs(1)));
-        op::encode(&Op {
-            dot,
-            parents: Vec::new(),
-            deps: Vec::new(),
-            hlc,
-            entries,
-            trace: None,
-            idempotency_key: None,
-            request: None,
-            publication: None,
-            is_ordered: false,
-        })
+        op::encode(&Op::new(dot, hlc, entries))
     });
     let sender = statement(&[5], counters[0]);
     let push = Push { cluster: Arc::from("causeway"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None };

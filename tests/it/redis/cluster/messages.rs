@@ -1,13 +1,11 @@
 //! A message travels in an op, so it has the guarantees, the limits and the trace of a write.
 
-use causeway_testkit::HANG_TIMEOUT;
-use causeway_testkit::clocks::Clocks;
 use causeway_testkit::otlp::{Collector, WHOLE};
-use causeway_testkit::redis::client::{Client, next_message};
 use causeway_testkit::redis::{
-    RedisNode, SHORT_LOG_BYTES, cluster, cluster_with, heal_by_state_transfer, until_newer, with_all,
+    Client, RedisNode, SHORT_LOG_BYTES, cluster, cluster_with, heal_by_state_transfer, next_message, until_newer,
+    with_all,
 };
-use causeway_testkit::sse::Events;
+use causeway_testkit::{Clocks, Events, HANG_TIMEOUT};
 use serde_json::json;
 
 const LATE: &str = "causeway_late_messages_total";

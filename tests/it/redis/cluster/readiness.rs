@@ -5,13 +5,10 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::{Run, ask, restore};
-use causeway_testkit::process::Launch;
-use causeway_testkit::redis::client::{Client, encode};
-use causeway_testkit::redis::readiness::{NO_FORWARDING, expect_catching_up, expect_role};
-use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, with_port};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::redis::{
+    Client, NO_FORWARDING, RedisNode, SHORT_LOG_BYTES, cluster, encode, expect_catching_up, expect_role, with_port,
+};
+use causeway_testkit::{Cluster, Launch, Run, ask, free_ports, restore, until};
 use serde_json::json;
 use tempfile::TempDir;
 

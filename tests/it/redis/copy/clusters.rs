@@ -1,8 +1,7 @@
 //! Tells two nodes of one cluster from two clusters with the same name and ids.
 
-use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::copy::{assert_stale, copy, linked_cluster, until_info};
-use causeway_testkit::redis::expect_everywhere;
+use causeway_testkit::redis::{Client, expect_everywhere};
 use causeway_testkit::until;
 use serde_json::json;
 

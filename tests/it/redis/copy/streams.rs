@@ -1,6 +1,6 @@
 //! Streams, with their groups.
 
-use causeway_testkit::command::Run;
+use causeway_testkit::Run;
 use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::copy::{add_entries, copy};
 use serde_json::json;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::info::until_blocked;
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
+use causeway_testkit::redis::{Client, until_blocked};
 use serde_json::json;
 
 use crate::redis::blocking::waiters;

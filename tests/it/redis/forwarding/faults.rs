@@ -1,6 +1,6 @@
 //! What clients see when the primary goes.
 
-use causeway_testkit::redis::client::encode;
+use causeway_testkit::redis::encode;
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
 use causeway_testkit::until;
 use rustix::process::Signal;

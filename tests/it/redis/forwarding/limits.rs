@@ -2,8 +2,8 @@
 
 use std::thread;
 
-use causeway_testkit::redis::client::{assert_error, encode};
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply, until_named};
+use causeway_testkit::redis::{assert_error, encode};
 use serde_json::json;
 
 #[tokio::test]

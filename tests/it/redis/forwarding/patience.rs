@@ -3,8 +3,8 @@
 use std::net::Shutdown;
 
 use causeway_replication::{CALL, COMMANDS_CALL};
-use causeway_testkit::redis::client::{Client, encode};
 use causeway_testkit::redis::ordered::{OrderedNodes, until_named};
+use causeway_testkit::redis::{Client, encode};
 use causeway_testkit::until;
 use serde_json::{Value, json};
 

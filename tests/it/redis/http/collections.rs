@@ -1,9 +1,8 @@
 //! Hashes and sets through HTTP: whole, page by page, and as one key.
 
-use causeway_testkit::api::{Api, send, send_ok};
-use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
-use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::redis::{BINARY, Client, EMPTY, RedisNode, cluster};
 use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::{Api, send, send_ok};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;

@@ -1,10 +1,10 @@
 //! Sorted sets, lists and streams through HTTP, and their order after a state transfer and a restore.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::command::back_up;
-use causeway_testkit::redis::client::{BINARY, Client, EMPTY};
-use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::redis::{
+    BINARY, Client, EMPTY, RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer,
+};
+use causeway_testkit::{Api, back_up, send};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;

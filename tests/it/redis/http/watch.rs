@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::{RedisNode, cluster};
-use causeway_testkit::sized;
-use causeway_testkit::sse::Events;
+use causeway_testkit::redis::{Client, RedisNode, cluster};
+use causeway_testkit::{Api, Events, send, sized};
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -1,8 +1,6 @@
 //! Which scripts a node keeps.
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::info::info;
+use causeway_testkit::redis::{Client, RedisNode, info};
 use serde_json::json;
 
 const MIB: usize = 1 << 20;

@@ -1,7 +1,6 @@
 //! Valid Lua 5.1 runs. These are the cases that don't fit into a line of `differential/libraries/cases.txt`.
 
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::assert_error;
+use causeway_testkit::redis::{RedisNode, assert_error};
 use serde_json::json;
 
 const MIB: usize = 1 << 20;

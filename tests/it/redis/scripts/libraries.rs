@@ -5,10 +5,8 @@ use std::rc::Rc;
 
 use causeway_redis::scripts::libraries::{compiler, new_lua};
 use causeway_testkit::corpus::damaged_inputs;
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::RedisNode;
-use causeway_testkit::redis::client::assert_error;
-use causeway_testkit::sized;
+use causeway_testkit::redis::{RedisNode, assert_error};
+use causeway_testkit::{Random, sized};
 use mlua::VmState;
 use serde_json::json;
 

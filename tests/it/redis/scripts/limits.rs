@@ -3,9 +3,7 @@
 use std::thread;
 use std::time::Instant;
 
-use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
-use causeway_testkit::redis::info::info;
-use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, encode, info, is_error};
 use serde_json::{Value, json};
 
 use super::read_only;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::back_up;
-use causeway_testkit::redis::client::{Client, assert_error, is_error};
 use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{
-    RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
+    Client, RedisNode, SHORT_LOG_BYTES, assert_error, cluster, expect_everywhere, heal_by_state_transfer, is_error,
+    until_newer,
 };
+use causeway_testkit::{Cluster, back_up};
 use serde_json::json;
 use tempfile::TempDir;
 

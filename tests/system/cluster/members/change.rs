@@ -3,10 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::command::ask;
-use causeway_testkit::group::{Config, Group};
-use causeway_testkit::random::Random;
-use causeway_testkit::until;
+use causeway_testkit::{Config, Group, Random, ask, until};
 use serde_json::{Value, json};
 
 use super::traffic::{Traffic, until_more};

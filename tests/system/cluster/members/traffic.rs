@@ -5,10 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::group::Doors;
-use causeway_testkit::random::Random;
-use causeway_testkit::until;
+use causeway_testkit::{Api, Doors, Random, until};
 use tokio::task::JoinHandle;
 
 const WRITERS: u64 = 6;

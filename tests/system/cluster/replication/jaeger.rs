@@ -4,11 +4,9 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use causeway_testkit::api::{Api, send};
-use causeway_testkit::cluster::Cluster;
 use causeway_testkit::namespace::enter;
 use causeway_testkit::otlp::WHOLE;
-use causeway_testkit::until;
+use causeway_testkit::{Api, Cluster, send, until};
 use reqwest::Method;
 use serde_json::Value;
 use tempfile::TempDir;

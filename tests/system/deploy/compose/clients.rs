@@ -5,8 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
-use causeway_testkit::command::succeed;
-use causeway_testkit::setting;
+use causeway_testkit::{setting, succeed};
 use reqwest::Method;
 
 use super::cluster::{ALL, Cluster};

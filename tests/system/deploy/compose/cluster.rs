@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::{Api, client, until_equal};
-use causeway_testkit::command::{docker, succeed};
-use causeway_testkit::{HANG_TIMEOUT, setting, until};
+use causeway_testkit::{Api, HANG_TIMEOUT, client, docker, setting, succeed, until, until_equal};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 

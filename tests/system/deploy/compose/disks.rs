@@ -7,9 +7,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::command::{docker, succeed};
-use causeway_testkit::until;
+use causeway_testkit::{Api, docker, succeed, until};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, NODES, volume_at};

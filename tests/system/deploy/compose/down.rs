@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use causeway_testkit::command::{docker, succeed};
+use causeway_testkit::{docker, succeed};
 
 use super::cluster::{Cluster, compose, volume_at};
 

@@ -4,12 +4,9 @@
 use std::time::Duration;
 
 use causeway_checker::history::{NodeId, Volume, What};
-use causeway_testkit::api::Api;
-use causeway_testkit::command::docker;
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
-use causeway_testkit::random::Random;
-use causeway_testkit::until;
+use causeway_testkit::{Api, Random, docker, until};
 
 use super::cluster::{ALL, Cluster, NODES};
 

@@ -13,8 +13,7 @@ mod usage;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::random::Random;
-use causeway_testkit::scaled;
+use causeway_testkit::{Random, scaled};
 
 use self::applications::{Application, Cache, Leaderboard, Limiters, Sessions};
 use self::queues::{ListQueue, StreamQueue};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Instant;
 
-use causeway_testkit::redis::client::{Client, encode, strings};
+use causeway_testkit::redis::{Client, encode, strings};
 use causeway_testkit::until;
 use parking_lot::Mutex;
 

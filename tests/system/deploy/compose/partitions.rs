@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::send_ok;
-use causeway_testkit::command::docker;
-use causeway_testkit::{HANG_TIMEOUT, until};
+use causeway_testkit::{HANG_TIMEOUT, docker, send_ok, until};
 use reqwest::Method;
 use serde_json::json;
 

@@ -8,8 +8,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
-use causeway_testkit::command::{docker, succeed};
-use causeway_testkit::{setting, until};
+use causeway_testkit::{docker, setting, succeed, until};
 use serde_json::Value;
 
 use super::cluster::{NODES, until_healthy, until_jaeger_has, volume_at};

@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use causeway_testkit::command::succeed;
 use causeway_testkit::init::InitDirectory;
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::{free_ports, setting, until};
+use causeway_testkit::{free_ports, setting, succeed, until};
 
 use super::cluster::compose;
 use crate::deploy::sites::SITES;

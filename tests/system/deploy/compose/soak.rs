@@ -11,11 +11,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use causeway_checker::history::{NodeId, Volume, What};
-use causeway_testkit::api::{Api, reading, send};
-use causeway_testkit::command::docker;
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
-use causeway_testkit::random::Random;
+use causeway_testkit::{Api, Random, docker, reading, send};
 
 use super::cluster::{ALL, Cluster, NODES, assert_never_crashed};
 

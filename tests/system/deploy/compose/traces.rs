@@ -4,9 +4,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use causeway_observability::telemetry::MAX_FAILED_PUSHES_A_MINUTE;
-use causeway_testkit::HANG_TIMEOUT;
-use causeway_testkit::command::{docker, succeed};
 use causeway_testkit::otlp::{Collector, Span, WHOLE};
+use causeway_testkit::{HANG_TIMEOUT, docker, succeed};
 use serde_json::Value;
 
 use super::cluster::{Cluster, NODES, compose, until_jaeger_has};

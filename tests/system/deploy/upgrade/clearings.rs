@@ -1,12 +1,7 @@
 //! The collections of release 0.3.0 meet this version. That release deletes a large one with a clearing, which goes by time.
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::command::{backup_bytes, until_few_records};
-use causeway_testkit::process::Launch;
-use causeway_testkit::redis::busy_client::BusyClient;
-use causeway_testkit::redis::client::{Client, strings};
-use causeway_testkit::redis::removals::names;
-use causeway_testkit::redis::{cluster_with, expect_everywhere, until_newer};
+use causeway_testkit::redis::{BusyClient, Client, cluster_with, expect_everywhere, names, strings, until_newer};
+use causeway_testkit::{Cluster, Launch, backup_bytes, until_few_records};
 use serde_json::json;
 use tempfile::TempDir;
 

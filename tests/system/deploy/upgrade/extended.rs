@@ -5,10 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use causeway_testkit::api::{send, send_ok};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::{causeway, causeway_at};
-use causeway_testkit::{HANG_TIMEOUT, until};
+use causeway_testkit::{Cluster, HANG_TIMEOUT, causeway, causeway_at, send, send_ok, until};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};

@@ -3,9 +3,8 @@
 mod messages;
 mod old_forms;
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::free_ports;
-use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::Client;
+use causeway_testkit::{Cluster, free_ports};
 use serde_json::json;
 
 use super::extended::switch;

@@ -1,9 +1,7 @@
 //! Ordered databases, streams and HyperLogLogs need release 0.4.0 or later on every node.
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::Launch;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::redis::Client;
+use causeway_testkit::{Cluster, Launch, free_ports, until};
 use serde_json::json;
 
 use super::extended::switch;

@@ -1,9 +1,7 @@
 //! Streams, HyperLogLogs and ordered writes pass between this version and a release since 0.4.0.
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::Launch;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::cluster_with;
+use causeway_testkit::redis::{Client, cluster_with};
+use causeway_testkit::{Cluster, Launch};
 use serde_json::json;
 
 use super::extended::switch;

@@ -2,10 +2,8 @@
 
 use std::time::Instant;
 
-use causeway_testkit::api::send;
-use causeway_testkit::cluster::Cluster;
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::until;
+use causeway_testkit::{Cluster, send, until};
 use rustix::process::Signal;
 use serde_json::json;
 

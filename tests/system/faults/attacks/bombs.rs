@@ -6,8 +6,7 @@ use std::fs;
 use std::process::Command;
 
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{HANG_TIMEOUT, free_ports};
+use causeway_testkit::{HANG_TIMEOUT, Launch, Process, free_ports};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

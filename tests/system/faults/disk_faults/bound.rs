@@ -4,12 +4,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::Api;
-use causeway_testkit::clocks::Clocks;
-use causeway_testkit::command::back_up;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
-use causeway_testkit::until_within;
+use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
+use causeway_testkit::{Api, Clocks, back_up, until_within};
 use tempfile::TempDir;
 
 const MIB: u64 = 1 << 20;

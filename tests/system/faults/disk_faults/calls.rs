@@ -9,9 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
 
-use causeway_testkit::disk::{Disk, Wrote};
-use causeway_testkit::process::Process;
-use causeway_testkit::until;
+use causeway_testkit::{Disk, Process, Wrote, until};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, LocalSet};
 

@@ -2,9 +2,8 @@
 
 use std::fs;
 
-use causeway_testkit::disk::{Disk, Wrote};
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::process::Process;
+use causeway_testkit::{Disk, Process, Wrote};
 use tempfile::TempDir;
 
 /// How often the disk is filled and freed.

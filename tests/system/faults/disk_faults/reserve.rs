@@ -4,15 +4,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use causeway_testkit::api::{send, send_ok};
-use causeway_testkit::clocks::{Clocks, until_removal_ran};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::link::Link;
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::process::Launch;
-use causeway_testkit::redis::client::{Client, encode, is_error};
-use causeway_testkit::redis::{SHORT_LOG_BYTES, cluster_with};
-use causeway_testkit::{until, until_within};
+use causeway_testkit::redis::{Client, SHORT_LOG_BYTES, cluster_with, encode, is_error};
+use causeway_testkit::{Clocks, Cluster, Launch, Link, send, send_ok, until, until_removal_ran, until_within};
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;

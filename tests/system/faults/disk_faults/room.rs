@@ -2,10 +2,8 @@
 
 use std::fs;
 
-use causeway_testkit::api::{Answer, Api, send};
-use causeway_testkit::cluster::Cluster;
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::until;
+use causeway_testkit::{Answer, Api, Cluster, send, until};
 use serde_json::json;
 use tempfile::TempDir;
 

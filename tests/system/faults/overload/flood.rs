@@ -1,8 +1,6 @@
 //! Floods of requests to a real process: its memory stays bounded, and others are served.
 
-use causeway_testkit::api::send;
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, until};
+use causeway_testkit::{HANG_TIMEOUT, Launch, Process, free_ports, send, until};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tempfile::TempDir;

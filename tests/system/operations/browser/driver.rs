@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::client;
-use causeway_testkit::process::Process;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Process, client, free_ports, until};
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::Launch;
+use causeway_testkit::{Cluster, Launch};
 use tempfile::TempDir;
 
 use super::driver::Browser;

@@ -1,6 +1,6 @@
 //! Links on the page: up, cut, or cut in one direction.
 
-use causeway_testkit::cluster::Cluster;
+use causeway_testkit::Cluster;
 use causeway_testkit::namespace::{block, enter, heal};
 
 use super::driver::Browser;

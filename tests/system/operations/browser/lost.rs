@@ -1,6 +1,6 @@
 //! The page loses its node, and finds it again.
 
-use causeway_testkit::cluster::Cluster;
+use causeway_testkit::Cluster;
 use rustix::process::Signal;
 
 use super::driver::Browser;

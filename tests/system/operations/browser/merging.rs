@@ -1,8 +1,7 @@
 //! Values that merge by themselves are no conflicts, and the page destroys none without a confirmation.
 
-use causeway_testkit::redis::client::Client;
 use causeway_testkit::redis::hyperloglogs::add_concurrently;
-use causeway_testkit::redis::{cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, cluster, expect_everywhere};
 use serde_json::json;
 
 use super::driver::Browser;

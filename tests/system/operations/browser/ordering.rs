@@ -1,8 +1,7 @@
 //! The primary and the ordered databases on the page.
 
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::cluster;
 use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
+use causeway_testkit::redis::{Client, cluster};
 
 use super::driver::Browser;
 

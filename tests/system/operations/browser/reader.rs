@@ -3,8 +3,7 @@
 
 use std::fs;
 
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::until;
+use causeway_testkit::{Cluster, until};
 use serde_json::Value;
 
 use super::driver::{Browser, kept};

@@ -1,8 +1,6 @@
 //! Keys and values that try to run as scripts in the reader's browser: every view shows them only as text.
 
-use causeway_testkit::api::send;
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::until;
+use causeway_testkit::{Cluster, send, until};
 use serde_json::{Value, json};
 
 use super::driver::Browser;

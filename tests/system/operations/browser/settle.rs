@@ -1,6 +1,6 @@
 //! A user settles a conflict in the form, with the keyboard alone. Then it disappears from every node's page.
 
-use causeway_testkit::cluster::Cluster;
+use causeway_testkit::Cluster;
 
 use super::driver::{Browser, Key};
 

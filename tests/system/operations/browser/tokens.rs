@@ -2,10 +2,8 @@
 
 use std::path::PathBuf;
 
-use causeway_testkit::api::{send, send_ok};
-use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::tokens::{Issued, issue, write};
-use causeway_testkit::until;
+use causeway_testkit::{Launch, Process, send, send_ok, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -1,8 +1,7 @@
 //! Bytes, counters, collections and expiries in every view, and wrong clocks.
 
-use causeway_testkit::clocks::Clocks;
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::redis::client::Client;
+use causeway_testkit::redis::Client;
+use causeway_testkit::{Clocks, Cluster};
 use serde_json::json;
 
 use super::driver::Browser;

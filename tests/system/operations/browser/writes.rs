@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::api::send;
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::Launch;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Cluster, Launch, free_ports, send, until};
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;

@@ -7,9 +7,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::process::{Child, Command};
 
 use causeway_testkit::init::InitDirectory;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::readiness::NO_FORWARDING;
-use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::redis::{Client, NO_FORWARDING, RedisNode, cluster};
 use causeway_testkit::{HANG_TIMEOUT, free_ports, namespace, until};
 use tempfile::{NamedTempFile, TempDir};
 

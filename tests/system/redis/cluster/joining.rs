@@ -1,10 +1,7 @@
 //! A node with an empty directory joins a cluster that has data.
 
-use causeway_testkit::process::{Launch, Process};
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::readiness::{expect_catching_up, expect_role};
-use causeway_testkit::redis::with_port;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::redis::{Client, expect_catching_up, expect_role, with_port};
+use causeway_testkit::{Launch, Process, free_ports, until};
 use serde_json::json;
 use tempfile::TempDir;
 

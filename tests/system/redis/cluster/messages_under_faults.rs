@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::redis::client::{Client, encode, is_error};
-use causeway_testkit::redis::cluster;
+use causeway_testkit::redis::{Client, cluster, encode, is_error};
 use causeway_testkit::{HANG_TIMEOUT, until};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;

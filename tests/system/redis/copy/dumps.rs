@@ -2,12 +2,9 @@
 
 use std::fs;
 
-use causeway_testkit::command::Run;
-use causeway_testkit::process::causeway;
-use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::copy::{copy, until_info, url};
-use causeway_testkit::redis::server::RealRedis;
-use causeway_testkit::until;
+use causeway_testkit::redis::{RealRedis, RedisNode};
+use causeway_testkit::{Run, causeway, until};
 use tempfile::TempDir;
 
 use super::MOVING;

@@ -1,9 +1,8 @@
 //! HyperLogLogs, which are copied as strings.
 
-use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::copy::copy;
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add};
-use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{RealRedis, RedisNode};
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]

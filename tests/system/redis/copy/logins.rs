@@ -2,13 +2,10 @@
 
 use std::fs;
 
-use causeway_testkit::authority::{Authority, TlsFiles};
-use causeway_testkit::command::Run;
-use causeway_testkit::process::causeway;
-use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::copy::{copy_with, url};
-use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{RealRedis, RedisNode};
 use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::{Authority, Run, TlsFiles, causeway};
 use tempfile::TempDir;
 
 #[tokio::test]

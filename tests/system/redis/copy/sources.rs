@@ -1,8 +1,7 @@
 //! Sources that have only a part of the keys, or don't list them.
 
-use causeway_testkit::redis::RedisNode;
 use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, until_info, url};
-use causeway_testkit::redis::server::RealRedis;
+use causeway_testkit::redis::{RealRedis, RedisNode};
 use serde_json::json;
 
 #[tokio::test]

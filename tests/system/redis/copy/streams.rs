@@ -1,10 +1,8 @@
 //! Streams, with their groups.
 
-use causeway_testkit::command::Run;
-use causeway_testkit::redis::client::{BINARY, Client, EMPTY, strings};
+use causeway_testkit::Run;
 use causeway_testkit::redis::copy::{add_entries, copy, linked_cluster, until_info};
-use causeway_testkit::redis::server::RealRedis;
-use causeway_testkit::redis::{RedisNode, until_newer};
+use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode, strings, until_newer};
 use serde_json::{Value, json};
 
 use super::{DEBUG, END};

@@ -2,8 +2,7 @@
 
 use std::iter::from_fn;
 
-use causeway_testkit::redis::client::{Client, encode};
-use causeway_testkit::redis::info::until_blocked;
+use causeway_testkit::redis::{Client, encode, until_blocked};
 use serde_json::{Value, json};
 
 use super::Servers;

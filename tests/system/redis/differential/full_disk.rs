@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use causeway_testkit::redis::client::{Client, is_error};
+use causeway_testkit::redis::{Client, is_error};
 use causeway_testkit::until;
 
 use super::Servers;

@@ -1,9 +1,9 @@
 //! The bytes of HyperLogLogs, large counts, and damaged values.
 
+use causeway_testkit::Random;
 use causeway_testkit::corpus::damaged_values;
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::client::is_error;
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add};
+use causeway_testkit::redis::is_error;
 
 use super::{Servers, compare};
 

@@ -1,6 +1,6 @@
 //! `COMMAND` finds the keys where Redis does.
 
-use causeway_testkit::redis::client::strings;
+use causeway_testkit::redis::strings;
 use serde_json::{Value, json};
 
 use super::Servers;

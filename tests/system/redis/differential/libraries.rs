@@ -1,7 +1,7 @@
 //! The libraries of scripts give the results of Redis.
 
 use causeway_testkit::corpus::damaged_inputs;
-use causeway_testkit::redis::client::{Client, is_error, strings};
+use causeway_testkit::redis::{Client, is_error, strings};
 use serde_json::Value;
 
 use super::Servers;

@@ -1,7 +1,7 @@
 //! A subscriber and a publisher get the same replies and messages from both servers.
 
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::client::{BINARY, Client, EMPTY, encode};
+use causeway_testkit::Random;
+use causeway_testkit::redis::{BINARY, Client, EMPTY, encode};
 use serde_json::Value;
 
 use super::{Servers, sorted};

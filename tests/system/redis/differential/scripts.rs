@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use causeway_testkit::redis::client::{Client, encode, encode_words};
+use causeway_testkit::redis::{Client, encode, encode_words};
 
 use super::Servers;
 

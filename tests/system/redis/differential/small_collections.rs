@@ -1,7 +1,7 @@
 //! While Redis keeps a collection in its compact encoding, the replies are equal in their order, too.
 
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::generator::Generator;
+use causeway_testkit::Random;
+use causeway_testkit::redis::Generator;
 
 use super::Servers;
 

@@ -2,8 +2,8 @@
 
 use std::iter::repeat_with;
 
-use causeway_testkit::random::Random;
-use causeway_testkit::redis::generator::Generator;
+use causeway_testkit::Random;
+use causeway_testkit::redis::Generator;
 use serde_json::{Value, json};
 
 use super::{Servers, compare};

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::redis::client::{Client, assert_error, encode, is_error};
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply};
+use causeway_testkit::redis::{Client, SHORT_LOG_BYTES, assert_error, encode, is_error};
 use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::json;

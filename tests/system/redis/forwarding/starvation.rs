@@ -4,12 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Child, Command};
 
-use causeway_testkit::authority::{Authority, TlsFiles};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::{Launch, Process};
 use causeway_testkit::redis::ordered::{ALL, until_named};
 use causeway_testkit::redis::{with_all, with_port};
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Authority, Cluster, Launch, Process, TlsFiles, free_ports, until};
 use tempfile::TempDir;
 
 const PRIMARY: usize = 0;

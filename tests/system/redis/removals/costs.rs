@@ -1,10 +1,7 @@
 //! No command walks over removed or hidden elements. The measure is the bytes that a node reads from its tables.
 
-use causeway_testkit::process::Process;
-use causeway_testkit::redis::client::{Client, is_error};
-use causeway_testkit::redis::cluster;
-use causeway_testkit::redis::costs::{SMALL_CACHE, measured};
-use causeway_testkit::until;
+use causeway_testkit::redis::{Client, SMALL_CACHE, cluster, is_error, measured};
+use causeway_testkit::{Process, until};
 use serde_json::json;
 
 use super::{MANY, hide_elements, increment_fields};

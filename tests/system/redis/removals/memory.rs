@@ -1,10 +1,7 @@
 //! An op needs memory for itself, not for the values that it replaces: at its node, at a peer, and in a replay.
 
-use causeway_testkit::api::Api;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::costs::SMALL_CACHE;
-use causeway_testkit::redis::removals::names;
-use causeway_testkit::redis::{cluster, until_newer};
+use causeway_testkit::Api;
+use causeway_testkit::redis::{Client, SMALL_CACHE, cluster, names, until_newer};
 use serde_json::json;
 
 use super::{context, delete_with_context};

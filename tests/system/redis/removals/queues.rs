@@ -2,12 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::Api;
-use causeway_testkit::process::Process;
-use causeway_testkit::redis::busy_client::BusyClient;
-use causeway_testkit::redis::client::{Client, strings};
-use causeway_testkit::redis::{cluster, expect_everywhere};
-use causeway_testkit::{scaled, until_within};
+use causeway_testkit::redis::{BusyClient, Client, cluster, expect_everywhere, strings};
+use causeway_testkit::{Api, Process, scaled, until_within};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -1,10 +1,8 @@
 //! Restarts, state transfers and backups right after a large delete, while the nodes still free its space.
 
-use causeway_testkit::command::back_up;
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::removals::write_unseen;
+use causeway_testkit::back_up;
 use causeway_testkit::redis::{
-    RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
+    Client, RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer, write_unseen,
 };
 use serde_json::json;
 use tempfile::TempDir;

@@ -1,8 +1,6 @@
 //! Ten million entries pass through a capped stream and its group, at one of three nodes.
 
-use causeway_testkit::redis::client::Client;
-use causeway_testkit::redis::costs::SMALL_CACHE;
-use causeway_testkit::redis::{cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, SMALL_CACHE, cluster, expect_everywhere};
 use causeway_testkit::scaled;
 use serde_json::json;
 

@@ -3,11 +3,7 @@
 use std::collections::BTreeMap;
 
 use causeway_replication::CALL;
-use causeway_testkit::api::{Api, client, send};
-use causeway_testkit::authority::{Authority, Issued, TlsFiles};
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::Launch;
-use causeway_testkit::{free_ports, until};
+use causeway_testkit::{Api, Authority, Cluster, Issued, Launch, TlsFiles, client, free_ports, send, until};
 use reqwest::{Identity, Method};
 use tempfile::TempDir;
 

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::command::docker;
-use causeway_testkit::until;
+use causeway_testkit::{docker, until};
 use reqwest::Method;
 use tokio::time::{sleep, sleep_until};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causeway_testkit::random::Random;
+use causeway_testkit::Random;
 use parking_lot::Mutex;
 use redis::{Direction, Pipeline, RedisResult, pipe};
 

@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::HANG_TIMEOUT;
-use causeway_testkit::random::Random;
+use causeway_testkit::{HANG_TIMEOUT, Random};
 use redis::{Connection, FromRedisValue, Pipeline, RedisResult};
 use tokio::sync::RwLock;
 

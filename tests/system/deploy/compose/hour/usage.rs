@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::api::{Api, reading, send};
+use causeway_testkit::{Api, reading, send};
 
 use super::super::cluster::{ALL, PORTS};
 use super::site::Site;

@@ -1,7 +1,6 @@
 //! Messages need this version on every node.
 
-use causeway_testkit::redis::client::{Client, is_error};
-use causeway_testkit::redis::{cluster_with, expect_everywhere};
+use causeway_testkit::redis::{Client, cluster_with, expect_everywhere, is_error};
 use causeway_testkit::until;
 use serde_json::json;
 

@@ -2,13 +2,10 @@
 
 use std::path::Path;
 
-use causeway_testkit::api::Api;
-use causeway_testkit::cluster::Cluster;
-use causeway_testkit::process::causeway_at;
-use causeway_testkit::redis::client::{Client, is_error};
-use causeway_testkit::redis::removals::names;
-use causeway_testkit::redis::{RedisNode, SHORT_LOG_BYTES, cluster_with, expect_everywhere, heal_by_state_transfer};
-use causeway_testkit::until;
+use causeway_testkit::redis::{
+    Client, RedisNode, SHORT_LOG_BYTES, cluster_with, expect_everywhere, heal_by_state_transfer, is_error, names,
+};
+use causeway_testkit::{Api, Cluster, causeway_at, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
