@@ -49,7 +49,7 @@ pub fn router(node: NodeHandle, options: HttpOptions) -> Router {
     let routes = data::router(node.clone(), options.clone(), answers.clone())
         .merge(cluster::router(node.clone(), options.clone(), answers.clone()))
         .merge(admin::router(node.clone(), options.clone(), answers))
-        .merge(openapi::router(&options, node.members().count))
+        .merge(openapi::router(options.clone(), node.members().count))
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown_path)
         // This turns the fallbacks into services once, instead of for each request.

@@ -16,9 +16,12 @@ pasted_readme='test(/^deploy::compose::readme::pasted_readme/)'
 process_tests='(binary_id(causeway::it) | binary_id(causeway::system))'
 long_tests='test(/(^|::)(long|endurance)_/) | (package(causeway-checker) & test(/^speed::/))'
 
+# With `--tests`, cargo would leave out `system`, even if it is named.
+test_programs=(--lib --test it --test nodes --test system)
+
 run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that match; it fails if none does
   need_nextest
-  cargo nextest run --locked --tests --test system --run-ignored only --no-tests fail --filterset "$@"
+  cargo nextest run --locked "${test_programs[@]}" --run-ignored only --no-tests fail --filterset "$@"
 }
 
 step_tools() {
@@ -40,7 +43,8 @@ step_scripts() {
 }
 
 step_lint() {
-  cargo clippy --workspace --all-targets --test model --test planted --test system --locked -- -D warnings
+  cargo clippy --workspace --all-targets --locked -- -D warnings
+  cargo clippy --workspace --test model --test planted --test system --locked -- -D warnings
 }
 
 step_build() {
@@ -48,7 +52,7 @@ step_build() {
 }
 
 step_test() {
-  CAUSEWAY_TEST_FULL_SIZE=1 timeout --verbose 1200 cargo test --locked
+  timeout --verbose 1200 cargo test --locked
 }
 
 # Tests of processes that take long or need a tool: the reference's scenarios, kills, floods, disk faults, wrong clocks, Redis.

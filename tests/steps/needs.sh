@@ -3,7 +3,7 @@
 
 target=$(readlink -m "$target")
 PATH=$PATH:$target/tools
-export PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+export CAUSEWAY_TEST_FULL_SIZE=1 PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 
 need_packages() { # need_packages PACKAGE...: installs the Debian packages that are missing
   local name missing=()

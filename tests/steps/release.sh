@@ -73,8 +73,8 @@ step_static() {
   need_haproxy
   need_nextest
   need_examples
-  CAUSEWAY_TEST_FULL_SIZE=1 CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
-    cargo nextest run --locked --tests --test system --run-ignored all \
+  CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
+    cargo nextest run --locked "${test_programs[@]}" --run-ignored all \
     --filterset "($process_tests | binary_id(causeway-client::nodes)) - ($own_steps | $others | $(without_shared))"
 }
 

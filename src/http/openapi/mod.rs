@@ -5,21 +5,20 @@
 //! answers, and what generators of clients need ([`generators`]). What a handler decides is described at the handler
 //! only.
 //!
-//! A new call needs an attribute and a line in [`Api`]; the tests report what is missing. The document is made once.
-//! The tests of the API check all their answers against it.
+//! A new call needs an attribute and a line in [`Api`]; the tests report what is missing. The document is made once, for the
+//! first request. The tests of the API check all their answers against it.
 
 mod bounds;
 mod generators;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::body::Bytes;
-use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use serde_json::{Map, Value, json};
@@ -85,8 +84,9 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
 )]
 struct Api;
 
-pub(super) fn router(options: &HttpOptions, members: usize) -> Router {
-    Router::new().route(routes::OPENAPI, get(document)).with_state(Arc::new(Document::new(options, members)))
+pub(super) fn router(options: Arc<HttpOptions>, members: usize) -> Router {
+    let made = Arc::new(LazyLock::new(move || Document::new(&options, members)));
+    Router::new().route(routes::OPENAPI, get(async move |uri: Uri, headers: HeaderMap| document(&made, &uri, &headers)))
 }
 
 /// The document of a node, as it is sent.
@@ -205,10 +205,10 @@ refusals::refusals!(DocumentRefusals: query::NONE_KNOWN);
         DocumentRefusals,
     ),
 )]
-async fn document(State(document): State<Arc<Document>>, request: Request) -> Result<Response, Problem> {
-    let [] = query::params(request.uri().query(), [])?;
-    let Document { bytes, etag } = &*document;
-    let (status, body) = if headers::unchanged(request.headers(), etag) {
+fn document(document: &Document, uri: &Uri, request: &HeaderMap) -> Result<Response, Problem> {
+    let [] = query::params(uri.query(), [])?;
+    let Document { bytes, etag } = document;
+    let (status, body) = if headers::unchanged(request, etag) {
         (StatusCode::NOT_MODIFIED, Bytes::new())
     } else {
         (StatusCode::OK, bytes.clone())

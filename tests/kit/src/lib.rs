@@ -125,5 +125,9 @@ pub fn build_directory() -> PathBuf {
 
 /// Returns `quick`, or `full` if `CAUSEWAY_TEST_FULL_SIZE` is set, as it is in CI. Both sizes must cross the same thresholds.
 pub fn sized(quick: usize, full: usize) -> usize {
-    if std::env::var_os("CAUSEWAY_TEST_FULL_SIZE").is_some() { full } else { quick }
+    if is_full_size() { full } else { quick }
+}
+
+fn is_full_size() -> bool {
+    std::env::var_os("CAUSEWAY_TEST_FULL_SIZE").is_some()
 }

@@ -106,7 +106,10 @@ impl Launch {
         let log = OpenOptions::new().create(true).append(true).open(&log_path).unwrap();
         let earlier_log_bytes = log.metadata().unwrap().len() as usize;
         let program = self.program.as_ref().map_or_else(under_test, |program| program.into());
+        // The kernel spends a third of a node's start on clearing huge pages.
+        let without_huge_pages = (!crate::is_full_size()).then_some(("MIMALLOC_ALLOW_THP", "0"));
         let child = node(program, &self.wrapper)
+            .envs(without_huge_pages)
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .current_dir(&self.directory)
