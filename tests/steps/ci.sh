@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps of CI. All but `planted` and `simulation` use the build of `cargo test`.
 
-ci_steps=(tools format scripts lint build test processes 'planted&' upgrade 'simulation&' containers python)
+ci_steps=(tools format scripts lint build 'planted&' upgrade 'simulation&' containers python test processes)
 
 # The ignored tests that need their own step, as filters of cargo-nextest. The step `processes` takes all others.
 declare -A tests_of=(
