@@ -89,6 +89,7 @@ step_planted() {
 }
 
 step_simulation() {
+  local simulator_seconds=1200
   need_simulator
   timeout --verbose 1200 cargo test --locked "${simulation[@]}" --test model -- --include-ignored --skip endurance_
   simulate run 10000

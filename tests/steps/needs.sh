@@ -100,8 +100,8 @@ need_simulator() { # also builds the bounded model
   cargo test --locked --no-run --quiet "${simulation[@]}" --test model
 }
 
-simulate() { # simulate ARGUMENT...
-  timeout --verbose 3600 "$target/simulation/simulate" "$@"
+simulate() { # simulate ARGUMENT...: a run counts as hung after `simulator_seconds`
+  timeout --verbose "${simulator_seconds:-3600}" "$target/simulation/simulate" "$@"
 }
 
 # need_release VERSION: builds a release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.
