@@ -1,9 +1,10 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps before a release. The step `reproducible` runs only by name.
 
+# The simulations run beside the steps with containers, which wait more than they compute.
 release_steps=(
-  tools build licences kubernetes images docs client static conformance metrics upgrades openapi generated redis benches console long
-  removals cliffs guide install 'schedules&' pods compose swarm readme dockerfile
+  tools build licences kubernetes images docs client conformance dockerfile removals benches install upgrades 'schedules&' pods compose
+  swarm readme metrics openapi generated console cliffs guide long static redis
 )
 
 long_faults='test(/^faults::.*::long_/)'
