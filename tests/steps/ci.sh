@@ -102,7 +102,7 @@ step_simulation() {
 }
 
 step_containers() {
-  cargo test --no-run --locked --quiet
+  need_examples
   need_image "$target/debug/causeway"
   need_jaeger
   need_compose_project
@@ -111,7 +111,7 @@ step_containers() {
 }
 
 step_python() {
-  cargo test --no-run --locked --quiet
+  need_examples
   need_python_client
   CAUSEWAY_BINARY=$target/debug/causeway check_python clients/python
 }
