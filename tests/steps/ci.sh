@@ -29,6 +29,7 @@ step_tools() {
   need_packages bindfs build-essential curl iproute2 iptables jq libfaketime mergerfs python3-venv shellcheck strace xz-utils
   need_nextest
   need_redis_server
+  need_haproxy
 }
 
 step_format() {
@@ -57,7 +58,6 @@ step_test() {
 
 # Tests of processes that take long or need a tool: the reference's scenarios, kills, floods, disk faults, wrong clocks, Redis.
 step_processes() {
-  need_haproxy
   run_ignored "not ($own_steps) - ($long_tests) - ($(without_shared))"
 }
 

@@ -1,10 +1,11 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps before a release. The step `reproducible` runs only by name.
 
-# The simulations run beside the steps with containers, which wait more than they compute.
+# Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
+# they compute, so the other steps run beside them.
 release_steps=(
-  tools build licences kubernetes images docs client conformance dockerfile removals benches install upgrades 'schedules&' pods compose
-  swarm readme metrics openapi generated console cliffs guide long static redis
+  tools build conformance 'static removals cliffs long openapi upgrades install guide docs client schedules&'
+  licences kubernetes images metrics generated console redis pods compose swarm readme benches dockerfile
 )
 
 long_faults='test(/^faults::.*::long_/)'
@@ -71,7 +72,6 @@ install_and_check() { # install_and_check OPTION...: options of `cargo install`
 step_static() {
   local others="test(/^cluster::scenarios::/) | $long_faults | $long_removals | $long_cliffs | $endurance"
   need_static_binary
-  need_haproxy
   need_nextest
   need_examples
   CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
