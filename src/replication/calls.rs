@@ -24,7 +24,6 @@ const TRIES: usize = 3;
 
 const METHOD: &str = "POST";
 
-/// Makes the calls to one peer.
 pub(super) struct PeerCalls {
     keys: SharedKeyring,
     own: NodeId,
@@ -41,8 +40,7 @@ impl PeerCalls {
     }
 
     fn new_signer(&self) -> RequestSigner {
-        // Each `RandomState` has other keys, so the series differs each time. It must be new, not secret.
-        RequestSigner::new(self.own.0, RandomState::new().hash_one(self.own.0))
+        RequestSigner::new(self.own.0, unique_number())
     }
 
     /// Sends a request and returns the answer, whose signature is valid if this node has a secret.
@@ -117,12 +115,16 @@ impl PeerCalls {
     }
 }
 
+/// Returns random bits for an id that must be new, but not secret. Each `RandomState` has other keys.
+pub(super) fn unique_number() -> u64 {
+    RandomState::new().hash_one(0)
+}
+
 async fn digest(body: CallBody) -> Result<Digest, PushFailure> {
     if body.len() <= MAX_DIGESTED_INLINE_BYTES {
         return Ok(auth::digest_of_parts(&body.0));
     }
-    let digested = tokio::task::spawn_blocking(move || auth::digest_of_parts(&body.0)).await;
-    digested.map_err(|error| PushFailure::Unreadable(error.to_string()))
+    tokio::task::spawn_blocking(move || auth::digest_of_parts(&body.0)).await.map_err(PushFailure::unreadable)
 }
 
 /// Why the peer refused the request. This is not signed.

@@ -16,6 +16,9 @@ use tokio::time::{Instant, timeout_at};
 use super::COMMANDS_CALL;
 use super::failure::PushFailure;
 
+/// How long connecting may take, with the name look-up.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
+
 /// How much of a push the connection gets at a time. Each chunk that it takes is progress.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -43,11 +46,14 @@ impl<T: Into<Bytes>> From<T> for CallBody {
     }
 }
 
+/// Returns how long connecting to this address may take. TLS needs up to two more round trips.
+pub(super) fn connect_timeout(url: &str) -> Duration {
+    if url.starts_with("https:") { CONNECT_TIMEOUT * 3 } else { CONNECT_TIMEOUT }
+}
+
 pub(super) struct PeerConnection<'a> {
     pub(super) client: &'a Client,
-    /// `http://HOST:PORT`.
     pub(super) url: &'a str,
-    pub(super) connect_timeout: Duration,
     pub(super) progress: Arc<LastProgress>,
 }
 
@@ -64,7 +70,7 @@ pub(super) struct PeerReply {
 impl PeerConnection<'_> {
     /// Posts `body` with the request signature `proof`.
     pub(super) async fn post(&self, path: &str, body: CallBody, proof: &str) -> Result<PeerReply, PushFailure> {
-        let failed = |error| PushFailure::of_request(error, self.connect_timeout);
+        let failed = |error| PushFailure::of_request(error, connect_timeout(self.url));
         let request = self.client.post(format!("{}{path}", self.url)).header(auth::HEADER, proof);
         let request = request.header(CONTENT_TYPE, message::CONTENT_TYPE).header(CONTENT_LENGTH, body.len());
         let response = request.body(in_chunks(body, self.progress.clone())).send().await.map_err(failed)?;
@@ -97,7 +103,7 @@ fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
 impl PeerReply {
     /// The body, if the peer accepted the request.
     pub(super) fn accepted(self) -> Result<Vec<u8>, PushFailure> {
-        let is_ours = self.is_ours();
+        let is_ours = self.content_type == message::CONTENT_TYPE.as_bytes();
         match self.status {
             StatusCode::OK if is_ours => Ok(self.body),
             status if is_ours && !status.is_success() => {
@@ -105,11 +111,6 @@ impl PeerReply {
             }
             status => Err(PushFailure::of_status(status, self.shown())),
         }
-    }
-
-    /// Whether the answer follows this protocol.
-    fn is_ours(&self) -> bool {
-        self.content_type == message::CONTENT_TYPE.as_bytes()
     }
 
     /// The beginning of the body, for people.
@@ -142,8 +143,8 @@ pub(super) struct LastProgress {
 }
 
 impl LastProgress {
-    pub(super) fn new() -> Self {
-        Self { started: Instant::now(), last_ms: AtomicU64::new(0) }
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self { started: Instant::now(), last_ms: AtomicU64::new(0) })
     }
 
     fn note(&self) {

@@ -49,6 +49,10 @@ pub(super) enum PushFailure {
 }
 
 impl PushFailure {
+    pub(super) fn unreadable(error: impl ToString) -> Self {
+        Self::Unreadable(error.to_string())
+    }
+
     /// The failure of a request that got no answer.
     pub(super) fn of_request(error: reqwest::Error, connect_timeout: Duration) -> Self {
         if error.is_dns() {

@@ -16,7 +16,6 @@
 
 mod calls;
 mod connection;
-mod connector;
 mod failure;
 mod forwarding;
 mod receiver;
@@ -34,7 +33,6 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
-use calls::PeerCalls;
 use causeway_net::security::auth::SharedKeyring;
 pub use causeway_net::security::guard::{GuardMetrics, HELLO_CALL};
 use causeway_net::security::tls::ActiveTls;
@@ -42,7 +40,6 @@ use causeway_node::{NodeHandle, Observer, PendingReport};
 use causeway_protocol::replica::{LinkId, SendOrder};
 use causeway_storage::BatchLimit;
 use causeway_util::background::watched;
-use connector::Connector;
 pub use receiver::{EndpointOptions, router};
 use sender::Sender;
 use tokio::runtime::Handle;
@@ -71,18 +68,10 @@ pub const COMMANDS_CALL: &str = "/replication/v1/commands";
 /// How pushes and state transfers are sent.
 #[derive(Clone, Debug)]
 pub struct SenderOptions {
-    /// How long connecting may take, with the name look-up; three times as long with TLS.
-    pub connect_timeout: Duration,
     /// How long a push may make no progress: the transport takes no more of it, and no answer arrives.
     pub progress_timeout: Duration,
-    /// How long the peer's *network* may leave sent data unacknowledged (only on Linux). This is shorter than
-    /// `progress_timeout`, so a cut is noticed soon. A peer with a slow disk still acknowledges data and gets the
-    /// longer time.
-    pub unacknowledged_timeout: Duration,
-    /// How long a peer may take to answer the last chunk of a state, because it installs the state first.
-    pub install_timeout: Duration,
-    /// How long a state transfer may make no progress; longer than `install_timeout`. An open transfer keeps ops in the
-    /// log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
+    /// How long a state transfer may make no progress; longer than a peer may take to install it. An open transfer keeps
+    /// ops in the log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
     pub stuck_timeout: Duration,
     /// How long an unused connection is kept. The peer must keep it longer, or a request could meet its end.
     pub idle_timeout: Duration,
@@ -102,10 +91,7 @@ pub struct SenderOptions {
 impl Default for SenderOptions {
     fn default() -> Self {
         Self {
-            connect_timeout: Duration::from_millis(400),
             progress_timeout: Duration::from_secs(2),
-            unacknowledged_timeout: Duration::from_secs(1),
-            install_timeout: Duration::from_secs(60),
             stuck_timeout: Duration::from_secs(120),
             idle_timeout: Duration::from_secs(30),
             batch: BatchLimit { ops: 4096, bytes: 1 << 20 },
@@ -129,29 +115,25 @@ pub fn spawn(
     observer: Arc<dyn Observer>,
     options: SenderOptions,
 ) -> JoinSet<()> {
-    let connector = Connector::new(options.connect_timeout, options.tls.clone());
-    let calls = || PeerCalls::new(options.keys.clone(), handle.members().own);
+    let transport = |url: &str| Transport::new(url, handle.members().own, &options);
     let mut senders = JoinSet::new();
     senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(handle.clone())));
     for (url, report_requests) in urls.iter().zip(report_requests) {
-        let asking = reports::ask(url.clone(), report_requests, calls(), connector.clone());
+        let asking = reports::ask(report_requests, transport(url));
         senders.spawn(watched(format!("the task for node reports of {url}"), asking));
     }
     let ordering = handle.ordering();
     for (url, items) in urls.iter().zip(ordering.bundle_items()).filter(|_| ordering.settings().is_some()) {
-        let transport = Transport::new(url, &options, calls(), connector.clone());
-        let sending = forwarding::keep_sending(items, transport, handle.clone());
+        let sending = forwarding::keep_sending(items, transport(url), handle.clone());
         senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
     }
-    for (index, (url, orders)) in urls.into_iter().zip(orders).enumerate() {
-        let transport = |connector| Transport::new(&url, &options, calls(), connector);
+    for (index, (url, orders)) in urls.iter().zip(orders).enumerate() {
         if handle.roles().report().takes_part() {
-            let asking = roles::keep_asking(LinkId(index), transport(connector.marking(ROLE_MARK)), handle.clone());
+            let asking = roles::keep_asking(LinkId(index), transport(url).marking(ROLE_MARK), handle.clone());
             let asking = watched(format!("the task for role reports of {url}"), asking);
             senders.spawn_on(asking, &options.role_runtime.clone().unwrap_or_else(Handle::current));
         }
-        let transport = transport(connector.clone());
-        let sender = Sender::new(LinkId(index), url.clone(), transport, handle.clone(), observer.clone(), &options);
+        let sender = Sender::new(LinkId(index), transport(url), handle.clone(), observer.clone());
         senders.spawn(watched(format!("the sender to {url}"), sender.run(orders)));
     }
     senders

@@ -10,17 +10,14 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use causeway_node::{NodeHandle, PendingReport};
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::report::{self, NodeReport, ReportRequest};
+use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_protocol::replica::Rejection;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use super::REPORT_CALL;
-use super::calls::PeerCalls;
-use super::connection::{LastProgress, PeerConnection};
-use super::connector::Connector;
 use super::receiver::{CallRefusal, check_content_type, respond};
+use super::transport::Transport;
 
 /// The largest request. Report requests are a name and a few numbers.
 const MAX_REQUEST_BYTES: usize = 4 << 10;
@@ -32,14 +29,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ASKING: usize = 4;
 
 /// Sends the requests for one peer until the node has ended.
-pub(super) async fn ask(
-    url: String,
-    mut report_requests: mpsc::Receiver<PendingReport>,
-    calls: PeerCalls,
-    connector: Connector,
-) {
-    let url: Arc<str> = url.into();
-    let calls = Arc::new(calls);
+pub(super) async fn ask(mut report_requests: mpsc::Receiver<PendingReport>, transport: Transport) {
+    let transport = Arc::new(transport);
     let mut asking = JoinSet::new();
     while let Some(asked) = report_requests.recv().await {
         while asking.len() >= MAX_ASKING {
@@ -49,24 +40,14 @@ pub(super) async fn ask(
         if !asked.is_wanted() {
             continue;
         }
-        let (url, calls, connector) = (url.clone(), calls.clone(), connector.clone());
+        let transport = transport.clone();
         asking.spawn(async move {
             // The cause of a failure is not reported here: pushes report what is wrong with the connection.
-            if let Some(report) = fetch(&url, &calls, &asked.request, &connector).await {
+            if let Some(report) = transport.report(&asked.request, REPORT_TIMEOUT).await {
                 asked.answer(report);
             }
         });
     }
-}
-
-async fn fetch(url: &str, calls: &PeerCalls, request: &ReportRequest, connector: &Connector) -> Option<NodeReport> {
-    // Each request uses a new connection, because another node may have the address by then.
-    let client = connector.client(url, &connector.tls()).timeout(REPORT_TIMEOUT).build().ok()?;
-    let connect_timeout = connector.timeout(url);
-    let wire = PeerConnection { client: &client, url, connect_timeout, progress: Arc::new(LastProgress::new()) };
-    let reply = calls.call(&wire, REPORT_CALL, report::encode_request(request).into()).await.ok()?;
-    let report = report::decode_report(&reply.accepted().ok()?).ok()?;
-    request.to.is_none_or(|to| to == report.node).then_some(report)
 }
 
 /// How often the node asks its peers even if nobody looks at reports, and how soon for the first time.
@@ -121,17 +102,15 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
     let bytes = bytes.map_err(|error| bad(format!("the request is incomplete or too long: {error}")))?;
     let request = report::decode_request(&bytes).map_err(|error| bad(error.to_string()))?;
     let (own, cluster) = (node.members().own, node.members().cluster.clone());
+    let refused = |status, why: Rejection| Err(CallRefusal::Bad(status, why.to_string()));
     if request.cluster != *cluster {
-        return Err(CallRefusal::Bad(StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster }.to_string()));
+        return refused(StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster });
     }
     if request.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
-        return Err(CallRefusal::Bad(StatusCode::FORBIDDEN, Rejection::Removed { by: own }.to_string()));
+        return refused(StatusCode::FORBIDDEN, Rejection::Removed { by: own });
     }
     if request.to.is_some_and(|to| NodeId(to) != own) {
-        return Err(CallRefusal::Bad(
-            StatusCode::MISDIRECTED_REQUEST,
-            Rejection::Misdirected { actual: own }.to_string(),
-        ));
+        return refused(StatusCode::MISDIRECTED_REQUEST, Rejection::Misdirected { actual: own });
     }
     Ok(request)
 }

@@ -2,7 +2,6 @@
 //! with a cache, a node would go on talking to the wrong node.
 
 use std::net::ToSocketAddrs;
-use std::sync::Arc;
 use std::thread;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -12,21 +11,13 @@ use tokio::sync::{Semaphore, oneshot};
 /// outlives its attempt. Each has its own thread, so that nothing waits for it, not even the end of the process. Beyond
 /// this limit, attempts fail at once until some look-ups have ended.
 const MAX_LOOKUPS: usize = 128;
+static FREE_LOOKUPS: Semaphore = Semaphore::const_new(MAX_LOOKUPS);
 
-#[derive(Clone)]
-pub(super) struct SystemResolver {
-    free: Arc<Semaphore>,
-}
-
-impl SystemResolver {
-    pub(super) fn new() -> Self {
-        Self { free: Arc::new(Semaphore::new(MAX_LOOKUPS)) }
-    }
-}
+pub(super) struct SystemResolver;
 
 impl Resolve for SystemResolver {
     fn resolve(&self, name: Name) -> Resolving {
-        let permit = self.free.clone().try_acquire_owned();
+        let permit = FREE_LOOKUPS.try_acquire();
         Box::pin(async move {
             let permit = permit.map_err(|_| format!("{MAX_LOOKUPS} look-ups have not ended yet"))?;
             let (reply, found) = oneshot::channel();

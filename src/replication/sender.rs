@@ -6,21 +6,20 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use causeway_node::{NodeHandle, Observer, PushAttempt, TransferProgress};
 use causeway_protocol::causality::{Dot, NodeId, Origin};
 use causeway_protocol::format::message;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome};
 use causeway_protocol::replica::{LinkId, OpRange, Push, PushAnswer, SendOrder};
-use causeway_storage::{BatchLimit, StorageError, StoredOp};
+use causeway_storage::{BatchLimit, StoredOp};
 use reqwest::StatusCode;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{Instrument, Span};
 
-use super::SenderOptions;
 use super::connection::CallBody;
 use super::failure::PushFailure;
 use super::state_transfer::{self, EncodedChunk, MAX_IDLE, TransferPace, TransferSender};
@@ -34,20 +33,17 @@ const MAX_COPIED_BYTES: usize = 1 << 20;
 
 pub(super) struct Sender {
     link: LinkId,
-    url: Arc<str>,
     transport: Arc<Transport>,
     /// The oldest is first.
     under_way: VecDeque<OpenPush>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,
-    full: BatchLimit,
-    /// Lower than `full` after a push stalled: if its size was the reason, one of the same size would stall again, for
-    /// ever.
+    /// Lower than the configured one after a push stalled: if its size was the reason, one of the same size would stall
+    /// again, for ever.
     limit: BatchLimit,
     /// The state transfer to the peer, if any.
     transfer: Option<TransferSender>,
     pace: TransferPace,
-    stuck_timeout: Duration,
     /// Whether it was logged that the peer can't take a state.
     is_refusal_logged: bool,
     /// An op that is too large for the peer's settings. The peer gets a state transfer instead.
@@ -72,26 +68,16 @@ struct OpenPush {
 }
 
 impl Sender {
-    pub(super) fn new(
-        link: LinkId,
-        url: String,
-        transport: Transport,
-        handle: NodeHandle,
-        observer: Arc<dyn Observer>,
-        options: &SenderOptions,
-    ) -> Self {
+    pub(super) fn new(link: LinkId, transport: Transport, handle: NodeHandle, observer: Arc<dyn Observer>) -> Self {
         Self {
             link,
-            url: url.into(),
+            limit: transport.options.batch,
+            pace: TransferPace::new(transport.options.state_bytes_per_second),
             transport: Arc::new(transport),
             under_way: VecDeque::new(),
             handle,
             observer,
-            full: options.batch,
-            limit: options.batch,
             transfer: None,
-            pace: TransferPace::new(options.state_bytes_per_second),
-            stuck_timeout: options.stuck_timeout,
             is_refusal_logged: false,
             oversized: None,
         }
@@ -118,7 +104,7 @@ impl Sender {
     /// Waits for the oldest push; `None` if there is none.
     async fn oldest_outcome(&mut self) -> Option<Result<PushAnswer, PushFailure>> {
         let ended = self.under_way.front_mut()?.exchange.join_next().await?;
-        Some(ended.unwrap_or_else(|error| Err(PushFailure::Unreadable(error.to_string()))))
+        Some(ended.unwrap_or_else(|error| Err(PushFailure::unreadable(error))))
     }
 
     /// Reports the outcome of the oldest push. If it failed, all later orders fail with it: the peer could not deliver
@@ -156,9 +142,9 @@ impl Sender {
             order.state |= !order.probe && order.ops.iter().any(|ops| ops.origin == origin && ops.first <= counter);
         }
         let transfer = self.transfer.as_ref();
-        if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.peer())) {
+        if transfer.is_some_and(|transfer| order.push.to.is_some_and(|to| to != transfer.progress.peer)) {
             self.give_up("another node has this address");
-        } else if transfer.is_some_and(|transfer| transfer.is_stuck(self.stuck_timeout)) {
+        } else if transfer.is_some_and(|transfer| transfer.is_stuck(self.transport.options.stuck_timeout)) {
             self.give_up("the transfer made no progress for too long");
         } else if !order.state && transfer.is_some_and(|transfer| self.is_over(transfer, &order)) {
             // End it now, because the log can't be trimmed while it is open.
@@ -211,8 +197,7 @@ impl Sender {
 
     /// Sends the next chunk of this node's state.
     async fn chunk(&mut self, peer: NodeId, order: SendOrder) {
-        let span =
-            self.transfer.as_ref().map_or_else(|| state_transfer::span(peer), |transfer| transfer.span().clone());
+        let span = self.transfer.as_ref().map_or_else(|| state_transfer::span(peer), |transfer| transfer.span.clone());
         let outcome = self.try_chunk(peer, order.push, &span).instrument(span.clone()).await;
         let (about, answer) = match &outcome {
             Ok(ChunkAnswer { answer, .. }) => (Vec::new(), Ok(answer)),
@@ -233,7 +218,7 @@ impl Sender {
             None => TransferSender::begin(&self.handle, peer, span.clone()).await?,
         };
         let chunk = transfer.next(push, self.pace.chunk_bytes(self.limit.bytes)).await;
-        self.handle.transfers().set_sending(self.link, Some(transfer.progress()));
+        self.handle.transfers().set_sending(self.link, Some(transfer.progress));
         self.transfer = Some(transfer);
         let chunk = chunk?;
         let outcome = self.transport.chunk(chunk.body.clone(), chunk.is_last).await;
@@ -244,12 +229,12 @@ impl Sender {
         self.chunk_answered(&chunk, &answer.outcome)?;
         Ok(answer)
     }
-    /// Handles the peer's answer to a chunk.
+
     fn chunk_answered(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome) -> Result<(), PushFailure> {
         let next_turn = self.pace.next_turn(Instant::now());
         let Some(transfer) = &mut self.transfer else { return Ok(()) };
-        let peer = transfer.peer();
-        let is_first = transfer.progress().bytes == 0;
+        let peer = transfer.progress.peer;
+        let is_first = transfer.progress.bytes == 0;
         let has_moved = transfer.goes_on(chunk, outcome, next_turn);
         if let ChunkOutcome::Busy { with } = outcome {
             tracing::debug!(%peer, %with, "the peer is busy with another state transfer");
@@ -263,7 +248,7 @@ impl Sender {
             return Err(PushFailure::NotTaken);
         }
         self.handle.transfers().note_sent(chunk.keys, chunk.body.len() as u64);
-        let TransferProgress { keys, bytes, all_keys, .. } = transfer.progress();
+        let TransferProgress { keys, bytes, all_keys, .. } = transfer.progress;
         if is_first && (chunk.is_last || *outcome != ChunkOutcome::All) {
             tracing::info!(
                 %peer,
@@ -276,7 +261,7 @@ impl Sender {
             tracing::info!(%peer, keys, bytes, seconds, "node{peer} has this node's whole state after {seconds:.1} s: {keys} keys, {bytes} bytes");
             self.end_transfer();
         } else {
-            self.handle.transfers().set_sending(self.link, Some(transfer.progress()));
+            self.handle.transfers().set_sending(self.link, Some(transfer.progress));
         }
         Ok(())
     }
@@ -284,8 +269,8 @@ impl Sender {
     /// Ends the transfer before the peer has the whole state.
     fn give_up(&mut self, why: &str) {
         let Some(transfer) = &self.transfer else { return };
-        let (peer, TransferProgress { keys, bytes, .. }) = (transfer.peer(), transfer.progress());
-        let _entered = transfer.span().record("causeway.given_up", why).clone().entered();
+        let TransferProgress { peer, keys, bytes, .. } = transfer.progress;
+        let _entered = transfer.span.record("causeway.given_up", why).clone().entered();
         tracing::info!(%peer, keys, bytes, why, "the transfer of this node's state to node{peer} is given up: {why}");
         self.end_transfer();
     }
@@ -303,7 +288,7 @@ impl Sender {
             return;
         };
         if !std::mem::replace(&mut self.is_refusal_logged, true) {
-            tracing::warn!(address = &*self.url, "a state transfer is impossible: {failure}");
+            tracing::warn!(address = &*self.transport.url, "a state transfer is impossible: {failure}");
         }
     }
 
@@ -314,7 +299,7 @@ impl Sender {
             return (Ok(EncodedPush { body: encode(&push, &[]), ops: wanted }), Span::none());
         }
         let (handle, limit) = (self.handle.clone(), self.limit);
-        let (observer, url) = (self.observer.clone(), self.url.clone());
+        let (observer, url) = (self.observer.clone(), self.transport.url.clone());
         let is_in_memory = handle.disk().has_ops_in_memory(&wanted);
         let read = move || {
             let stored = if probe { Ok(Vec::new()) } else { handle.disk().ops(&wanted, limit) };
@@ -324,7 +309,7 @@ impl Sender {
             });
             let carried = batch.as_ref().ok().map(|batch| &batch.ops).filter(|ops| !ops.is_empty());
             let span = observer.trying(push.to, &url, carried.unwrap_or(&wanted));
-            (batch.map_err(|error: StorageError| PushFailure::Unreadable(error.to_string())), span)
+            (batch.map_err(PushFailure::unreadable), span)
         };
         let batch = if is_in_memory {
             catch_unwind(AssertUnwindSafe(read)).map_err(|_| "the read panicked".to_owned())
@@ -337,10 +322,11 @@ impl Sender {
     /// Adapts the batch limit to how the last push or chunk went.
     fn adapt(&mut self, failure: Option<&PushFailure>) {
         let BatchLimit { ops, bytes } = self.limit;
+        let full = self.transport.options.batch;
         match failure {
             None => {
                 let (ops, bytes) = (ops.saturating_mul(2), bytes.saturating_mul(2));
-                self.limit = BatchLimit { ops: ops.min(self.full.ops), bytes: bytes.min(self.full.bytes) };
+                self.limit = BatchLimit { ops: ops.min(full.ops), bytes: bytes.min(full.bytes) };
             }
             Some(PushFailure::Stalled(_)) => {
                 self.limit = BatchLimit { ops: (ops / 2).max(1), bytes: (bytes / 2).max(MIN_BATCH_BYTES) };
@@ -364,7 +350,7 @@ impl Sender {
         self.observer.tried(&PushAttempt {
             link: self.link,
             node,
-            address: self.url.clone(),
+            address: self.transport.url.clone(),
             ended: SystemTime::now(),
             ops,
             error,

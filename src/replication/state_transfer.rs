@@ -10,16 +10,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use causeway_node::{NodeHandle, TransferProgress, wall_now};
-use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
+use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::backup::count_keys;
 use causeway_protocol::format::state_transfer::{self, ChunkOutcome, StateHead};
 use causeway_protocol::replica::{Push, View};
 use causeway_protocol::types::Address;
-use causeway_storage::{BatchLimit, LogHold, Snapshot, StorageError};
+use causeway_storage::{BatchLimit, LogHold, Snapshot};
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Span, info_span};
 
+use super::calls::unique_number;
 use super::failure::PushFailure;
 
 /// A transfer without an order for this long is given up.
@@ -41,11 +42,11 @@ pub(super) struct TransferSender {
     head: Arc<StateHead>,
     /// The next chunk begins after this record.
     after: Option<Address>,
-    progress: TransferProgress,
+    pub(super) progress: TransferProgress,
     began: Instant,
     /// Since when the transfer could have made progress, but has not.
     waits_since: Instant,
-    span: Span,
+    pub(super) span: Span,
     _hold: LogHold,
 }
 
@@ -83,7 +84,7 @@ impl TransferSender {
     pub(super) async fn begin(handle: &NodeHandle, peer: NodeId, span: Span) -> Result<Self, PushFailure> {
         // The hold comes first, so that no op is trimmed that the snapshot does not include.
         let hold = handle.disk().hold_log();
-        let snapshot = handle.snapshot().map_err(unreadable)?;
+        let snapshot = handle.snapshot().map_err(PushFailure::unreadable)?;
         // The snapshot may be newer than the view. Wait until the view's ancestry covers it.
         let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
         if !handle.views().until(PUBLISH_TIMEOUT, includes).await {
@@ -95,25 +96,13 @@ impl TransferSender {
         let head = Arc::new(StateHead { vector: snapshot.vector().clone(), ancestry, keys });
         let progress = TransferProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: keys };
         let now = Instant::now();
-        let id = name(progress.began);
+        let id = unique_number();
         Ok(Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, _hold: hold })
-    }
-
-    pub(super) fn peer(&self) -> NodeId {
-        self.progress.peer
-    }
-
-    pub(super) fn span(&self) -> &Span {
-        &self.span
     }
 
     /// The version vector of the state.
     pub(super) fn vector(&self) -> &VersionVector {
         &self.head.vector
-    }
-
-    pub(super) fn progress(&self) -> TransferProgress {
-        self.progress
     }
 
     pub(super) fn seconds(&self) -> f64 {
@@ -128,29 +117,22 @@ impl TransferSender {
     pub(super) async fn next(&self, push: Push, bytes: usize) -> Result<EncodedChunk, PushFailure> {
         let (id, snapshot, head, after) = (self.id, self.snapshot.clone(), self.head.clone(), self.after.clone());
         let read = tokio::task::spawn_blocking(move || {
-            let found = snapshot.chunk(after.as_ref(), BatchLimit { ops: MAX_KEYS, bytes })?;
+            let found =
+                snapshot.chunk(after.as_ref(), BatchLimit { ops: MAX_KEYS, bytes }).map_err(PushFailure::unreadable)?;
             let head = after.is_none().then_some(&*head);
             let body = state_transfer::encode_chunk(&push, id, after.as_ref(), head, &found.keys, found.is_last);
             Ok(EncodedChunk { body: body.into(), is_last: found.is_last, after, keys: count_keys(&found.keys) })
         });
-        read.await.map_err(|error| PushFailure::Unreadable(error.to_string()))?.map_err(unreadable)
+        read.await.map_err(PushFailure::unreadable)?
     }
 
     /// Continues from where the peer is after it got `chunk`. Returns whether that is progress. The next chunk can't be
     /// sent before `next_turn`, so the time without progress counts from then.
     pub(super) fn goes_on(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome, next_turn: Instant) -> bool {
-        let has_moved = self.takes_up(chunk, outcome);
-        if has_moved {
-            self.waits_since = next_turn;
-        }
-        has_moved
-    }
-
-    fn takes_up(&mut self, chunk: &EncodedChunk, outcome: &ChunkOutcome) -> bool {
         if !matches!(outcome, ChunkOutcome::Busy { .. }) {
             self.progress.bytes += chunk.body.len() as u64;
         }
-        match outcome {
+        let has_moved = match outcome {
             ChunkOutcome::Busy { .. } => false,
             ChunkOutcome::All => {
                 self.progress.keys += chunk.keys;
@@ -167,19 +149,12 @@ impl TransferSender {
                 self.after.clone_from(key);
                 has_moved
             }
+        };
+        if has_moved {
+            self.waits_since = next_turn;
         }
+        has_moved
     }
-}
-
-/// A random id for a transfer.
-fn name(began: WallMs) -> u64 {
-    use std::hash::{BuildHasher, RandomState};
-    // Each `RandomState` has other keys, so the hash differs each time.
-    RandomState::new().hash_one(began.0)
-}
-
-fn unreadable(error: StorageError) -> PushFailure {
-    PushFailure::Unreadable(error.to_string())
 }
 
 /// Limits how fast chunks follow each other.
@@ -212,7 +187,6 @@ impl TransferPace {
         self.next.max(now)
     }
 
-    /// Records that `bytes` were sent.
     pub(super) fn sent(&mut self, bytes: usize, now: Instant) {
         let Some(rate) = self.bytes_per_second else { return };
         self.next = self.next.max(now) + Duration::from_secs_f64(bytes as f64 / rate.get() as f64);

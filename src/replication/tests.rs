@@ -18,19 +18,15 @@ use super::transport::Transport;
 use super::*;
 
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+const CHUNK_REQUEST: &str = "POST /replication/v1/state HTTP/1.1\r\n";
 
 fn transport(url: &str) -> Transport {
     transport_with(url, SharedKeyring::default())
 }
 
 fn transport_with(url: &str, keys: SharedKeyring) -> Transport {
-    let options = SenderOptions { progress_timeout: PROGRESS_TIMEOUT, ..SenderOptions::default() };
-    Transport::new(
-        url,
-        &options,
-        PeerCalls::new(keys, NodeId(0)),
-        Connector::new(options.connect_timeout, options.tls.clone()),
-    )
+    let options = SenderOptions { progress_timeout: PROGRESS_TIMEOUT, keys, ..SenderOptions::default() };
+    Transport::new(url, NodeId(0), &options)
 }
 
 fn an_answer() -> PushAnswer {
@@ -49,17 +45,28 @@ fn good() -> Vec<u8> {
     response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&an_answer()))
 }
 
-/// A peer that sends the next of `answers` on each connection, and then closes it.
-async fn peer(answers: Vec<Vec<u8>>) -> String {
+/// Returns a listener and its URL.
+async fn listening() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
+    (listener, url)
+}
+
+/// Accepts a connection, and reads a request that must have this beginning.
+async fn accept_request(listener: &TcpListener, start: &str) -> TcpStream {
+    let (mut connection, _) = listener.accept().await.unwrap();
+    let mut request = [0; 4096];
+    let read = connection.read(&mut request).await.unwrap();
+    assert!(request[..read].starts_with(start.as_bytes()));
+    connection
+}
+
+/// A peer that sends the next of `answers` on each connection, and then closes it.
+async fn peer(answers: Vec<Vec<u8>>) -> String {
+    let (listener, url) = listening().await;
     tokio::spawn(async move {
         for answer in answers {
-            let (mut connection, _) = listener.accept().await.unwrap();
-            let mut request = [0; 4096];
-            let read = connection.read(&mut request).await.unwrap();
-            assert!(request[..read].starts_with(b"POST /replication/v1/"));
-            connection.write_all(&answer).await.unwrap();
+            accept_request(&listener, "POST /replication/v1/").await.write_all(&answer).await.unwrap();
         }
     });
     url
@@ -67,12 +74,6 @@ async fn peer(answers: Vec<Vec<u8>>) -> String {
 
 async fn fails(url: &str) -> PushFailure {
     transport(url).push(b"push".to_vec()).await.unwrap_err()
-}
-
-#[tokio::test]
-async fn an_answer_comes_back() {
-    let url = peer(vec![good()]).await;
-    assert_eq!(transport(&url).push(b"push".to_vec()).await.unwrap(), an_answer());
 }
 
 #[tokio::test]
@@ -145,13 +146,9 @@ async fn unsigned_answer_is_refused_with_a_secret() {
 
 #[tokio::test]
 async fn missing_state_transfer_support_has_its_own_error() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listening().await;
     tokio::spawn(async move {
-        let (mut connection, _) = listener.accept().await.unwrap();
-        let mut request = [0; 4096];
-        let read = connection.read(&mut request).await.unwrap();
-        assert!(request[..read].starts_with(b"POST /replication/v1/state HTTP/1.1\r\n"));
+        let mut connection = accept_request(&listener, CHUNK_REQUEST).await;
         connection.write_all(&response("404 Not Found", "application/problem+json", b"{}")).await.unwrap();
     });
     let failure = transport(&url).chunk(b"chunk".to_vec().into(), false).await.unwrap_err();
@@ -162,13 +159,10 @@ async fn missing_state_transfer_support_has_its_own_error() {
 #[tokio::test]
 async fn the_last_chunk_may_be_answered_late() {
     let answer = ChunkAnswer { answer: an_answer(), outcome: ChunkOutcome::All };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listening().await;
     let late = response("200 OK", message::CONTENT_TYPE, &state_transfer::encode_answer(&answer));
     tokio::spawn(async move {
-        let (mut connection, _) = listener.accept().await.unwrap();
-        let mut request = [0; 4096];
-        let _ = connection.read(&mut request).await.unwrap();
+        let mut connection = accept_request(&listener, CHUNK_REQUEST).await;
         sleep(PROGRESS_TIMEOUT * 2).await;
         connection.write_all(&late).await.unwrap();
         sleep(PROGRESS_TIMEOUT * 8).await;
@@ -198,8 +192,8 @@ async fn version_mismatch_is_reported() {
 
 #[tokio::test]
 async fn silent_peer_times_out() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let failure = fails(&format!("http://{}", listener.local_addr().unwrap())).await;
+    let (_listener, url) = listening().await;
+    let failure = fails(&url).await;
     assert!(matches!(failure, PushFailure::Stalled(PROGRESS_TIMEOUT)), "{failure}");
 }
 
@@ -208,7 +202,7 @@ async fn push_after_a_failure_uses_a_new_connection() {
     let url = peer(vec![b"garbage\r\n\r\n".to_vec(), good()]).await;
     let transport = transport(&url);
     transport.push(b"push".to_vec()).await.unwrap_err();
-    transport.push(b"push".to_vec()).await.unwrap();
+    assert_eq!(transport.push(b"push".to_vec()).await.unwrap(), an_answer());
 }
 
 /// More than the buffers on the way can hold.
@@ -232,8 +226,7 @@ async fn take_slowly(mut connection: TcpStream, bytes: usize) {
 #[tokio::test]
 async fn slow_peer_does_not_time_out_while_reading() {
     const BYTES: usize = 4 * BUFFERED_BYTES;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listening().await;
     tokio::spawn(async move { take_slowly(listener.accept().await.unwrap().0, BYTES).await });
     assert_eq!(transport(&url).push(vec![7; BYTES]).await.unwrap(), an_answer());
 }

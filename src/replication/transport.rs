@@ -1,24 +1,34 @@
-//! Sends pushes, chunks of states, bundles of commands or requests for roles to one peer, and returns the answer or why there is none.
+//! Sends pushes, chunks of states, bundles of commands or requests for reports to one peer, and returns the answer or why there is none.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::forwarding::{self, Bundle, BundleAnswer};
+use causeway_protocol::format::report::{self, NodeReport, ReportRequest};
 use causeway_protocol::format::role::{self, RoleReport};
 use causeway_protocol::format::state_transfer::{self, ChunkAnswer};
 use causeway_protocol::format::{FormatError, message};
 use causeway_protocol::replica::PushAnswer;
 use parking_lot::Mutex;
-use reqwest::Client;
+use reqwest::{Client, ClientBuilder};
 use rustls::ClientConfig;
 
 use super::calls::PeerCalls;
-use super::connection::{CallBody, LastProgress, PeerConnection};
-use super::connector::Connector;
+use super::connection::{CallBody, LastProgress, PeerConnection, connect_timeout};
 use super::failure::PushFailure;
-use super::{CALL, COMMANDS_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
+use super::resolver::SystemResolver;
+use super::{CALL, COMMANDS_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
+
+/// How long the peer's *network* may leave sent data unacknowledged. This is shorter than the progress timeout, so a cut is
+/// noticed soon. A peer with a slow disk still acknowledges data and gets the longer time.
+#[cfg(target_os = "linux")]
+const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a peer may take to answer the last chunk of a state, because it installs the state first.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often the peer's network is probed while the peer works on an answer.
 const KEEPALIVE: Duration = Duration::from_secs(1);
@@ -28,18 +38,25 @@ const APPLIED_BYTES_PER_SECOND: u64 = 2 << 20;
 
 /// Reaches one peer. Each exchange that is under way has a connection of its own, which later ones use again.
 pub(super) struct Transport {
-    url: String,
+    /// `http://HOST:PORT`, or `https`.
+    pub(super) url: Arc<str>,
+    pub(super) options: SenderOptions,
+    /// A text for the first packet of each connection: as the user agent, or as a protocol that the TLS handshake offers.
+    mark: Option<&'static str>,
     calls: PeerCalls,
-    options: SenderOptions,
-    connector: Connector,
     /// The connections, and the TLS settings they were made with. Dropped after every failure: a cut network sends no
     /// reset, and another node may have the address by now.
     client: Mutex<Option<(Client, Arc<ClientConfig>)>>,
 }
 
 impl Transport {
-    pub(super) fn new(url: &str, options: &SenderOptions, calls: PeerCalls, connector: Connector) -> Self {
-        Self { url: url.to_owned(), calls, options: options.clone(), connector, client: Mutex::default() }
+    pub(super) fn new(url: &str, own: NodeId, options: &SenderOptions) -> Self {
+        let calls = PeerCalls::new(options.keys.clone(), own);
+        Self { url: url.into(), options: options.clone(), mark: None, calls, client: Mutex::default() }
+    }
+
+    pub(super) fn marking(self, mark: &'static str) -> Self {
+        Self { mark: Some(mark), ..self }
     }
 
     /// Sends one push and waits for its answer.
@@ -52,7 +69,7 @@ impl Transport {
 
     /// Sends one chunk of a state and waits for its answer.
     pub(super) async fn chunk(&self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
-        let stall_timeout = if is_last { self.options.install_timeout } else { self.options.progress_timeout };
+        let stall_timeout = if is_last { INSTALL_TIMEOUT } else { self.options.progress_timeout };
         match self.exchange(TRANSFER_CALL, body.into(), stall_timeout, state_transfer::decode_answer).await {
             Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
             other => other,
@@ -61,6 +78,15 @@ impl Transport {
 
     pub(super) async fn role(&self, request: Vec<u8>, stall_timeout: Duration) -> Result<RoleReport, PushFailure> {
         self.exchange(ROLE_CALL, request.into(), stall_timeout, role::decode).await
+    }
+
+    /// Each request uses a new connection, because another node may have the address by then.
+    pub(super) async fn report(&self, request: &ReportRequest, timeout: Duration) -> Option<NodeReport> {
+        let client = self.builder(&self.options.tls.calls()).timeout(timeout).build().ok()?;
+        let wire = PeerConnection { client: &client, url: &self.url, progress: LastProgress::new() };
+        let reply = self.calls.call(&wire, REPORT_CALL, report::encode_request(request).into()).await.ok()?;
+        let report = report::decode_report(&reply.accepted().ok()?).ok()?;
+        request.to.is_none_or(|to| to == report.node).then_some(report)
     }
 
     pub(super) async fn commands(&self, bundle: Bundle) -> Result<BundleAnswer, PushFailure> {
@@ -80,16 +106,14 @@ impl Transport {
         decode: fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<T, PushFailure> {
         let client = self.client()?;
-        let progress = Arc::new(LastProgress::new());
-        let (url, connect_timeout) = (self.url.as_str(), self.connector.timeout(&self.url));
-        let wire = PeerConnection { client: &client, url, connect_timeout, progress: progress.clone() };
-        let reply = progress.or_stalled(stall_timeout, self.calls.call(&wire, path, body)).await;
+        let wire = PeerConnection { client: &client, url: &self.url, progress: LastProgress::new() };
+        let reply = wire.progress.or_stalled(stall_timeout, self.calls.call(&wire, path, body)).await;
         let answer = reply.and_then(|reply| Ok(decode(&reply.accepted()?)?));
         answer.inspect_err(|_| *self.client.lock() = None)
     }
 
     fn client(&self) -> Result<Client, PushFailure> {
-        let tls = self.connector.tls();
+        let tls = self.options.tls.calls();
         match &mut *self.client.lock() {
             // After a change of the TLS settings, the certificates of a connection may no longer be valid.
             Some((client, by)) if Arc::ptr_eq(by, &tls) => Ok(client.clone()),
@@ -98,12 +122,28 @@ impl Transport {
     }
 
     fn connect(&self, tls: &ClientConfig) -> Result<Client, PushFailure> {
-        let client = self.connector.client(&self.url, tls).pool_idle_timeout(self.options.idle_timeout);
-        // A slow peer still acknowledges what it gets; a cut network does not.
+        let client = self.builder(tls).pool_idle_timeout(self.options.idle_timeout);
         #[cfg(target_os = "linux")]
-        let client = client.tcp_user_timeout(self.options.unacknowledged_timeout);
+        let client = client.tcp_user_timeout(UNACKNOWLEDGED_TIMEOUT);
         // Keepalive finds a cut while the peer works on its answer, which may take long after a last chunk.
         let client = client.tcp_keepalive(KEEPALIVE).tcp_keepalive_interval(KEEPALIVE).tcp_keepalive_retries(3);
         client.tcp_nodelay(true).build().map_err(|error| PushFailure::Connect(error.to_string()))
+    }
+
+    fn builder(&self, tls: &ClientConfig) -> ClientBuilder {
+        let mut builder = Client::builder();
+        let mut tls = tls.clone();
+        if let Some(mark) = self.mark {
+            builder = builder.user_agent(mark);
+            tls.alpn_protocols.push(mark.into());
+        }
+        builder
+            .tls_backend_preconfigured(tls)
+            .connect_timeout(connect_timeout(&self.url))
+            .dns_resolver(SystemResolver)
+            .http1_only()
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            .retry(reqwest::retry::never())
     }
 }
