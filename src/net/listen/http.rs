@@ -13,6 +13,8 @@ use super::{ConnectionRefusal, Endpoints, ListenOptions, ListenerEnd, WireProtoc
 
 /// The read buffer of a connection: limits the memory that a client takes if it sends faster than its handler reads.
 const BUFFER_BYTES: usize = 64 * 1024;
+/// The size limit of a request's head (request line and headers), which must fit into the buffer.
+const MAX_HEAD_BYTES: usize = BUFFER_BYTES;
 
 const TOO_MANY: &str = r#"{"type":"/problems/overloaded","title":"Too much at once","status":503,"detail":"this node has reached its connection limit (CAUSEWAY_MAX_CONNECTIONS)","setting":"CAUSEWAY_MAX_CONNECTIONS"}"#;
 const TLS_NEEDED: &str = r#"{"type":"/problems/tls-needed","title":"This port speaks TLS","status":400,"detail":"use https:// instead of http:// here"}"#;
@@ -24,29 +26,22 @@ pub async fn serve(
     options: ListenOptions,
     shutdown: impl Future<Output = ()>,
 ) -> ListenerEnd {
-    serve_protocol(listener, Http::new(router, &options), options, shutdown).await
+    let mut builder = http1::Builder::new();
+    // A client that has closed its sending direction still gets its answer. The price: hyper notices that a client is gone
+    // only when it writes the answer. Until then, the request counts as under way, like the work that it caused.
+    builder
+        .half_close(true)
+        .timer(TokioTimer::new())
+        .header_read_timeout(options.idle_timeout)
+        .max_header_size(MAX_HEAD_BYTES)
+        .max_buf_size(BUFFER_BYTES);
+    serve_protocol(listener, Http { builder, router }, options, shutdown).await
 }
 
 #[derive(Clone)]
 struct Http {
     builder: http1::Builder,
     router: Router,
-}
-
-impl Http {
-    fn new(router: Router, options: &ListenOptions) -> Self {
-        let mut builder = http1::Builder::new();
-        // A client that has closed its sending direction still gets its answer. The price: hyper notices that a client
-        // is gone only when it writes the answer. Until then, the request counts as under way, like the work that it
-        // caused.
-        builder
-            .half_close(true)
-            .timer(TokioTimer::new())
-            .header_read_timeout(options.idle_timeout)
-            .max_header_size(options.max_head_bytes)
-            .max_buf_size(BUFFER_BYTES.max(options.max_head_bytes));
-        Self { builder, router }
-    }
 }
 
 impl WireProtocol for Http {

@@ -6,12 +6,9 @@
 //! nobody else. It knows nothing of keys or ops.
 
 mod close_unread;
-mod express;
-mod files;
 mod http;
 mod local;
 mod metrics;
-mod refusal;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -25,20 +22,17 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use express::ExpressThread;
-pub use files::raise_open_files;
 pub use http::serve;
 pub use local::LocalFilter;
 pub use metrics::ListenerMetrics;
-pub use refusal::ConnectionRefusal;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-pub use workers::Workers;
+pub use workers::{ExpressThread, Workers};
 
-use self::refusal::refuse;
 use self::tls::AcceptedStream;
 use self::write_deadline::WriteDeadline;
 use crate::security::tls::Acceptor;
@@ -53,8 +47,6 @@ pub struct ListenOptions {
     pub idle_timeout: Duration,
     /// How long the TLS handshake may take.
     pub handshake_timeout: Duration,
-    /// The size limit of a request's head (request line and headers).
-    pub max_head_bytes: usize,
     /// How long a client may read nothing, or next to nothing, of an answer. Longer than a watch waits for a slow
     /// client, so that the watch can still tell the client why it ends.
     pub write_timeout: Duration,
@@ -76,7 +68,6 @@ impl Default for ListenOptions {
             max_connections: 4096,
             idle_timeout: Duration::from_secs(120),
             handshake_timeout: Duration::from_secs(30),
-            max_head_bytes: 64 * 1024,
             write_timeout: Duration::from_secs(60),
             stop_grace: Duration::from_secs(3),
             workers: None,
@@ -88,7 +79,6 @@ impl Default for ListenOptions {
     }
 }
 
-/// How a listener ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenerEnd {
     /// Connections that were closed because their requests did not finish within [`ListenOptions::stop_grace`].
@@ -109,6 +99,13 @@ pub struct Endpoints {
     pub remote: SocketAddr,
     pub local: SocketAddr,
     pub descriptor: RawFd,
+}
+
+/// Why a connection is not served. Its answer is not encrypted.
+#[derive(Clone, Copy, Debug)]
+pub enum ConnectionRefusal {
+    TooMany,
+    TlsNeeded,
 }
 
 /// What a listener speaks on its connections.
@@ -269,6 +266,18 @@ impl Connection for WriteDeadline {
     }
 }
 
+/// Sends the refusal and closes the connection.
+async fn refuse(mut stream: TcpStream, answer: String) {
+    // Wait for a request first: clients take an answer without a request for a broken connection.
+    let mut beginning = [0; 1024];
+    if !matches!(timeout(LINGER, stream.read(&mut beginning)).await, Ok(Ok(1..))) {
+        return;
+    }
+    if let Ok(Ok(())) = timeout(LINGER, stream.write_all(answer.as_bytes())).await {
+        linger(stream).await;
+    }
+}
+
 /// Closes the connection such that the client can still read its last answer.
 async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let drain = async {
@@ -276,4 +285,13 @@ async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
         tokio::io::copy(&mut stream.take(LINGER_BYTES), &mut tokio::io::sink()).await
     };
     let _ = timeout(LINGER, drain).await;
+}
+
+/// Raises this process's limit of open files to the maximum that the system allows, and returns the limit. Each connection
+/// needs one file.
+pub fn raise_open_files() -> u64 {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    // `None` means that there is no limit.
+    if raised.is_ok() { maximum } else { current }.unwrap_or(u64::MAX)
 }

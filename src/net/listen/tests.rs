@@ -52,44 +52,48 @@ async fn listening(options: ListenOptions) -> Listening {
     Listening { address, begun, finish, stop, ended }
 }
 
-async fn ask(address: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
-    let mut answer = String::new();
-    // If the listener drops the connection, there is no answer.
-    let _ = stream.write_all(request.as_bytes()).await;
-    let _ = timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("an end");
-    answer
+/// Returns a request after whose answer the connection ends.
+fn last_request(path: &str) -> String {
+    format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
 }
 
-#[tokio::test]
-async fn stop_finishes_open_requests_and_refuses_new_ones() {
-    for workers in [None, some_workers()] {
-        stop_while_a_request_is_under_way(workers).await;
-    }
+async fn ask(address: SocketAddr, path: &str) -> String {
+    exchange(address, &last_request(path)).await
+}
+
+/// Returns all that the listener sends. It may answer and close before it has read everything, or send nothing.
+async fn exchange(address: SocketAddr, requests: &str) -> String {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let mut answer = String::new();
+    let _ = stream.write_all(requests.as_bytes()).await;
+    let _ = timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("an end");
+    answer
 }
 
 fn some_workers() -> Option<Arc<Workers>> {
     Some(Arc::new(Workers::start("serve", 2, || async {}).unwrap()))
 }
 
-async fn stop_while_a_request_is_under_way(workers: Option<Arc<Workers>>) {
-    let listening = listening(ListenOptions { stop_grace: DEADLINE, workers, ..ListenOptions::default() }).await;
-    let address = listening.address;
-    let idle = TcpStream::connect(address).await.unwrap();
-    let asked = tokio::spawn(async move { ask(address, "/slow").await });
-    listening.begun.notified().await;
-    listening.stop.send(()).unwrap();
-    // The listener refuses new connections now, but still serves the old one.
-    let deadline = Instant::now() + DEADLINE;
-    while TcpStream::connect(address).await.is_ok() {
-        assert!(Instant::now() < deadline, "it still accepts");
+#[tokio::test]
+async fn stop_finishes_open_requests_and_refuses_new_ones() {
+    for workers in [None, some_workers()] {
+        let listening = listening(ListenOptions { stop_grace: DEADLINE, workers, ..ListenOptions::default() }).await;
+        let address = listening.address;
+        let idle = TcpStream::connect(address).await.unwrap();
+        let asked = tokio::spawn(async move { ask(address, "/slow").await });
+        listening.begun.notified().await;
+        listening.stop.send(()).unwrap();
+        // The listener refuses new connections now, but still serves the old one.
+        let deadline = Instant::now() + DEADLINE;
+        while TcpStream::connect(address).await.is_ok() {
+            assert!(Instant::now() < deadline, "it still accepts");
+        }
+        assert!(!listening.ended.is_finished());
+        listening.finish.add_permits(1);
+        assert!(asked.await.unwrap().ends_with("done"));
+        assert_eq!(timeout(DEADLINE, listening.ended).await.unwrap().unwrap(), ListenerEnd { cut: 0 });
+        drop(idle);
     }
-    assert!(!listening.ended.is_finished());
-    listening.finish.add_permits(1);
-    assert!(asked.await.unwrap().ends_with("done"));
-    assert_eq!(timeout(DEADLINE, listening.ended).await.unwrap().unwrap(), ListenerEnd { cut: 0 });
-    drop(idle);
 }
 
 #[tokio::test]
@@ -131,7 +135,7 @@ async fn slow_reader_gets_the_whole_answer() {
     let options = ListenOptions { write_timeout, ..ListenOptions::default() };
     let listening = listening(options).await;
     let mut slow = TcpStream::connect(listening.address).await.unwrap();
-    slow.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
+    slow.write_all(last_request("/large").as_bytes()).await.unwrap();
     let (mut piece, mut taken) = (vec![0; 1 << 20], 0);
     loop {
         match slow.read(&mut piece).await.unwrap() {
@@ -208,13 +212,8 @@ fn side_task_runs_before_most_connection_tasks() {
 async fn answer_to_an_unread_body_closes_the_connection() {
     let listening = listening(ListenOptions::default()).await;
     for (path, closes, answers) in [("/refuse", true, 1), ("/nowhere", true, 1), ("/take", false, 2)] {
-        let mut stream = TcpStream::connect(listening.address).await.unwrap();
         let body = format!("POST {path} HTTP/1.1\r\nhost: x\r\ncontent-length: 60000\r\n\r\n{:60000}", "");
-        let next = "GET /fast HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-        // The listener may answer and close before it has read everything.
-        let _ = stream.write_all(format!("{body}{next}").as_bytes()).await;
-        let mut answer = String::new();
-        let _ = timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("an end");
+        let answer = exchange(listening.address, &(body + &last_request("/fast"))).await;
         assert_eq!(answer.matches("HTTP/1.1 ").count(), answers, "{answer}");
         let (first, _) = answer.split_once("\r\n\r\n").unwrap();
         assert_eq!(first.contains("connection: close"), closes, "{answer}");

@@ -9,9 +9,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::server::TlsStream;
 
-use super::refusal::{ConnectionRefusal, refuse};
 use super::write_deadline::WriteDeadline;
-use super::{Connection, WireProtocol, linger};
+use super::{Connection, ConnectionRefusal, WireProtocol, linger, refuse};
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;

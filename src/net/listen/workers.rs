@@ -5,12 +5,16 @@
 
 use std::future::pending;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use causeway_util::background::PanicGuard;
+use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 /// How many I/O events a thread takes from the kernel at a time. If there are more connections than it can keep up
 /// with, a thread that takes all events looks at every connection before it gives the first answer. With this limit,
@@ -77,5 +81,27 @@ impl Worker {
             runtime.shutdown_background();
         })?;
         Ok(Self { runtime: handle, _alive: alive })
+    }
+}
+
+const SEARCHED_BYTES: usize = 1024;
+/// A connection that is silent for so long is an ordinary one.
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Serves the few connections whose requests must not wait behind those of clients.
+///
+/// Such a connection may share its port with clients, and must not touch their threads even for its handshake. So it shows a
+/// mark in its first packet. The mark only chooses the thread, and gives no right.
+#[derive(Clone, Debug)]
+pub struct ExpressThread {
+    pub mark: &'static str,
+    pub workers: Arc<Workers>,
+}
+
+impl ExpressThread {
+    pub(super) async fn takes(&self, stream: &TcpStream) -> bool {
+        let mut first = vec![0; SEARCHED_BYTES];
+        let Ok(Ok(length)) = timeout(FIRST_BYTES_TIMEOUT, stream.peek(&mut first)).await else { return false };
+        first[..length].windows(self.mark.len()).any(|bytes| bytes == self.mark.as_bytes())
     }
 }

@@ -5,7 +5,6 @@
 //! not know what secrets are for ([`crate::security::auth`], [`crate::security::tls`]).
 
 mod provide;
-mod text;
 mod tls;
 
 use std::collections::BTreeSet;
@@ -17,11 +16,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use causeway_util::background::watched;
+use causeway_util::text;
 use prometheus::{IntGauge, Registry, register_int_gauge_with_registry};
 pub use provide::{SecretOrigin, new_secret, provide, write_atomically};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-pub use text::pem as clean_pem;
-pub use tls::{TlsFiles, read_tls, start_tls};
+pub use tls::{TlsFiles, clean_pem, read_tls, start_tls};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -92,11 +91,16 @@ impl InvalidFile {
 }
 
 pub fn read(path: &Path) -> Result<Secrets, SecretsError> {
-    Ok(Secrets::parse(&text::decode(&bytes(path, MAX_BYTES)?)?)?)
+    Ok(Secrets::parse(&read_text(path, MAX_BYTES)?)?)
 }
 
 pub fn read_tokens(path: &Path) -> Result<Tokens, SecretsError> {
-    Ok(Tokens::parse(&text::decode(&bytes(path, MAX_TOKENS_BYTES)?)?)?)
+    Ok(Tokens::parse(&read_text(path, MAX_TOKENS_BYTES)?)?)
+}
+
+/// UTF-8's byte order mark stays, since it is part of a secret (see [`crate::security::auth`]).
+fn read_text(path: &Path, max_bytes: u64) -> Result<String, SecretsError> {
+    Ok(text::decode(&bytes(path, max_bytes)?).map_err(|_| SecretsError::NotText)?.into_owned())
 }
 
 fn bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, SecretsError> {
@@ -270,7 +274,7 @@ fn log_keys(what: &str, keyring: &Keyring) {
     let keys = keyring.ids().map(|id| id.to_string()).collect::<Vec<_>>().join(",");
     let signing = keyring.signing_id().map_or_else(|| "none".to_owned(), |id| id.to_string());
     tracing::info!(keys, signing, "{what}: this node signs with {signing} and accepts {keys}");
-    if keyring.accepts_unsigned() {
+    if keyring.accepts_unsigned {
         tracing::warn!(
             "the file with the cluster's secrets has a line 'none': until you remove it, this node accepts unsigned \
              requests from anybody who can reach its peer port"
@@ -289,6 +293,13 @@ mod tests {
     const ONE: &str = "1111111111111111111111111111111111111111";
     const TWO: &str = "2222222222222222222222222222222222222222";
 
+    fn file_with_one_secret() -> (TempDir, PathBuf) {
+        let directory = TempDir::new().unwrap();
+        let path = directory.path().join("secrets");
+        fs::write(&path, ONE).unwrap();
+        (directory, path)
+    }
+
     fn watch(path: &Path) -> (FileWatch, SharedKeyring) {
         let secrets = read(path).unwrap();
         let keys = SharedKeyring::new(Keyring::new(&secrets, "c"));
@@ -302,9 +313,7 @@ mod tests {
 
     #[test]
     fn stable_file_is_reloaded_and_invalid_file_is_ignored() {
-        let directory = TempDir::new().unwrap();
-        let path = directory.path().join("secrets");
-        fs::write(&path, ONE).unwrap();
+        let (directory, path) = file_with_one_secret();
         let (mut watch, keys) = watch(&path);
         let first = ids(&keys);
         watch.check();
@@ -336,9 +345,7 @@ mod tests {
 
     #[test]
     fn unreadable_file_is_retried() {
-        let directory = TempDir::new().unwrap();
-        let path = directory.path().join("secrets");
-        fs::write(&path, ONE).unwrap();
+        let (_directory, path) = file_with_one_secret();
         let (mut watch, keys) = watch(&path);
         // The read is repeated although the file does not change.
         let (mut reload, mut fails) = (std::mem::replace(&mut watch.reload, Box::new(|_| Ok(()))), 2);
@@ -360,9 +367,7 @@ mod tests {
     #[test]
     fn permission_change_counts_as_a_file_change() {
         use std::os::unix::fs::PermissionsExt;
-        let directory = TempDir::new().unwrap();
-        let path = directory.path().join("secrets");
-        fs::write(&path, ONE).unwrap();
+        let (_directory, path) = file_with_one_secret();
         let before = stamp(&path);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         assert_ne!(stamp(&path), before);
@@ -370,8 +375,7 @@ mod tests {
 
     #[test]
     fn invalid_secrets_are_reported_without_their_content() {
-        let directory = TempDir::new().unwrap();
-        let path = directory.path().join("secrets");
+        let (directory, path) = file_with_one_secret();
         let message = |bytes: &[u8]| {
             fs::write(&path, bytes).unwrap();
             read(&path).unwrap_err().to_string()

@@ -44,9 +44,8 @@ async fn until_there_is_room(address: SocketAddr) {
 }
 
 /// Returns the answer. It must end with TLS's own close message, which an attacker can't forge.
-async fn ask(address: SocketAddr, path: &str) -> String {
-    let mut stream = connect(address).await;
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes()).await.unwrap();
+async fn ask(stream: &mut TlsStream<TcpStream>, path: &str) -> String {
+    stream.write_all(last_request(path).as_bytes()).await.unwrap();
     let mut answer = String::new();
     timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("an end").unwrap();
     answer
@@ -62,7 +61,7 @@ async fn a_stop_lets_requests_finish_and_waits_for_no_handshake() {
         let mut half_open = TcpStream::connect(address).await.unwrap();
         half_open.write_all(b"\x16\x03\x01").await.unwrap();
         let idle = connect(address).await;
-        let asked = tokio::spawn(async move { ask(address, "/slow").await });
+        let asked = tokio::spawn(async move { ask(&mut connect(address).await, "/slow").await });
         listening.begun.notified().await;
         listening.stop.send(()).unwrap();
         listening.finish.add_permits(1);
@@ -103,7 +102,7 @@ async fn connection_that_never_reads_is_closed() {
 #[tokio::test]
 async fn a_large_answer_comes_whole() {
     let listening = listening(over_tls(ListenOptions::default())).await;
-    let answer = ask(listening.address, "/large").await;
+    let answer = ask(&mut connect(listening.address).await, "/large").await;
     assert!(answer.len() > 64 << 20, "{}", answer.len());
 }
 
@@ -117,9 +116,7 @@ async fn new_certificate_applies_to_new_connections() {
     let after = connect(listening.address).await;
     let shown = |stream: &TlsStream<TcpStream>| stream.get_ref().1.peer_certificates().unwrap().to_vec();
     assert_ne!(shown(&before), shown(&after));
-    before.write_all(b"GET /fast HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    before.read_to_string(&mut answer).await.unwrap();
+    let answer = ask(&mut before, "/fast").await;
     assert!(answer.ends_with("done"), "{answer}");
 }
 
@@ -143,8 +140,7 @@ async fn client_certificate_is_checked_per_connection() {
     };
     for _ in 0..3 {
         let mut stream = connect().await;
-        stream.write_all(b"GET /fast HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
-        stream.read_to_end(&mut Vec::new()).await.unwrap();
+        ask(&mut stream, "/fast").await;
         assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
     }
     let (mut busy, mut idle) = (connect().await, connect().await);

@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -140,14 +141,14 @@ pub(super) struct RequestClaims<'a> {
     pub(super) body: Digest,
 }
 
-/// Returns the header that signs a request, and its MAC.
-pub(super) fn sign(key: &SigningKey, claims: &RequestClaims<'_>) -> (String, [u8; 32]) {
+/// Returns the header that signs a request, and the signature in it.
+pub(super) fn sign(key: &Arc<SigningKey>, claims: &RequestClaims<'_>) -> (String, RequestSignature) {
     let RequestClaims { method, path, from, challenge, series, number, body } = claims;
     let challenge = challenge.map_or_else(|| UNKNOWN.to_owned(), |challenge| challenge.to_string());
     let body = URL_SAFE_NO_PAD.encode(body.0);
     let signed = format!("{VERSION} {from} {} {challenge} {series:016x} {number} {body}", key.id);
     let mac = tag(&key.requests, &request_message(method, path, &signed));
-    (format!("{signed} {}", URL_SAFE_NO_PAD.encode(mac)), mac)
+    (format!("{signed} {}", URL_SAFE_NO_PAD.encode(mac)), RequestSignature { key: key.clone(), mac })
 }
 
 /// Returns the header of a node that has no secret to sign with.
@@ -155,28 +156,30 @@ pub(super) fn unsigned(from: u32) -> String {
     format!("{UNSIGNED} {from}")
 }
 
-/// Returns the header that signs the answer to the request with this MAC.
-pub(super) fn sign_answer(
-    key: &SigningKey,
-    request: &[u8; 32],
-    status: u16,
-    content_type: &[u8],
-    body: Digest,
-) -> String {
-    let mac = tag(&key.answers, &answer_message(request, status, content_type, body));
-    format!("{VERSION} {}", URL_SAFE_NO_PAD.encode(mac))
+/// The key and the MAC of a request. The signature of its answer depends on both.
+#[derive(Clone, Debug)]
+pub(super) struct RequestSignature {
+    pub(super) key: Arc<SigningKey>,
+    pub(super) mac: [u8; 32],
 }
 
-/// Returns whether `header` signs this answer to the request with this MAC.
-pub(super) fn is_answer_proven(
-    key: &SigningKey,
-    header: &str,
-    request: &[u8; 32],
-    (status, content_type, body): (u16, &[u8], Digest),
-) -> bool {
-    let mac = header.strip_prefix(VERSION).and_then(|rest| rest.strip_prefix(' ')).and_then(decode::<32>);
-    let message = answer_message(request, status, content_type, body);
-    mac.is_some_and(|mac| hmac::verify(&key.answers, &message, &mac).is_ok())
+impl RequestSignature {
+    /// Returns the header that signs this answer.
+    pub(super) fn sign_answer(&self, status: u16, content_type: &[u8], body: &[u8]) -> String {
+        let mac = tag(&self.key.answers, &self.answer_message(status, content_type, body));
+        format!("{VERSION} {}", URL_SAFE_NO_PAD.encode(mac))
+    }
+
+    /// Returns whether `header` signs this answer.
+    pub(super) fn is_answer_proven(&self, header: &str, status: u16, content_type: &[u8], body: &[u8]) -> bool {
+        let mac = header.strip_prefix(VERSION).and_then(|rest| rest.strip_prefix(' ')).and_then(decode::<32>);
+        let message = self.answer_message(status, content_type, body);
+        mac.is_some_and(|mac| hmac::verify(&self.key.answers, &message, &mac).is_ok())
+    }
+
+    fn answer_message(&self, status: u16, content_type: &[u8], body: &[u8]) -> Vec<u8> {
+        message(&[&self.mac, &status.to_be_bytes(), content_type, &digest(body).0])
+    }
 }
 
 fn tag(key: &hmac::Key, message: &[u8]) -> [u8; 32] {
@@ -185,10 +188,6 @@ fn tag(key: &hmac::Key, message: &[u8]) -> [u8; 32] {
 
 fn request_message(method: &str, path: &str, signed: &str) -> Vec<u8> {
     message(&[method.as_bytes(), path.as_bytes(), signed.as_bytes()])
-}
-
-fn answer_message(request: &[u8; 32], status: u16, content_type: &[u8], body: Digest) -> Vec<u8> {
-    message(&[request, &status.to_be_bytes(), content_type, &body.0])
 }
 
 /// Puts the length before each part, so that two different lists of parts never have the same bytes.

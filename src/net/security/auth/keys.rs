@@ -64,11 +64,11 @@ impl fmt::Debug for SigningKey {
 /// The keys that a node signs with and accepts.
 #[derive(Debug)]
 pub struct Keyring {
-    signing: Option<Arc<SigningKey>>,
+    pub(super) signing: Option<Arc<SigningKey>>,
     accepted: Vec<Arc<SigningKey>>,
     /// Derived from other spellings of the same secrets.
     spellings: Vec<Arc<SigningKey>>,
-    accepts_unsigned: bool,
+    pub(crate) accepts_unsigned: bool,
 }
 
 impl Keyring {
@@ -97,17 +97,8 @@ impl Keyring {
         self.signing.as_ref().map(|key| key.id)
     }
 
-    /// Whether unsigned requests are accepted.
-    pub(crate) fn accepts_unsigned(&self) -> bool {
-        self.accepts_unsigned
-    }
-
     pub(super) fn has_keys(&self) -> bool {
         !self.accepted.is_empty()
-    }
-
-    pub(super) fn signing(&self) -> Option<&Arc<SigningKey>> {
-        self.signing.as_ref()
     }
 
     pub(super) fn find(&self, id: KeyId) -> Option<&Arc<SigningKey>> {

@@ -1,10 +1,9 @@
 //! The sender's side: signs requests to one peer, and verifies that the answers come from a node that knows the secret.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::header::{self, Challenge, Digest, RequestClaims};
-use super::keys::{Keyring, SigningKey};
+use super::header::{self, Challenge, Digest, RequestClaims, RequestSignature};
+use super::keys::Keyring;
 
 /// Signs the requests to one peer. Each signer has a series of its own.
 #[derive(Debug)]
@@ -18,9 +17,8 @@ pub struct RequestSigner {
 /// The signature of a request, which also verifies the answer.
 #[derive(Debug)]
 pub struct SignedCall {
-    key: Arc<SigningKey>,
     header: String,
-    mac: [u8; 32],
+    signature: RequestSignature,
 }
 
 /// Why an answer is not proven to come from the peer.
@@ -57,10 +55,11 @@ impl RequestSigner {
         challenge: Option<Challenge>,
         body: Digest,
     ) -> Option<SignedCall> {
-        let key = keys.signing()?;
+        let key = keys.signing.as_ref()?;
         let (from, series, number) = (self.from, self.series, self.number.fetch_add(1, Ordering::Relaxed) + 1);
-        let (header, mac) = header::sign(key, &RequestClaims { method, path, from, challenge, series, number, body });
-        Some(SignedCall { key: key.clone(), header, mac })
+        let (header, signature) =
+            header::sign(key, &RequestClaims { method, path, from, challenge, series, number, body });
+        Some(SignedCall { header, signature })
     }
 }
 
@@ -78,8 +77,7 @@ impl SignedCall {
         body: &[u8],
     ) -> Result<(), UnverifiedAnswer> {
         let header = header.ok_or(UnverifiedAnswer::Unsigned)?;
-        let is_proven =
-            header::is_answer_proven(&self.key, header, &self.mac, (status, content_type, header::digest(body)));
+        let is_proven = self.signature.is_answer_proven(header, status, content_type, body);
         if is_proven { Ok(()) } else { Err(UnverifiedAnswer::WrongMac) }
     }
 

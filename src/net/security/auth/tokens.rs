@@ -215,16 +215,9 @@ fn line(text: &str) -> Result<Grant, &'static str> {
     Ok(Grant { hash, name: name.to_owned(), scopes, prefixes })
 }
 
+/// BLAKE3's type parses any hash of 32 bytes.
 fn from_hex(text: &str) -> Option<TokenHash> {
-    let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let mut hash = [0; SHA256_OUTPUT_LEN];
-    if text.len() != 2 * hash.len() || !digits {
-        return None;
-    }
-    for (index, byte) in hash.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * index..][..2], 16).ok()?;
-    }
-    Some(hash)
+    blake3::Hash::from_hex(text).ok().map(TokenHash::from)
 }
 
 fn prefix(text: &str) -> Result<String, &'static str> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use blake3::Hasher;
 use parking_lot::Mutex;
 
-use super::header::{self, Challenge, Digest, PeerHeader, SignedHeader};
+use super::header::{Challenge, Digest, PeerHeader, RequestSignature, SignedHeader};
 use super::keys::{KeyId, SharedKeyring, SigningKey};
 use super::replays::ReplayFilter;
 
@@ -89,8 +89,7 @@ pub enum VerifiedRequest {
 /// The verified head of a signed request.
 #[derive(Clone, Debug)]
 pub struct VerifiedHead {
-    key: Arc<SigningKey>,
-    mac: [u8; 32],
+    signature: RequestSignature,
     from: u32,
     body: Digest,
 }
@@ -135,7 +134,7 @@ impl RequestVerifier {
     ) -> Result<Option<(SignedHeader<'a>, Arc<SigningKey>)>, RejectedRequest> {
         let keyring = self.keys.current();
         let claim = match PeerHeader::parse(header) {
-            PeerHeader::Unsigned { .. } if keyring.accepts_unsigned() => return Ok(None),
+            PeerHeader::Unsigned { .. } if keyring.accepts_unsigned => return Ok(None),
             PeerHeader::Unsigned { from } => return Err(RejectedRequest { from, why: RejectReason::SecretMissing }),
             PeerHeader::Malformed => return Err(RejectedRequest { from: None, why: RejectReason::Malformed }),
             PeerHeader::Signed(claim) => claim,
@@ -154,7 +153,7 @@ impl RequestVerifier {
 
 impl VerifiedHead {
     fn new(claim: &SignedHeader<'_>, key: Arc<SigningKey>) -> Self {
-        Self { key, mac: claim.mac, from: claim.from, body: claim.body }
+        Self { signature: RequestSignature { key, mac: claim.mac }, from: claim.from, body: claim.body }
     }
 
     /// The sender's id.
@@ -168,7 +167,7 @@ impl VerifiedHead {
 
     /// Returns the header that signs the answer.
     pub fn sign_answer(&self, status: u16, content_type: &[u8], body: &[u8]) -> String {
-        header::sign_answer(&self.key, &self.mac, status, content_type, header::digest(body))
+        self.signature.sign_answer(status, content_type, body)
     }
 }
 

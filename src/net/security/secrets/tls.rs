@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use causeway_util::background::watched;
+use causeway_util::text;
 use prometheus::{IntGauge, IntGaugeVec, Registry, register_int_gauge_vec_with_registry};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::{FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge, text};
+use super::{FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge};
 use crate::security::tls::{ActiveTls, CertifiedIdentity, TlsMaterial, TrustedAuthorities};
 
 /// The size limit of a file in PEM. A node may trust many authorities.
@@ -57,7 +58,16 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedIdentity, Ve
 }
 
 fn pem(path: &Path) -> Result<Vec<u8>, SecretsError> {
-    Ok(text::pem(&bytes(path, MAX_PEM_BYTES)?).into_bytes())
+    Ok(clean_pem(&bytes(path, MAX_PEM_BYTES)?).into_bytes())
+}
+
+/// Returns PEM without indentation and quotes, and with line breaks where a JSON string has `\n`: no section contains
+/// any of these characters. The text around the sections may be in any encoding.
+pub fn clean_pem(bytes: &[u8]) -> String {
+    let text = text::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
+    let text = text.replace("\\r", "").replace("\\n", "\n");
+    let around = |c: char| c.is_whitespace() || "\u{feff}\"',".contains(c);
+    text.lines().map(|line| line.trim_matches(around)).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes
@@ -150,4 +160,24 @@ async fn keep_checking_dates(tls: ActiveTls, mut checked: i64) {
 
 fn unix_time() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pem_out_of_json_and_yaml_is_pem() {
+        let clean = "-----BEGIN X-----\nAAAA\n-----END X-----\n";
+        for saved in [
+            clean.to_owned(),
+            clean.replace('\n', "\r\n"),
+            clean.lines().map(|line| format!("    {line}\n")).collect(),
+            format!("\"{}\"", clean.replace('\n', "\\n")),
+            format!("'{clean}',"),
+            format!("\u{feff}{clean}"),
+        ] {
+            assert_eq!(clean_pem(saved.as_bytes()).trim_end(), clean.trim_end(), "{saved}");
+        }
+    }
 }

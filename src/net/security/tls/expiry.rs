@@ -18,7 +18,6 @@ pub(crate) struct DatedCertificate {
 }
 
 impl TlsMaterial {
-    /// Returns the certificate that expires first.
     pub(crate) fn first_to_expire(&self) -> Option<DatedCertificate> {
         self.dated_certificates().min_by_key(|certificate| certificate.validity.not_after)
     }

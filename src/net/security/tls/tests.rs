@@ -28,23 +28,24 @@ fn material(change: impl Fn(&mut CertificateParams), trusted: &str) -> TlsMateri
     TlsMaterial { identity: Some(identity), authorities: Some(TrustedAuthorities::parse(trusted.as_bytes()).unwrap()) }
 }
 
+/// Returns material whose certificate is valid from 2020 until the start of this day.
+fn valid_until(year: i32, month: u8, day: u8) -> TlsMaterial {
+    let change = |params: &mut CertificateParams| {
+        params.not_before = date_time_ymd(2020, 1, 1);
+        params.not_after = date_time_ymd(year, month, day);
+    };
+    material(change, "")
+}
+
 #[test]
 fn certificate_validity_is_parsed() {
-    for (until, expected) in [(date_time_ymd(2049, 12, 31), Y2049), (date_time_ymd(2050, 1, 1), Y2050)] {
-        let material = material(
-            |params| {
-                params.not_before = date_time_ymd(2020, 1, 1);
-                params.not_after = until;
-            },
-            "",
-        );
-        assert_eq!(
-            material.first_to_expire().map(|first| first.validity),
-            Some(Validity { not_before: Y2020, not_after: expected })
-        );
+    for (material, not_after) in [
+        (valid_until(2049, 12, 31), Y2049),
+        (valid_until(2050, 1, 1), Y2050),
+        (valid_until(2024, 2, 29), 1_709_164_800),
+    ] {
+        assert_eq!(material.first_to_expire().unwrap().validity, Validity { not_before: Y2020, not_after });
     }
-    let leap = material(|params| params.not_after = date_time_ymd(2024, 2, 29), "");
-    assert_eq!(leap.first_to_expire().unwrap().validity.not_after, 1_709_164_800);
 }
 
 /// Cut or altered bytes never cause a panic.
@@ -69,13 +70,7 @@ fn malformed_certificate_has_no_validity() {
 #[test]
 fn unusable_certificate_causes_warnings() {
     let day = 24 * 60 * 60;
-    let until_2050 = material(
-        |params| {
-            params.not_before = date_time_ymd(2020, 1, 1);
-            params.not_after = date_time_ymd(2050, 1, 1);
-        },
-        "",
-    );
+    let until_2050 = valid_until(2050, 1, 1);
     for (now, expected) in [
         (Y2020 - 1, Some("is not valid before 2020-01-01T00:00:00Z")),
         (Y2020, None),
@@ -106,9 +101,7 @@ fn a_key_is_never_shown() {
     let identity = CertifiedIdentity::parse(certificate.as_bytes(), pem.as_bytes()).unwrap();
     let line = pem.lines().nth(1).unwrap();
     let bytes = format!("{:?}", &key.serialized_der()[..8]);
-    let shown = format!(
-        "{:?}",
-        ActiveTls::new(std::sync::Arc::new(TlsMaterial { identity: Some(identity), authorities: None }))
-    );
+    let material = TlsMaterial { identity: Some(identity), authorities: None };
+    let shown = format!("{:?}", ActiveTls::new(material.into()));
     assert!(!shown.contains(line) && !shown.contains(bytes.trim_matches(['[', ']'])), "{shown}");
 }
