@@ -52,7 +52,6 @@ const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
 
-/// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 enum StartError {
     #[error(transparent)]
@@ -130,7 +129,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
     let registry = Registry::new();
     telemetry.register(&registry);
-    let metrics = Arc::new(NodeMetrics::register(&registry, &metrics_options(&config)));
+    let metrics = Arc::new(NodeMetrics::register(&registry, metrics_options(&config)));
     let observer: Arc<dyn Observer> = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));
     let start = info_span!("start");
     let opening = {
@@ -147,7 +146,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
         }
     };
     telemetry.attach(running.handle.clone());
-    metrics.attach(&registry, running.handle.clone(), metrics_options(&config));
+    metrics.attach(&registry, running.handle.clone());
     tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, running.handle.clone())));
     tokio::spawn(watched("the removal of expired values", keep_removing_expired(running.handle.clone())));
     tokio::spawn(watched("the sweep of removed elements", keep_sweeping(running.handle.clone())));

@@ -49,14 +49,8 @@ pub(super) async fn bind(config: &Config) -> Result<Listeners, StartError> {
             Some((listener, Some(LocalFilter::name(host))))
         }
     };
-    let redis = match config.redis_listen {
-        Some(address) => Some(bind_with_keepalive(address).await?),
-        None => None,
-    };
-    let sentinel = match config.sentinel_listen {
-        Some(address) => Some(bind_with_keepalive(address).await?),
-        None => None,
-    };
+    let redis = bind_with_keepalive(config.redis_listen).await?;
+    let sentinel = bind_with_keepalive(config.sentinel_listen).await?;
     Ok(Listeners { clients, redis, sentinel, peers })
 }
 
@@ -65,14 +59,15 @@ async fn bind_to(address: SocketAddr) -> Result<TcpListener, StartError> {
 }
 
 /// Connections of the Redis protocol may be idle for ever, so the kernel must find those whose client has vanished.
-async fn bind_with_keepalive(address: SocketAddr) -> Result<TcpListener, StartError> {
+async fn bind_with_keepalive(address: Option<SocketAddr>) -> Result<Option<TcpListener>, StartError> {
     const IDLE: Duration = Duration::from_secs(300);
+    let Some(address) = address else { return Ok(None) };
     let listener = bind_to(address).await?;
     // Accepted connections inherit both options.
     sockopt::set_socket_keepalive(&listener, true)
         .and_then(|()| sockopt::set_tcp_keepidle(&listener, IDLE))
         .map_err(|error| StartError::Listen { address, source: error.into() })?;
-    Ok(listener)
+    Ok(Some(listener))
 }
 
 pub(super) type ListenerTask = JoinHandle<ListenerEnd>;

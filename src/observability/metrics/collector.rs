@@ -3,24 +3,19 @@
 //! A scrape costs about as much as `GET /status`. If the node can't read a value, the scrape omits that metric.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use causeway_node::{Inspector, NodeHandle, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
-use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{LinkView, OpRange, View};
 use causeway_storage::Damage;
 
 use super::scrape::Scrape;
-use super::{MetricsOptions, seconds_since};
+use super::{MetricsOptions, NodeMetrics, seconds_since};
 
 pub(super) struct NodeCollector {
     pub(super) node: NodeHandle,
     pub(super) inspector: Inspector,
-    pub(super) options: MetricsOptions,
-    /// The timestamp of the newest op, in milliseconds.
-    pub(super) newest_timestamp: Arc<AtomicU64>,
-    pub(super) started: WallMs,
+    pub(super) metrics: Arc<NodeMetrics>,
     /// The start by the monotonic clock.
     pub(super) attached: Instant,
 }
@@ -34,7 +29,7 @@ impl NodeCollector {
         self.add_queues(&status, scrape);
         add_counters(&status, scrape);
         add_transfer("causeway_state_transfer_receiving", status.incoming, &[], scrape);
-        for ((link, peer), sending) in status.view.links.iter().zip(&self.options.peers).zip(&status.sending) {
+        for ((link, peer), sending) in status.view.links.iter().zip(&self.metrics.options.peers).zip(&status.sending) {
             let labels = [("peer", &*peer.label())];
             self.add_peer(&status.view, link, &labels, scrape);
             add_transfer("causeway_state_transfer_sending", *sending, &labels, scrape);
@@ -45,7 +40,7 @@ impl NodeCollector {
         let members = self.node.members();
         let build = [
             ("version", env!("CARGO_PKG_VERSION")),
-            ("revision", self.options.revision.unwrap_or("unknown")),
+            ("revision", self.metrics.options.revision.unwrap_or("unknown")),
             ("node", &members.own.to_string()),
             ("cluster", &members.cluster),
         ];
@@ -60,10 +55,11 @@ impl NodeCollector {
             scrape.gauge("causeway_service_state", "1 for the state that the node is in.", &labels, value);
         }
         let incarnations = view.incarnations().into_values().max().unwrap_or(0) as f64;
-        let ahead = seconds_since(wall_now(), WallMs(self.newest_timestamp.load(Ordering::Relaxed)));
+        let ahead = seconds_since(wall_now(), self.metrics.newest_timestamp());
+        let started = self.metrics.started.0 as f64 / 1e3;
         let unknown = view.unknown_members.len() as f64;
         let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);
-        gauge("process_start_time_seconds", "Start of this process, as Unix time.", self.started.0 as f64 / 1e3);
+        gauge("process_start_time_seconds", "Start of this process, as Unix time.", started);
         gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
         gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
         gauge("causeway_primary", "1 while this node is the primary.", self.node.roles().is_primary().into());
@@ -110,7 +106,7 @@ impl NodeCollector {
     }
 
     fn add_queues(&self, status: &NodeStatus, scrape: &mut Scrape) {
-        let MetricsOptions { admission, max_delivery_buffer_ops, max_delivery_buffer_bytes, .. } = self.options;
+        let MetricsOptions { admission, max_delivery_buffer_ops, max_delivery_buffer_bytes, .. } = self.metrics.options;
         let mut gauge = |name, help, value: usize| scrape.gauge(name, help, &[], value as f64);
         gauge("causeway_waiting_requests", "Writes and pushes that wait for the disk.", status.waiting_requests);
         gauge("causeway_waiting_bytes", "Size of the keys and values that wait for the disk.", status.waiting_bytes);
@@ -129,7 +125,7 @@ impl NodeCollector {
     fn add_peer(&self, view: &View, link: &LinkView, labels: &[(&str, &str)], scrape: &mut Scrape) {
         let (lacks, now) = (view.lacks(link), wall_now());
         let ops: u64 = lacks.iter().map(OpRange::count).sum();
-        let silence = seconds_since(link.heard.unwrap_or(self.started), now);
+        let silence = seconds_since(link.heard.unwrap_or(self.metrics.started), now);
         let mut gauge = |name, help, value| scrape.gauge(name, help, labels, value);
         gauge("causeway_peer_away", "1 while the peer does not answer.", link.away_since.is_some().into());
         gauge("causeway_peer_since_heard_seconds", "Time since the peer's last message, or since the start.", silence);

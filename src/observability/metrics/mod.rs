@@ -72,7 +72,9 @@ pub struct NodeMetrics {
     commit_ops: Histogram,
     apply_seconds: Histogram,
     peers: Vec<PeerMetrics>,
-    newest_timestamp: Arc<AtomicU64>,
+    options: MetricsOptions,
+    /// In milliseconds.
+    newest_timestamp: AtomicU64,
     started: WallMs,
 }
 
@@ -103,7 +105,7 @@ impl PeerMetrics {
 
 impl NodeMetrics {
     /// Registers the metrics. Each node needs a registry of its own.
-    pub fn register(registry: &Registry, options: &MetricsOptions) -> Self {
+    pub fn register(registry: &Registry, options: MetricsOptions) -> Self {
         let commit_seconds = Opts::new("causeway_commit_duration_seconds", "Time to make a group of ops durable.");
         let commit_ops = Opts::new("causeway_commit_ops", "Ops made durable by one commit.");
         let apply_seconds = Opts::new(
@@ -115,7 +117,8 @@ impl NodeMetrics {
             commit_ops: histogram(registry, commit_ops, &COMMIT_OPS),
             apply_seconds: histogram(registry, apply_seconds, &REPLICATION_SECONDS),
             peers: options.peers.iter().map(|peer| PeerMetrics::register(registry, peer)).collect(),
-            newest_timestamp: Arc::default(),
+            options,
+            newest_timestamp: AtomicU64::default(),
             started: wall_now(),
         }
     }
@@ -126,16 +129,9 @@ impl NodeMetrics {
     }
 
     /// Registers the metrics that are read from the node at each scrape.
-    pub fn attach(&self, registry: &Registry, handle: NodeHandle, options: MetricsOptions) {
-        let newest_timestamp = self.newest_timestamp.clone();
-        let collector = NodeCollector {
-            inspector: handle.inspector(),
-            node: handle,
-            options,
-            newest_timestamp,
-            started: self.started,
-            attached: Instant::now(),
-        };
+    pub fn attach(self: &Arc<Self>, registry: &Registry, node: NodeHandle) {
+        let inspector = node.inspector();
+        let collector = NodeCollector { node, inspector, metrics: self.clone(), attached: Instant::now() };
         scrape::register(registry, move |scrape| collector.collect(scrape));
     }
 }

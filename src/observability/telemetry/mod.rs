@@ -128,11 +128,8 @@ impl Telemetry {
     ) -> Result<Self, TelemetryError> {
         let lost = ["overload", "collector"].map(lost);
         let health = Arc::new(ExportHealth { all_lost: lost[1].clone(), failing: false.into(), lost: 0.into() });
-        let provider = provider(
-            resource(node, cluster, traces),
-            traces,
-            WatchedExporter { inner: exporter, health: health.clone() },
-        );
+        let exporter = WatchedExporter { inner: exporter, health: health.clone() };
+        let provider = provider(resource(node, cluster, traces), traces, exporter);
         let tracer = provider.tracer(SCOPE);
         let (worker, span_queue) =
             SpanWorker::start(node, tracer, provider.clone(), health, traces.max_queue, lost[0].clone())?;
@@ -164,7 +161,9 @@ impl Telemetry {
 
     /// Lets telemetry read the node's log, where it finds the ops that were written before a restart.
     pub fn attach(&self, handle: NodeHandle) {
-        self.observer.attach(handle);
+        if let Some(span_queue) = &self.observer.spans {
+            span_queue.recorded.attach(handle);
+        }
     }
 
     /// Exports what is left, for at most `timeout`. Returns `false` if something was not exported.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant, SystemTime};
 
-use causeway_node::{NodeHandle, Observer, PushAttempt};
+use causeway_node::{Observer, PushAttempt};
 use causeway_protocol::causality::{Dot, NodeId};
 use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use parking_lot::Mutex;
@@ -39,7 +39,7 @@ const REMOVED: &str = "removed";
 pub(super) struct TelemetryObserver {
     /// The node that is watched.
     own: NodeId,
-    spans: Option<SpanQueue>,
+    pub(super) spans: Option<SpanQueue>,
     /// The last failure of each link, logged as the reason when the peer is away.
     failures: Mutex<BTreeMap<LinkId, AttemptFailure>>,
     /// Links whose peer lists this node as removed, and for which that was logged.
@@ -57,12 +57,6 @@ struct AttemptFailure {
 impl TelemetryObserver {
     pub(super) fn new(own: NodeId, spans: Option<SpanQueue>) -> Self {
         Self { own, spans, failures: Mutex::default(), removed: Mutex::default(), full_since: Mutex::default() }
-    }
-
-    pub(super) fn attach(&self, handle: NodeHandle) {
-        if let Some(span_queue) = &self.spans {
-            span_queue.recorded.attach(handle);
-        }
     }
 
     fn note_failure(&self, attempt: &PushAttempt) {

@@ -286,12 +286,8 @@ async fn flapping_stays_below_the_stated_number_of_spans() {
     observer.visible(&visible(1, 0, 1, None));
     for ms in (0..60_000).step_by(200) {
         let error = (ms % 400 == 0).then_some("connection-lost");
-        try_at(
-            &*observer,
-            ms,
-            if error.is_some() { &[OpRange { origin: ORIGIN, first: 1, last: 1 }] } else { &[] },
-            error,
-        );
+        let ops = [range(1, 1)];
+        try_at(&*observer, ms, if error.is_some() { &ops } else { &[] }, error);
     }
     end(telemetry).await;
     assert_eq!(collector.named("push node1").len(), MAX_FAILED_PUSHES_A_MINUTE);
