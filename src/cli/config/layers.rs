@@ -50,7 +50,6 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
-    /// Returns the name of the setting's variable.
     pub(crate) fn variable(&self) -> String {
         variable(self.key)
     }
@@ -180,7 +179,6 @@ const fn setting(key: &'static str, default: Option<&'static str>, about: &'stat
 /// The sources of a configuration, except for the file.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSources {
-    /// The process's environment.
     pub(crate) environment: Vec<(OsString, OsString)>,
     /// The arguments of the node, if the command line has any.
     pub(crate) arguments: Option<NodeArguments>,
@@ -189,7 +187,6 @@ pub struct ConfigSources {
 }
 
 impl ConfigSources {
-    /// Returns the sources of this process.
     pub fn of_process(arguments: Option<NodeArguments>) -> Self {
         Self { environment: std::env::vars_os().collect(), arguments, terminal: std::io::stderr().is_terminal() }
     }

@@ -4,17 +4,14 @@
 //! [`load`] reports every problem, not only the first. Each problem names the setting as the user wrote it, the value,
 //! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error.
 
-mod hosts;
 mod layers;
-mod ordered;
 mod parse;
 mod peers;
 mod problem;
 mod protection;
-mod sentinel_names;
+mod redis;
 #[cfg(test)]
 mod tests;
-mod tls;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,16 +29,14 @@ use ipnet::IpNet;
 pub use layers::ConfigSources;
 use layers::MergedValues;
 pub(crate) use layers::{SETTINGS, Setting};
+pub(crate) use peers::MAX_MEMBERS;
 pub use peers::PeerAddress;
 pub use problem::{ConfigProblem, ConfigProblems};
-pub use sentinel_names::SentinelAliases;
+pub use redis::SentinelAliases;
 
-/// The configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The id of this node.
     pub node: NodeId,
-    /// The cluster's name.
     pub cluster: String,
     /// The other configured nodes, in the list's order.
     pub peers: Vec<PeerAddress>,
@@ -63,7 +58,6 @@ pub struct Config {
     /// The keyspace notifications at the start.
     pub event_flags: EventFlags,
     pub peer_listen: PeerListen,
-    /// The directory with this node's data.
     pub data_dir: PathBuf,
     /// The log filter, such as `info` or `causeway=debug,warn`.
     pub log: String,
@@ -162,7 +156,6 @@ pub struct AdmissionBounds {
     pub ms: u64,
 }
 
-/// Options for the replication between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication {
     /// If a peer receives no ops of a third node for this long, this node forwards them.
@@ -193,8 +186,9 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::name);
     let listen = take_listen(values);
-    let (redis_listen, redis_advertise) = take_redis_addresses(values);
-    let (sentinel_listen, sentinel_advertise) = take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
+    let (redis_listen, redis_advertise) = redis::take_addresses(values);
+    let (sentinel_listen, sentinel_advertise) =
+        redis::take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
     let peer_listen = take_peer_listen(values);
     let own_port = match &peer_listen {
         Some(PeerListen::Address { address, .. }) => Some(address.port()),
@@ -202,14 +196,14 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         Some(PeerListen::WithClients) => listen.map(|address| address.port()),
         None => None,
     };
-    let tls = tls::take(values);
+    let tls = protection::take_tls(values);
     let protection = protection::take(values);
     if let (Some(protection), Some(tls)) = (&protection, &tls) {
         protection.check(values, listen, redis_listen, sentinel_listen, peer_listen.as_ref(), tls);
     }
     let peers = peers::take(values, node, own_port, tls.as_ref());
     let removed = peers::take_removed(values, node, peers.as_deref());
-    let hosts = hosts::take(values, node, peer_listen.as_ref());
+    let hosts = peers::take_hosts(values, node, peer_listen.as_ref());
     let data_dir = values.optional_text("data_dir", parse::path);
     let limits = take_limits(values);
     Some(Config {
@@ -224,10 +218,10 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
         redis_advertise,
-        ordered: ordered::take(values, redis_listen.is_some(), peers.as_deref()),
+        ordered: redis::take_ordered(values, redis_listen.is_some(), peers.as_deref()),
         sentinel_listen,
         sentinel_advertise,
-        sentinel_aliases: sentinel_names::take(values).unwrap_or_default(),
+        sentinel_aliases: redis::take_aliases(values).unwrap_or_default(),
         event_flags: values
             .optional_text("redis_notify_keyspace_events", parse::event_flags)
             .flatten()
@@ -269,35 +263,6 @@ pub(crate) fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<Path
 fn take_listen(values: &mut MergedValues) -> Option<SocketAddr> {
     let parse = if values.has_arguments { parse::port_argument } else { parse::address };
     values.text("listen", parse)
-}
-
-fn take_redis_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
-    let listen = values.optional_text("redis_listen", parse::address);
-    match (listen, values.optional_text("redis_advertise", parse::client_address).flatten()) {
-        // No error, because an override of docker-compose.yml may only close the port.
-        (Some(None), Some(_)) => {
-            values.warnings.push("CAUSEWAY_REDIS_ADVERTISE has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());
-            (None, None)
-        }
-        (listen, advertise) => (listen.flatten(), advertise),
-    }
-}
-
-/// `redis` is the advertised address of the Redis port, which the Sentinel port tells its clients.
-fn take_sentinel_addresses(
-    values: &mut MergedValues,
-    redis: Option<&(String, u16)>,
-) -> Option<(SocketAddr, (String, u16))> {
-    let advertise = values.optional_text("sentinel_advertise", parse::client_address).flatten();
-    let Some(listen) = values.optional_text("sentinel_listen", parse::address)? else {
-        let warning = "CAUSEWAY_SENTINEL_ADVERTISE has no effect without CAUSEWAY_SENTINEL_LISTEN";
-        values.warnings.extend(advertise.map(|_| warning.to_owned()));
-        return None;
-    };
-    let Some((host, _)) = redis else {
-        return values.invalid("sentinel_listen", "CAUSEWAY_REDIS_LISTEN and CAUSEWAY_REDIS_ADVERTISE beside it");
-    };
-    Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
 }
 
 fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {

@@ -1,21 +1,24 @@
-//! The configured lists: the nodes of the cluster, and removed nodes.
+//! The configured lists: the nodes of the cluster, removed nodes, and this node's host names.
 
 use std::collections::BTreeSet;
 
 use causeway_protocol::causality::NodeId;
 use http::Uri;
 
+use super::PeerListen;
 use super::layers::MergedValues;
 use super::parse::{number, port_number};
-use super::tls::TlsSettings;
+use super::protection::TlsSettings;
 
 /// The most nodes that a list may have.
-const MAX_MEMBERS: usize = 100;
+pub(crate) const MAX_MEMBERS: usize = 100;
 
 /// The most nodes that may be named as removed.
 const MAX_REMOVED: usize = 1_000;
 
 const EXPECTED_LIST: &str = "all nodes, including this one, such as 0=http://node0:8000,1=http://node1:8000";
+const EXPECTED_HOSTS: &str =
+    "names without a port, such as kv.example.com, or .example.com for all its subdomains, or * for any name";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
@@ -91,11 +94,6 @@ fn take_urls(values: &mut MergedValues, own: Option<NodeId>) -> Option<Vec<PeerA
     }
 }
 
-/// Returns the host in the address that `CAUSEWAY_PEERS` has for the node `id`.
-pub(super) fn host_of(values: &mut MergedValues, id: NodeId) -> Option<String> {
-    Some(url_of(values, id)?.host()?.to_owned())
-}
-
 fn url_of(values: &mut MergedValues, id: NodeId) -> Option<Uri> {
     if values.has_arguments {
         return None;
@@ -155,4 +153,29 @@ fn take_ports(values: &mut MergedValues, own_port: Option<u16>, scheme: &str) ->
         values.warnings.push(format!("PEER_PORTS lacks this node's own port {own_port}; the node adds it"));
     }
     Some(ports.into_iter().map(|port| PeerAddress { id: None, url: format!("{scheme}://127.0.0.1:{port}") }).collect())
+}
+
+/// Returns the configured host names, and the node's own names in `CAUSEWAY_PEER_LISTEN` and `CAUSEWAY_PEERS`. Returns
+/// `None` after recording a problem.
+pub(super) fn take_hosts(
+    values: &mut MergedValues,
+    own: Option<NodeId>,
+    peer_listen: Option<&PeerListen>,
+) -> Option<Vec<String>> {
+    let mut hosts = values.optional_list("hosts", EXPECTED_HOSTS)?;
+    values.check_each("hosts", &hosts, |host| is_name(host).then_some(()).ok_or(EXPECTED_HOSTS))?;
+    if let Some(PeerListen::Name { host, .. }) = peer_listen {
+        hosts.push(host.clone());
+    }
+    let own_url = own.and_then(|own| url_of(values, own));
+    hosts.extend(own_url.as_ref().and_then(Uri::host).map(str::to_owned));
+    Some(hosts)
+}
+
+fn is_name(text: &str) -> bool {
+    let name = text.strip_prefix('.').unwrap_or(text);
+    let plain = |label: &str| {
+        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    text == "*" || name.split('.').all(plain)
 }

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-/// One problem in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigProblem {
     /// A setting has an invalid value.

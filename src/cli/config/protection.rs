@@ -1,16 +1,17 @@
-//! Checks that a node without protection listens only on its own machine, unless the user sets `CAUSEWAY_INSECURE`.
+//! The files that protect a node: secrets, tokens, and those for TLS. A node without protection listens only on its own
+//! machine, unless the user sets `CAUSEWAY_INSECURE`.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use causeway_net::security::auth::{Secrets, Tokens};
-use causeway_net::security::secrets::{self, SecretsError};
+use causeway_net::security::secrets::{self, Role, SecretsError, TlsFiles};
+use causeway_net::security::tls::TlsMaterial;
 
 use super::layers::MergedValues;
-use super::parse;
-use super::tls::TlsSettings;
-use super::{PeerListen, tls};
+use super::{PeerListen, parse};
 
 const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, because anybody who can connect to an \
      unprotected node has full access. To use other addresses, set CAUSEWAY_SECRET_FILE. If peers have a separate \
@@ -20,7 +21,7 @@ const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, b
 const NO_TOKENS: &str = "and this node has no tokens: anybody who can connect can read and write all keys. Set \
      CAUSEWAY_TOKENS_FILE to admit only your clients";
 
-/// The files that protect a node, and their content.
+/// The files with secrets and tokens, and their content.
 #[derive(Debug)]
 pub(super) struct Protection {
     pub(super) secrets: Option<(PathBuf, Secrets)>,
@@ -54,8 +55,43 @@ fn read<T>(
     }
 }
 
+/// The configured files for TLS, and their content.
+pub(super) type TlsSettings = (TlsFiles, Arc<TlsMaterial>);
+
+/// Returns `None` after recording a problem.
+pub(super) fn take_tls(values: &mut MergedValues) -> Option<TlsSettings> {
+    let certificate = values.optional_text("tls_cert_file", parse::path);
+    let key = values.optional_text("tls_key_file", parse::path);
+    let authorities = values.optional_text("tls_ca_file", parse::path);
+    let identity = match (certificate?, key?) {
+        (Some(certificate), Some(key)) => Some((certificate, key)),
+        (None, None) => None,
+        (Some(_), None) => return values.invalid("tls_cert_file", "that CAUSEWAY_TLS_KEY_FILE is set, too"),
+        (None, Some(_)) => return values.invalid("tls_key_file", "that CAUSEWAY_TLS_CERT_FILE is set, too"),
+    };
+    let files = TlsFiles { identity, authorities: authorities? };
+    match secrets::read_tls(&files) {
+        Ok(material) => Some((files, Arc::new(material))),
+        Err(bad) => {
+            for bad in bad {
+                let (key, expected) = tls_setting(bad.role);
+                values.invalid::<()>(key, &format!("{expected}; it {}", file_fault(&bad.path, &bad.why)));
+            }
+            None
+        }
+    }
+}
+
+fn tls_setting(role: Role) -> (&'static str, &'static str) {
+    match role {
+        Role::Key => ("tls_key_file", "a file with the key of this node's certificate in PEM"),
+        Role::Authorities => ("tls_ca_file", "a file with certificates of authorities in PEM"),
+        _ => ("tls_cert_file", "a file with this node's certificate in PEM, followed by its intermediates"),
+    }
+}
+
 /// Describes why a file can't be used. People expect a relative path to start at the configuration file.
-pub(super) fn file_fault(path: &Path, error: &SecretsError) -> String {
+fn file_fault(path: &Path, error: &SecretsError) -> String {
     match error {
         SecretsError::Io(cause) if cause.kind() == ErrorKind::NotFound && path.is_relative() => {
             format!("{error}. The path is relative: start the node in the directory where it begins")
@@ -74,11 +110,12 @@ impl Protection {
         redis: Option<SocketAddr>,
         sentinel: Option<SocketAddr>,
         peers: Option<&PeerListen>,
-        tls: &TlsSettings,
+        (files, _): &TlsSettings,
     ) {
         // Peers have no tokens, so tokens protect a listener only if it serves no peers.
         let only_clients = !matches!(peers, Some(PeerListen::WithClients));
-        let is_protected = self.secrets.is_some() || (tls::requires_peer_certificates(tls) && only_clients);
+        let requires_peer_certificates = files.identity.is_some() && files.authorities.is_some();
+        let is_protected = self.secrets.is_some() || (requires_peer_certificates && only_clients);
         if is_protected && self.tokens.is_none() {
             for (setting, address) in [("CAUSEWAY_LISTEN", listen), ("CAUSEWAY_REDIS_LISTEN", redis)] {
                 let open = address.filter(|address| !is_local(*address));

@@ -2,7 +2,6 @@
 
 mod protection;
 mod redis;
-mod sizes;
 mod spelling;
 mod tls;
 

@@ -3,6 +3,7 @@
 use super::{file, load, node0, problems};
 
 const THREE_NODES: &str = "node_id = 0\npeers = '0=http://a:1,1=http://b:1,2=http://c:1'\n";
+const CACHE: &str = "CAUSEWAY_CACHE_BYTES";
 
 #[test]
 fn switches_take_numbers_and_words() {
@@ -45,4 +46,22 @@ fn look_alike_in_the_file_is_named() {
     }
     let (_file, input) = file(&format!("{THREE_NODES}max_entries = seven # a\u{a0}comment"));
     assert!(problems(&input)[0].contains("TOML parse error at line 3"));
+}
+
+#[test]
+fn size_takes_the_usual_units() {
+    let binary = ["268435456", "256Mi", "256MiB", "256 mib", "0.25Gi", "262144Ki"].map(|text| (text, 256 << 20));
+    let decimal = ["256M", "256m", "256MB", "256000kB"].map(|text| (text, 256_000_000));
+    for (text, bytes) in binary.into_iter().chain(decimal) {
+        assert_eq!(load(&node0(&[(CACHE, text)])).unwrap().cache_bytes, bytes, "{text}");
+    }
+}
+
+#[test]
+fn invalid_size_gets_an_example() {
+    for text in ["lots", "Mi", "-1Gi", "1,5Gi", "256Mx", "1023Ki", "99999999999EiB", "2000000.5", "0268435456"] {
+        let found = problems(&node0(&[(CACHE, text)]));
+        assert!(matches!(&found[..], [problem] if problem.contains("such as 256Mi")), "{text}");
+    }
+    assert_eq!(problems(&node0(&[("CAUSEWAY_MAX_ENTRIES", "1k")])).len(), 1, "a count has no unit");
 }

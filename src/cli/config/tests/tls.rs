@@ -49,13 +49,10 @@ impl Files {
 #[test]
 fn every_tls_file_problem_is_reported() {
     let files = Files::new();
-    let wrong = [
-        (
-            "node.pem",
-            "",
-            "",
-            &["CAUSEWAY_TLS_CERT_FILE is '.*node.pem': expected that CAUSEWAY_TLS_KEY_FILE is set"][..],
-        ),
+    let unreadable_certificate = "TLS_CERT_FILE.*; it has a certificate that can't be read: ";
+    let unreadable_authority = "TLS_CA_FILE.*; it has a certificate that can't be read: ";
+    let wrong: [(_, _, _, &[&str]); _] = [
+        ("node.pem", "", "", &["CAUSEWAY_TLS_CERT_FILE is '.*node.pem': expected that CAUSEWAY_TLS_KEY_FILE is set"]),
         ("", "key.pem", "", &["CAUSEWAY_TLS_KEY_FILE is '.*key.pem': expected that CAUSEWAY_TLS_CERT_FILE is set"]),
         (
             "node.pem",
@@ -64,17 +61,9 @@ fn every_tls_file_problem_is_reported() {
             &["CAUSEWAY_TLS_KEY_FILE is.*; it has a key that does not match the certificate"],
         ),
         ("text", "node.pem", "", &["TLS_CERT_FILE.*; it has no certificate in PEM", "it has no private key in PEM"]),
-        ("cut.pem", "key.pem", "", &["TLS_CERT_FILE.*; it has a certificate that can't be read: "]),
-        ("strange.pem", "key.pem", "", &["TLS_CERT_FILE.*; it has a certificate that can't be read: "]),
-        (
-            "none.pem",
-            "text",
-            "strange.pem",
-            &[
-                "TLS_CERT_FILE.*; it can't be read: No such file",
-                "TLS_CA_FILE.*; it has a certificate that can't be read: ",
-            ],
-        ),
+        ("cut.pem", "key.pem", "", &[unreadable_certificate]),
+        ("strange.pem", "key.pem", "", &[unreadable_certificate]),
+        ("none.pem", "text", "strange.pem", &["TLS_CERT_FILE.*; it can't be read: No such file", unreadable_authority]),
         ("node.pem", "key.pem", "key.pem", &["TLS_CA_FILE.*; it has no certificate in PEM"]),
     ];
     for (certificate, key, ca, expected) in wrong {

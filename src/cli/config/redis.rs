@@ -1,0 +1,107 @@
+//! The settings of the Redis protocol: its ports, ordered databases, and names for Sentinel clients.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use causeway_protocol::format::role::OrderedSettings;
+use causeway_protocol::types::key_name::DATABASES;
+
+use super::layers::MergedValues;
+use super::{PeerAddress, parse};
+
+const DATABASES_KEY: &str = "redis_ordered";
+const MAJORITY_KEY: &str = "redis_ordered_majority";
+const NAMES_KEY: &str = "sentinel_names";
+const EXPECTED_DATABASES: &str = "numbers of databases from 0 to 15, such as 0,2; or only the word all or none";
+const EXPECTED_NAMES: &str = "NAME=primary or NAME=nearest, with commas between, such as mymaster=primary. A name has up \
+                              to 64 letters, digits, '.', '_' or '-', and occurs once";
+
+pub(super) fn take_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
+    let listen = values.optional_text("redis_listen", parse::address);
+    match (listen, values.optional_text("redis_advertise", parse::client_address).flatten()) {
+        // No error, because an override of docker-compose.yml may only close the port.
+        (Some(None), Some(_)) => {
+            values.warnings.push("CAUSEWAY_REDIS_ADVERTISE has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());
+            (None, None)
+        }
+        (listen, advertise) => (listen.flatten(), advertise),
+    }
+}
+
+/// `redis` is the advertised address of the Redis port, which the Sentinel port tells its clients.
+pub(super) fn take_sentinel_addresses(
+    values: &mut MergedValues,
+    redis: Option<&(String, u16)>,
+) -> Option<(SocketAddr, (String, u16))> {
+    let advertise = values.optional_text("sentinel_advertise", parse::client_address).flatten();
+    let Some(listen) = values.optional_text("sentinel_listen", parse::address)? else {
+        let warning = "CAUSEWAY_SENTINEL_ADVERTISE has no effect without CAUSEWAY_SENTINEL_LISTEN";
+        values.warnings.extend(advertise.map(|_| warning.to_owned()));
+        return None;
+    };
+    let Some((host, _)) = redis else {
+        return values.invalid("sentinel_listen", "CAUSEWAY_REDIS_LISTEN and CAUSEWAY_REDIS_ADVERTISE beside it");
+    };
+    Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
+}
+
+/// Returns `None` if no database is ordered.
+pub(super) fn take_ordered(
+    values: &mut MergedValues,
+    has_port: bool,
+    peers: Option<&[PeerAddress]>,
+) -> Option<OrderedSettings> {
+    let needs_majority = values.switch(MAJORITY_KEY).unwrap_or_default();
+    let databases = take_databases(values)?;
+    if needs_majority && databases == 0 {
+        return values.invalid(MAJORITY_KEY, "0, or CAUSEWAY_REDIS_ORDERED beside it");
+    }
+    if needs_majority && peers.is_some_and(|peers| peers.len() < 2) {
+        return values.invalid(MAJORITY_KEY, "0 in a cluster of fewer than three nodes");
+    }
+    if databases != 0 && !has_port {
+        values.warnings.push("CAUSEWAY_REDIS_ORDERED has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());
+    }
+    (databases != 0 && has_port).then_some(OrderedSettings { databases, needs_majority })
+}
+
+fn take_databases(values: &mut MergedValues) -> Option<u16> {
+    match &values.optional_list(DATABASES_KEY, EXPECTED_DATABASES)?[..] {
+        [word] if word.eq_ignore_ascii_case("all") => Some(u16::MAX),
+        [word] if word.eq_ignore_ascii_case("none") => Some(0),
+        numbers => {
+            let mut databases = 0;
+            values.check_each(DATABASES_KEY, numbers, |text| {
+                let database = parse::number::<usize>(text).filter(|it| *it < DATABASES.len());
+                databases |= 1 << database.ok_or(EXPECTED_DATABASES)?;
+                Ok(())
+            })?;
+            Some(databases)
+        }
+    }
+}
+
+/// Other names for the Sentinel names `nearest` and `primary`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SentinelAliases {
+    pub nearest: Vec<String>,
+    pub primary: Vec<String>,
+}
+
+/// Returns `None` after recording a problem.
+pub(super) fn take_aliases(values: &mut MergedValues) -> Option<SentinelAliases> {
+    let entries = values.optional_list(NAMES_KEY, EXPECTED_NAMES)?;
+    let mut aliases = SentinelAliases::default();
+    let mut taken = BTreeSet::from(["nearest", "primary"].map(str::to_owned));
+    values.check_each(NAMES_KEY, &entries, |entry| {
+        let (name, meaning) = entry.split_once('=').ok_or(EXPECTED_NAMES)?;
+        let names = match meaning.trim().to_ascii_lowercase().as_str() {
+            "nearest" => &mut aliases.nearest,
+            "primary" => &mut aliases.primary,
+            _ => return Err(EXPECTED_NAMES),
+        };
+        names.push(parse::name(name.trim()).ok().filter(|name| taken.insert(name.clone())).ok_or(EXPECTED_NAMES)?);
+        Ok(())
+    })?;
+    Some(aliases)
+}
