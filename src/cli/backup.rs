@@ -15,7 +15,6 @@ use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, Table, counted};
 
-/// The arguments of `causeway backup`.
 #[derive(Clone, Debug, Args)]
 pub struct BackupArgs {
     /// The backup file, called FILE.unfinished until it is complete; '-' is standard output
@@ -42,7 +41,6 @@ pub struct BackupArgs {
     nodes: NodeAddresses,
 }
 
-/// The arguments of `causeway restore`.
 #[derive(Clone, Debug, Args)]
 pub struct RestoreArgs {
     /// The backup file
@@ -102,7 +100,6 @@ pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
     print(file, &written.finish()?, *json, "")
 }
 
-/// Where the bytes of a backup come from.
 enum BackupSource<'a> {
     Node { client: Box<NodeClient>, allow_behind: bool },
     File(&'a Path),
@@ -197,9 +194,8 @@ pub(super) fn restore(restore: &RestoreArgs) -> Result<(), CliError> {
 fn print(file: &Path, summary: &BackupSummary, json: bool, before: &str) -> Result<(), CliError> {
     if json {
         let BackupSummary { cluster, node, taken, vector, keys, bytes } = summary;
-        let (file, taken) = (file.display(), humantime::format_rfc3339_millis(*taken));
         let text = json!({
-            "file": file.to_string(), "cluster": cluster, "node": node, "taken_at": taken.to_string(),
+            "file": file.display().to_string(), "cluster": cluster, "node": node, "taken_at": output::time(*taken),
             "vector": vector, "keys": keys, "bytes": bytes,
         });
         return output::line(text);
@@ -209,7 +205,7 @@ fn print(file: &Path, summary: &BackupSummary, json: bool, before: &str) -> Resu
 
 fn summary_line(file: &Path, summary: &BackupSummary, before: &str) -> String {
     let BackupSummary { cluster, node, taken, keys, bytes, .. } = summary;
-    let (file, taken) = (file.display(), humantime::format_rfc3339_millis(*taken));
+    let (file, taken) = (file.display(), output::time(*taken));
     let (keys, bytes) = (counted(*keys, "key"), counted(*bytes, "byte"));
     format!("{before}{file}: {keys}, {bytes}, node {node} of cluster '{cluster}' as of {taken}")
 }

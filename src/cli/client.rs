@@ -22,6 +22,9 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
+/// How many keys or elements a page has: the most that a node allows.
+pub(super) const PAGE: &str = "1000";
+
 /// The media type of server-sent events.
 pub(super) const EVENTS: &str = "text/event-stream";
 

@@ -10,7 +10,6 @@ use super::failure::CliError;
 use super::output::{self, counted};
 use super::write::{ReplacesArg, WriteArgs, check_acks, check_keys, set_request};
 
-/// The arguments of `causeway delete`.
 #[derive(Clone, Debug, Args)]
 pub struct DeleteArgs {
     /// One or more keys

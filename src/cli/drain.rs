@@ -16,7 +16,6 @@ use super::session::seconds;
 /// The pause between two requests for the state of the draining.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The arguments of `causeway drain`.
 #[derive(Clone, Debug, Args)]
 pub struct DrainArgs {
     /// Ends the draining: the node accepts writes again
@@ -32,7 +31,6 @@ pub struct DrainArgs {
     nodes: NodeAddresses,
 }
 
-/// The node's answer about its draining.
 #[derive(Clone, Debug, Deserialize)]
 struct DrainState {
     node: u32,

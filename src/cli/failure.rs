@@ -5,8 +5,6 @@ use std::{fmt, io};
 
 use causeway_client::RawResponse;
 
-pub(super) const EMPTY_KEY: &str = "a key is empty; keys need at least one character";
-
 /// Why a command failed, or that its result is negative.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CliError {
@@ -27,7 +25,6 @@ pub(super) enum CliError {
     /// A file named by the command line can't be used.
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
-    /// The output can't be written.
     #[error("can't write the output: {0}")]
     Output(#[source] io::Error),
     /// The program that reads the output has closed it, as `head` does. This is a success.

@@ -4,17 +4,14 @@ use causeway_client::{BinarySiblings, Element, RawRequest, RawResponse};
 use clap::Args;
 use serde::Deserialize;
 
-use super::client::{NodeClient, parse};
-use super::failure::{CliError, EMPTY_KEY};
+use super::client::{NodeClient, PAGE, parse};
+use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, Table};
 use super::session::SavedSession;
 use super::value::PrintedValue;
+use super::write::check_keys;
 
-/// How many elements a page has: the most that a node allows.
-const PAGE: &str = "1000";
-
-/// The arguments of `causeway get`.
 #[derive(Clone, Debug, Args)]
 pub struct GetArgs {
     /// The key
@@ -55,9 +52,7 @@ pub(super) async fn run(get: &GetArgs) -> Result<(), CliError> {
         (_, true) => "newest",
         _ => "arrival",
     };
-    if get.key.is_empty() {
-        return Err(CliError::Usage(EMPTY_KEY.to_owned()));
-    }
+    check_keys(&[&get.key])?;
     let request = RawRequest::get("/read").query("key", &*get.key).query("resolve", resolve);
     let request = request.query("values", get.base64.then_some("base64"));
     let answer = client.read(&get.session.apply(request)?, get.all).await?;
@@ -80,11 +75,8 @@ pub(super) async fn run(get: &GetArgs) -> Result<(), CliError> {
     if let Some(expiry) = answer.header("causeway-expires") {
         output::progress(format_args!("the value expires at {expiry}"));
     }
-    match answer.header("causeway-siblings") {
-        Some(count) if !get.json && count != "1" => {
-            output::note(format_args!("the key has {count} siblings; --all shows all of them"));
-        }
-        _ => {}
+    if let Some(count) = answer.header("causeway-siblings").filter(|count| !get.json && *count != "1") {
+        output::note(format_args!("the key has {count} siblings; --all shows all of them"));
     }
     Ok(())
 }

@@ -18,7 +18,6 @@ use super::nodes::EnvironmentNode;
 /// The time limit for the node's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The arguments of `causeway healthcheck`.
 #[derive(Clone, Debug, Args)]
 pub struct HealthcheckArgs {
     /// Asks GET /readyz/strict: the node must also have caught up with the peers that it reaches
@@ -26,7 +25,6 @@ pub struct HealthcheckArgs {
     strict: bool,
 }
 
-/// Asks a node whether it is ready.
 pub(super) async fn healthcheck(check: &HealthcheckArgs, node: &EnvironmentNode) -> Result<(), CliError> {
     let (node, path) = (node.origin(), if check.strict { "/readyz/strict" } else { "/readyz" });
     let why = match ask(&node, path).await {

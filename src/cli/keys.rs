@@ -5,14 +5,11 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::client::{NodeClient, check_status, parse};
+use super::client::{NodeClient, PAGE, check_status, parse};
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, Table};
 use super::value::PrintedValue;
-
-/// How many keys a page has: the most that a node allows.
-const PAGE: &str = "1000";
 
 /// The arguments of `causeway keys`.
 #[derive(Clone, Debug, Args)]
@@ -24,7 +21,6 @@ pub struct ListArgs {
     keys: KeysArgs,
 }
 
-/// The arguments of `causeway conflicts`.
 #[derive(Clone, Debug, Args)]
 pub struct ConflictsArgs {
     /// With --json, prints values in base64; without it, the JSON only counts values that are not text, in left_out

@@ -4,10 +4,8 @@
 //! reports all problems at once. [`run`] executes commands as any other client would. Only results go to
 //! standard output. An error is one sentence on standard error and an exit code (`docs/operating/cli.md`).
 
-mod add;
 mod backup;
 mod client;
-mod completions;
 pub mod config;
 mod copy;
 mod delete;
@@ -26,7 +24,6 @@ mod session;
 mod set;
 mod status;
 mod token;
-mod touch;
 mod value;
 mod verify;
 mod watch;
@@ -36,7 +33,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap_complete::Shell;
 use failure::CliError;
 use tokio::runtime;
 
@@ -100,12 +98,12 @@ pub enum CliCommand {
     /// A touch never undoes a write or a delete at another node. Prints the write's dot.
     #[command(after_help = "Exit codes: 0 touched, 1 a key has no value (the others are touched) or too few nodes \
                       acknowledged, 2 wrong command line, 3 no answer or a refusal")]
-    Touch(touch::TouchArgs),
+    Touch(set::TouchArgs),
     /// Adds to a counter
     ///
     /// A counter starts at 0. Prints the sum, as far as the node knows the adds of other nodes.
     #[command(after_help = WRITE_EXIT_CODES)]
-    Add(add::AddArgs),
+    Add(set::AddArgs),
     /// Deletes keys, or all keys with a prefix
     ///
     /// Deletes the named keys in one write, and prints its dot. A prefix may take several writes; the command then
@@ -211,7 +209,10 @@ pub enum CliCommand {
     )]
     Secret(secret::SecretArgs),
     /// Prints a script that lets a shell complete commands and options
-    Completions(completions::CompletionsArgs),
+    Completions {
+        /// The shell
+        shell: Shell,
+    },
     /// Exits with 0 if the node that this environment configures is ready
     ///
     /// A node is ready if it answers GET /readyz with 200 within 2 s.
@@ -239,8 +240,8 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
     match command {
         CliCommand::Get(get) => get::run(get).await,
         CliCommand::Set(set) => set::run(set).await,
-        CliCommand::Touch(touch) => touch::run(touch).await,
-        CliCommand::Add(add) => add::run(add).await,
+        CliCommand::Touch(touch) => set::touch(touch).await,
+        CliCommand::Add(add) => set::add(add).await,
         CliCommand::Delete(delete) => delete::run(delete).await,
         CliCommand::Keys(keys) => keys::list(keys).await,
         CliCommand::Conflicts(keys) => keys::conflicts(keys).await,
@@ -256,7 +257,7 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
         CliCommand::Init(init) => init::run(init),
         CliCommand::Token(token) => token::run(token),
         CliCommand::Secret(secret) => secret::run(secret),
-        CliCommand::Completions(completions) => completions::run(completions),
+        CliCommand::Completions { shell } => print_completions(*shell),
         // The exit code must not be 2, which Docker reserves in health checks.
         CliCommand::Healthcheck(check) => {
             healthcheck::healthcheck(check, &nodes::EnvironmentNode::load().map_err(CliError::Negative)?).await
@@ -264,9 +265,15 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
     }
 }
 
+fn print_completions(shell: Shell) -> Result<(), CliError> {
+    // Do not write the script directly to the output: if that is closed, the generator panics.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut CommandLine::command(), "causeway", &mut script);
+    output::bytes(&script)
+}
+
 /// Parses the command line of this process. `--help`, `--version` and usage errors (exit code 2) end the process.
 pub fn parse(revision: Option<&str>) -> CommandLine {
-    use clap::{CommandFactory, FromArgMatches};
     let version = env!("CARGO_PKG_VERSION");
     let version = revision.map_or(version.to_owned(), |revision| format!("{version} ({revision})"));
     let mut command = CommandLine::command().version(version).after_long_help(long_help());
@@ -361,10 +368,8 @@ mod tests {
         let help = long_help();
         for setting in config::SETTINGS {
             let default = setting.default.map_or(String::new(), |default| format!(" [default: {default}]"));
-            assert!(
-                help.contains(&format!("{}\n          {}{default}\n", setting.variable(), setting.about)),
-                "{help}"
-            );
+            let entry = format!("{}\n          {}{default}\n", setting.variable(), setting.about);
+            assert!(help.contains(&entry), "{help}");
         }
     }
 }

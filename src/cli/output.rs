@@ -51,7 +51,6 @@ pub(super) fn progress(text: impl fmt::Display) {
     }
 }
 
-/// Whether standard output is a terminal.
 pub(super) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }

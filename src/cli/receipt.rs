@@ -9,7 +9,6 @@ use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, GOOD, Table};
 
-/// The arguments of `causeway receipt`.
 #[derive(Clone, Debug, Args)]
 pub struct ReceiptArgs {
     /// The write's dot, as `set` prints it

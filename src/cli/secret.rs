@@ -8,7 +8,6 @@ use clap::Args;
 use super::failure::CliError;
 use super::output;
 
-/// The arguments of `causeway secret`.
 #[derive(Clone, Debug, Args)]
 pub struct SecretArgs {
     /// The file; if it has secrets already, they stay

@@ -33,7 +33,6 @@ pub(super) struct SavedSession {
     wait: Option<f64>,
 }
 
-/// Parses a number of seconds.
 pub(super) fn seconds(text: &str) -> Result<f64, String> {
     let seconds: Option<f64> = text.parse().ok();
     let bounded = seconds.filter(|seconds| (0.0..=86_400.0).contains(seconds));

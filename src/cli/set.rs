@@ -1,4 +1,5 @@
-//! `causeway set`: writes and deletes keys, all or none.
+//! `causeway set` writes and deletes keys, all or none. With the same request, `causeway touch` changes the expiry of keys,
+//! and `causeway add` adds to a counter.
 
 use std::io::{self, Read};
 
@@ -14,7 +15,6 @@ use super::write::{ReplacesArg, WriteArgs, check_keys, set_request, ttl};
 /// The highest limit that a node can have for a request.
 const MAX_STDIN_BYTES: usize = 32 << 20;
 
-/// The arguments of `causeway set`.
 #[derive(Clone, Debug, Args)]
 pub struct SetArgs {
     /// One or more KEY=VALUE, or one KEY VALUE; the VALUE '-' is read from standard input, and may be any bytes
@@ -62,12 +62,8 @@ fn body(entries: &[String], delete: &[String], stdin: &mut impl Read) -> Result<
 }
 
 fn pair(entry: &str) -> Result<(&str, &str), CliError> {
-    entry.split_once('=').ok_or_else(|| {
-        CliError::Usage(format!(
-            "'{}' is not KEY=VALUE; one key alone can be written as KEY VALUE",
-            output::shown(entry)
-        ))
-    })
+    let why = || format!("'{}' is not KEY=VALUE; one key alone can be written as KEY VALUE", output::shown(entry));
+    entry.split_once('=').ok_or_else(|| CliError::Usage(why()))
 }
 
 fn read(stdin: &mut impl Read) -> Result<Vec<u8>, CliError> {
@@ -78,6 +74,51 @@ fn read(stdin: &mut impl Read) -> Result<Vec<u8>, CliError> {
         return Err(CliError::Usage(format!("standard input has more than {MAX_STDIN_BYTES} bytes")));
     }
     Ok(bytes)
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct TouchArgs {
+    /// One or more keys
+    #[arg(value_name = "KEY", required = true)]
+    keys: Vec<String>,
+    /// The time to live, from this moment: seconds, a time such as 30m, 1h or 7d, or unlimited
+    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    ttl: Value,
+    #[command(flatten)]
+    write: WriteArgs,
+}
+
+pub(super) async fn touch(touch: &TouchArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&touch.write.nodes)?;
+    check_keys(&touch.keys)?;
+    let request = set_request(json!({ "touch": touch.keys }), Some(&touch.ttl));
+    let missing = touch.write.set(&client, request).await?.missing;
+    match missing.is_empty() {
+        true => Ok(()),
+        false => Err(CliError::Negative(format!("key not found: '{}'", output::escaped(&missing.join("', '"))))),
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct AddArgs {
+    /// The key of the counter
+    key: String,
+    /// A whole number, such as 5 or -2
+    #[arg(default_value = "1", allow_negative_numbers = true)]
+    amount: i64,
+    /// The time to live of the counter: seconds, a time such as 30m, 1h or 7d, or unlimited [default: it keeps its
+    /// expiry]
+    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    ttl: Option<Value>,
+    #[command(flatten)]
+    write: WriteArgs,
+}
+
+pub(super) async fn add(add: &AddArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&add.write.nodes)?;
+    check_keys(&[&add.key])?;
+    let request = set_request(json!({ "add": { &add.key: add.amount } }), add.ttl.as_ref());
+    add.write.set(&client, request).await.map(drop)
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ use super::output;
 
 const USE_ADD_TO: &str = "--add-to FILE adds only the hash to the nodes' file, and prints the token";
 
-/// The arguments of `causeway token`.
 #[derive(Clone, Debug, Args)]
 pub struct TokenArgs {
     /// The name of the token in the file and in refusals: letters, digits, '.', '_' and '-'

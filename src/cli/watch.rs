@@ -11,7 +11,6 @@ use super::nodes::NodeAddresses;
 use super::output;
 use super::value::PrintedValue;
 
-/// The arguments of `causeway watch`.
 #[derive(Clone, Debug, Args)]
 pub struct WatchArgs {
     /// Prints only changes of keys that begin with this prefix

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::client::{NodeClient, parse};
-use super::failure::{CliError, EMPTY_KEY, NoAnswer};
+use super::failure::{CliError, NoAnswer};
 use super::nodes::NodeAddresses;
 use super::output;
 use super::session::SavedSession;
@@ -136,7 +136,7 @@ pub(super) fn check_keys<K: AsRef<str>>(keys: &[K]) -> Result<(), CliError> {
     let mut seen = BTreeSet::new();
     match keys.iter().map(K::as_ref).find(|key| key.is_empty() || !seen.insert(*key)) {
         None => Ok(()),
-        Some("") => Err(CliError::Usage(EMPTY_KEY.to_owned())),
+        Some("") => Err(CliError::Usage("a key is empty; keys need at least one character".to_owned())),
         Some(key) => Err(CliError::Usage(format!("the key '{}' is given twice", output::shown(key)))),
     }
 }

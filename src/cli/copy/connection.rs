@@ -42,7 +42,7 @@ type RawReply = Result<Vec<ReplyItem>, String>;
 #[derive(Default)]
 pub(super) struct Commands {
     bytes: Vec<u8>,
-    count: usize,
+    pub(super) count: usize,
 }
 
 impl Commands {
@@ -65,10 +65,6 @@ impl Commands {
     pub(super) fn append(&mut self, other: Self) {
         self.bytes.extend(other.bytes);
         self.count += other.count;
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.count
     }
 
     fn length(&mut self, kind: u8, length: usize) {
@@ -100,9 +96,14 @@ impl RedisClient {
         Self { name: address.to_string(), reader, writer: Box::new(writer), reply_bytes: 0, first_hint }
     }
 
+    /// Sends one command.
+    pub(super) async fn ask(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
+        Ok(self.call(Commands::of(words)).await?.remove(0))
+    }
+
     /// Sends one command that must succeed.
     pub(super) async fn require(&mut self, words: &[&[u8]]) -> Result<Vec<Vec<u8>>, CliError> {
-        let reply = self.call(Commands::of(words)).await?.remove(0);
+        let reply = self.ask(words).await?;
         reply.map_err(|why| failed(&self.name, format_args!("{} failed: {why}", shown_bytes(words[0]))))
     }
 

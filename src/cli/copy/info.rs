@@ -1,6 +1,6 @@
 //! The reply of `INFO`.
 
-use super::connection::{Commands, RedisClient};
+use super::connection::RedisClient;
 use crate::failure::CliError;
 
 pub(super) struct ServerInfo(String);
@@ -16,8 +16,7 @@ impl ServerInfo {
 
     /// A target may refuse the command, and then has no fields.
     pub(super) async fn of_target(target: &mut RedisClient) -> Result<Self, CliError> {
-        let reply = target.call(Commands::of(&[b"INFO"])).await?.remove(0);
-        Ok(Self::new(&reply.unwrap_or_default().concat()))
+        Ok(Self::new(&target.ask(&[b"INFO"]).await?.unwrap_or_default().concat()))
     }
 
     pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {

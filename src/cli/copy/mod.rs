@@ -14,7 +14,6 @@ mod separation;
 mod source;
 mod streams;
 mod transfer;
-mod warnings;
 
 use std::path::{Path, PathBuf};
 
@@ -32,7 +31,6 @@ use super::failure::CliError;
 use super::nodes::{read_pem, unusable};
 use super::output::counted;
 
-/// The arguments of `causeway copy`.
 #[derive(Clone, Debug, Args)]
 pub struct CopyArgs {
     /// The source: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or rediss:// for TLS; without a database, all
@@ -86,7 +84,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
         source::note_other_masters(&mut source).await?;
     }
     if target_info.is_node() && !source_info.is_node() {
-        warnings::warn_of_differences(&mut source, &source_info, &mut target).await?;
+        source::warn_of_differences(&mut source, &source_info, &mut target).await?;
     }
 
     let databases = source::databases(&mut source, from.database).await?;
@@ -126,9 +124,8 @@ async fn copy_databases(
         transfer.copy_database().await?;
         if with_field_expiry > 0 {
             let what = format!("the expiries of single fields in database {index}");
-            transfer
-                .progress
-                .leave_out(&what, &format!("copied {} without them", counted(with_field_expiry, "key")))?;
+            let why = format!("copied {} without them", counted(with_field_expiry, "key"));
+            transfer.progress.leave_out(&what, &why)?;
         }
     }
     Ok(())

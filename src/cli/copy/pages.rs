@@ -16,7 +16,6 @@ pub(super) enum KeyType {
     List,
 }
 
-/// A request for a page.
 #[derive(Clone, Copy)]
 pub(super) struct PageRequest {
     pub(super) key_type: KeyType,

@@ -14,7 +14,7 @@
 //! In the second row, neither can be a successor: each would have started after the other. In the third row, and if one
 //! node is too old to tell boots, the copy needs a proof: a key that all peers of the target have and the source lacks.
 
-use super::connection::{Commands, RedisClient};
+use super::connection::RedisClient;
 use super::info::{ServerInfo, pairs};
 use super::pages::number;
 use crate::failure::CliError;
@@ -118,8 +118,8 @@ pub(super) async fn check(
     };
     let key = format!("causeway-copy-{:032x}", fastrand::u128(..));
     target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
-    let wait = Commands::of(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.as_bytes()]);
-    let confirmed: usize = number(&target.call(wait).await?.remove(0).unwrap_or_default().concat()).unwrap_or(0);
+    let wait = target.ask(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.as_bytes()]).await?;
+    let confirmed: usize = number(&wait.unwrap_or_default().concat()).unwrap_or(0);
     let found = source.probe(&[b"EXISTS", key.as_bytes()]).await?;
     target.require(&[b"DEL", key.as_bytes()]).await?;
     if found.map_err(|why| CliError::Failed(format!("EXISTS failed at FROM: {why}")))? == [b"1"] {

@@ -1,6 +1,9 @@
-//! Which databases the source has, and whether it has all the keys that its user expects.
+//! Which databases the source has, whether it has all the keys that its user expects, and what its programs would miss at a
+//! node.
 
-use super::connection::{Commands, RedisClient};
+use std::collections::BTreeSet;
+
+use super::connection::RedisClient;
 use super::info::{ServerInfo, pairs};
 use super::pages::number;
 use crate::failure::CliError;
@@ -8,6 +11,10 @@ use crate::output::{self, shown};
 
 /// No Redis has a database with this number.
 const NO_DATABASE: u64 = i32::MAX as u64;
+
+/// Replicas, monitors and operators send these to any Redis.
+const ADMINISTRATION: &str = "acl bgrewriteaof bgsave cluster commandlog debug failover lastsave latency module monitor \
+    psync replconf replicaof save slaveof sync";
 
 /// A database of the source that has keys.
 pub(super) struct Database {
@@ -55,7 +62,7 @@ fn listed(info: &ServerInfo) -> Vec<Database> {
 }
 
 async fn has_database(source: &mut RedisClient, index: u64) -> Result<bool, CliError> {
-    match source.call(Commands::of(&[b"SELECT", index.to_string().as_bytes()])).await?.remove(0) {
+    match source.ask(&[b"SELECT", index.to_string().as_bytes()]).await? {
         Err(why) if why.starts_with("NOPERM") => {
             Err(CliError::Failed(format!("can't list the databases of FROM, so name one as /DATABASE: {why}")))
         }
@@ -106,4 +113,37 @@ fn other_master(line: &str) -> Option<String> {
         }
         _ => None,
     }
+}
+
+pub(super) async fn warn_of_differences(
+    source: &mut RedisClient,
+    source_info: &ServerInfo,
+    node: &mut RedisClient,
+) -> Result<(), CliError> {
+    if let Some(policy) = eviction_policy(source_info) {
+        output::note(format_args!(
+            "FROM evicts keys ({policy}), but a node never does: give them an expiry, or they fill its disk"
+        ));
+    }
+    let counts = source.probe(&[b"INFO", b"commandstats"]).await?;
+    let Some((counts, known)) = counts.ok().zip(node.probe(&[b"COMMAND", b"LIST"]).await?.ok()) else { return Ok(()) };
+    let missing = Vec::from_iter(missing_commands(&ServerInfo::new(&counts.concat()), &known));
+    if !missing.is_empty() {
+        output::note(format_args!("the clients of FROM have sent commands that a node lacks: {}", missing.join(", ")));
+    }
+    Ok(())
+}
+
+fn eviction_policy(info: &ServerInfo) -> Option<&str> {
+    info.get("maxmemory_policy").filter(|policy| *policy != "noeviction" && !info.has("maxmemory", "0"))
+}
+
+fn missing_commands(counts: &ServerInfo, known: &[Vec<u8>]) -> BTreeSet<String> {
+    let called = counts.fields().filter(|(_, value)| pairs(value).all(|pair| pair != ("calls", "0")));
+    // A subcommand follows a bar.
+    let names = called.filter_map(|(field, _)| field.strip_prefix("cmdstat_")?.split('|').next());
+    let is_missing = |name: &&str| {
+        !known.iter().any(|known| known == name.as_bytes()) && !ADMINISTRATION.split(' ').any(|other| other == *name)
+    };
+    names.filter(is_missing).map(|name| name.to_ascii_uppercase().escape_debug().to_string()).collect()
 }

@@ -51,15 +51,14 @@ impl Transfer {
     pub(super) async fn select(&mut self, from: u64, to: u64) -> Result<KeyOutcome<()>, CliError> {
         self.database = from;
         self.source.require(&[b"SELECT", from.to_string().as_bytes()]).await?;
-        Ok(self.target.call(Commands::of(&[b"SELECT", to.to_string().as_bytes()])).await?.remove(0).map(drop))
+        Ok(self.target.ask(&[b"SELECT", to.to_string().as_bytes()]).await?.map(drop))
     }
 
     pub(super) async fn copy_database(&mut self) -> Result<(), CliError> {
         let (mut next, mut count) = (Some(0), FIRST_BATCH_KEYS);
         while let Some(cursor) = next {
             let [cursor, wanted] = [cursor, count as u64].map(|number| number.to_string().into_bytes());
-            let mut keys = match self.source.call(Commands::of(&[b"SCAN", &cursor, b"COUNT", &wanted])).await?.remove(0)
-            {
+            let mut keys = match self.source.ask(&[b"SCAN", &cursor, b"COUNT", &wanted]).await? {
                 Ok(keys) => keys,
                 Err(why) if count == 1 => return Err(CliError::Failed(format!("SCAN failed: {why}"))),
                 Err(_) => {
@@ -92,12 +91,12 @@ impl Transfer {
         requests.iter().for_each(|(key, request)| self.push_read(key, *request, &mut reads));
         let mut replies = self.source.call(reads).await?.into_iter();
         for (key, request) in requests {
-            let (page, before) = (self.take_page(request, &mut replies), writes.count());
+            let (page, before) = (self.take_page(request, &mut replies), writes.count);
             if let Ok(Some((page, end))) = page
                 && let (&[whole], None) = (&page.parts()[..], page.next)
             {
                 page.push_write(key, whole, true, end, &mut writes);
-                written.push((key, writes.count() - before));
+                written.push((key, writes.count - before));
             } else {
                 large.push(key);
             }
@@ -124,7 +123,7 @@ impl Transfer {
     }
 
     async fn copy_pages(&mut self, key: &[u8], has_written: &mut bool) -> Result<KeyOutcome<bool>, CliError> {
-        let mut request = match first_request(self.source.call(Commands::of(&[b"TYPE", key])).await?.remove(0)) {
+        let mut request = match first_request(self.source.ask(&[b"TYPE", key]).await?) {
             Ok(Some(request)) => request,
             outcome => return Ok(outcome.map(|_| false)),
         };

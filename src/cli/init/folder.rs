@@ -13,6 +13,7 @@ use super::host::SiteHost;
 use super::ordered::{self, OrderedArgs};
 use super::plan::FilePlan;
 use super::read_text;
+use crate::config::MAX_MEMBERS;
 use crate::failure::CliError;
 
 pub(super) const CONFIG: &str = "causeway.toml";
@@ -29,9 +30,6 @@ pub(super) const NODE_FILES: [&str; 6] = [CONFIG, SECRET, TOKENS, CA, CERTIFICAT
 pub(super) const CLIENT_PORT: u16 = 8000;
 const PEER_PORT: u16 = 7000;
 const REDIS_PORT: u16 = 6379;
-
-/// A node refuses a longer list.
-const MAX_MEMBERS: usize = 100;
 
 /// The content of the files that are the same in all folders.
 pub(super) struct SharedFiles {

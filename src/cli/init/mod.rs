@@ -31,7 +31,6 @@ const CA_KEY: &str = "ca-key.pem";
 const ADMIN_TOKEN: &str = "admin.token";
 const CLIENT_ENV: &str = "client.env";
 
-/// The arguments of `causeway init`.
 #[derive(Clone, Debug, Args)]
 pub struct InitArgs {
     /// The names or IP addresses by which nodes and clients reach the hosts, without ports

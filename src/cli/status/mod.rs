@@ -1,13 +1,14 @@
 //! `causeway status`: shows the whole cluster as one node knows it.
 
-mod clock;
 mod view;
+
+use std::time::Duration;
 
 use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
-use clock::StatusClock;
-use view::StatusAnswer;
+use serde::Deserialize;
 pub(super) use view::age;
+use view::{StatusAnswer, duration};
 
 use super::client::{EVENTS, NodeClient, parse};
 use super::failure::CliError;
@@ -17,7 +18,9 @@ use super::output::{self, BAD};
 /// Moves the cursor to the upper left corner, and clears everything after it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
 
-/// The arguments of `causeway status`.
+/// Nodes accept this difference between their clocks.
+const TOLERANCE: Duration = Duration::from_secs(60);
+
 #[derive(Clone, Debug, Args)]
 pub struct StatusArgs {
     /// Shows the state again whenever it has changed
@@ -84,4 +87,44 @@ async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse)
         output::line(format_args!("{report}\n"))?;
     }
     Ok(())
+}
+
+/// The node's clock in the answer of `GET /status`.
+#[derive(Deserialize)]
+struct StatusClock {
+    node: u32,
+    clock_offset_seconds: f64,
+    clocks_agreed: bool,
+}
+
+impl StatusClock {
+    fn warning(&self) -> Option<String> {
+        let Self { node, clock_offset_seconds, clocks_agreed } = *self;
+        let offset = Duration::try_from_secs_f64(clock_offset_seconds.abs().round()).unwrap_or(Duration::MAX);
+        let direction = if clock_offset_seconds > 0.0 { "ahead of" } else { "behind" };
+        let wrong = format!("the clock of node {node} is {} {direction} the members' median", duration(offset));
+        let alone = "no majority of clocks has agreed yet, so values expire by this node's own clock";
+        match (offset > TOLERANCE, clocks_agreed) {
+            (false, true) => None,
+            (false, false) => Some(format!("node {node}: {alone}")),
+            (true, true) => Some(format!("{wrong}: check the time service; values still expire by cluster time")),
+            (true, false) => Some(format!("{wrong}: check the time service; {alone}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_clock_is_reported_with_its_effect() {
+        let warning = |clock_offset_seconds, clocks_agreed| {
+            StatusClock { node: 1, clock_offset_seconds, clocks_agreed }.warning().unwrap_or_default()
+        };
+        assert_eq!(warning(-59.0, true), "");
+        let (ahead, behind) = (warning(7_199.9, true), warning(-90.0, false));
+        assert!(ahead.contains("node 1 is 2 h ahead of") && ahead.ends_with("cluster time"), "{ahead}");
+        assert!(behind.contains("90 s behind") && behind.ends_with("own clock"), "{behind}");
+    }
 }

@@ -42,9 +42,7 @@ struct StatusReport {
     // Older versions do not report `twins`, `draining`, `damage`, `primary` and `ordered`.
     #[serde(default)]
     twins: Vec<u32>,
-    #[serde(default)]
     draining: Option<bool>,
-    #[serde(default)]
     damage: Option<StatusDamage>,
     primary: Option<u32>,
     #[serde(default)]
@@ -266,10 +264,9 @@ pub(super) fn duration(duration: Duration) -> String {
 }
 
 fn bytes(bytes: u64) -> String {
-    let units = ["KiB", "MiB", "GiB"];
     let mut scaled = bytes as f64;
     let mut shown = format!("{bytes} B");
-    for unit in units {
+    for unit in ["KiB", "MiB", "GiB"] {
         if scaled < 1_024.0 {
             break;
         }

@@ -65,7 +65,6 @@ impl Fingerprint {
         self.vector.values().sum()
     }
 
-    /// Returns the numbers of the buckets that differ.
     pub(super) fn buckets_that_differ(&self, other: &Self) -> Vec<usize> {
         let count = self.buckets.len().max(other.buckets.len());
         (0..count).filter(|bucket| self.buckets.get(*bucket) != other.buckets.get(*bucket)).collect()

@@ -34,7 +34,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 const MAX_KEYS: usize = 100;
 const MAX_BUCKETS: usize = 16;
 
-/// The arguments of `causeway verify`.
 #[derive(Clone, Debug, Args)]
 pub struct VerifyArgs {
     /// How long to wait until the nodes have the same writes
@@ -69,17 +68,18 @@ pub(super) async fn run(verify: &VerifyArgs) -> Result<(), CliError> {
         return Err(CliError::Usage(format!("the same node twice: {again}; name each node only once")));
     }
     let deadline = Instant::now() + Duration::from_secs_f64(verify.wait);
-    let VerifyRound { fingerprints, unanswered, verdict } = compare_until(&client, deadline).await?;
+    let round = compare_until(&client, deadline).await?;
     let mut differences = Vec::new();
-    if let Verdict::Differ(pairs) = &verdict {
+    if let Verdict::Differ(pairs) = &round.verdict {
         for (one, other) in pairs {
-            differences.push(difference(&client, (&fingerprints[*one], &fingerprints[*other]), deadline).await?);
+            let pair = (&round.fingerprints[*one], &round.fingerprints[*other]);
+            differences.push(difference(&client, pair, deadline).await?);
         }
     }
-    let outcome = outcome(&verdict, &fingerprints, &unanswered);
+    let outcome = outcome(&round);
     match verify.json {
-        true => output::line(report(&outcome, &fingerprints, &unanswered, &differences))?,
-        false => describe(&outcome, &fingerprints, &differences)?,
+        true => output::line(report(&outcome, &round, &differences))?,
+        false => describe(&outcome, &round, &differences)?,
     }
     outcome
 }
@@ -185,11 +185,7 @@ async fn both_buckets(
     }
 }
 
-fn outcome(
-    verdict: &Verdict,
-    fingerprints: &[(String, Fingerprint)],
-    unanswered: &[(String, CliError)],
-) -> Result<(), CliError> {
+fn outcome(VerifyRound { fingerprints, unanswered, verdict }: &VerifyRound) -> Result<(), CliError> {
     match verdict {
         Verdict::Differ(_) => Err(CliError::Negative("nodes that have the same ops hold different states".to_owned())),
         _ if !unanswered.is_empty() => {
@@ -209,32 +205,23 @@ fn outcome(
     }
 }
 
-fn report(
-    outcome: &Result<(), CliError>,
-    fingerprints: &[(String, Fingerprint)],
-    unanswered: &[(String, CliError)],
-    differences: &[Difference],
-) -> String {
+fn report(outcome: &Result<(), CliError>, round: &VerifyRound, differences: &[Difference]) -> String {
     let result = match outcome {
         Ok(()) => "equal",
         Err(CliError::Negative(_)) => "differ",
         Err(_) => "not-compared",
     };
-    let answered = fingerprints.iter().map(|(url, Fingerprint { node, vector, keys, fingerprint, .. })| {
+    let answered = round.fingerprints.iter().map(|(url, Fingerprint { node, vector, keys, fingerprint, .. })| {
         json!({ "url": url, "node": node, "vector": vector, "keys": keys, "fingerprint": fingerprint })
     });
-    let silent = unanswered.iter().map(|(url, failure)| json!({ "url": url, "error": failure.to_string() }));
+    let silent = round.unanswered.iter().map(|(url, failure)| json!({ "url": url, "error": failure.to_string() }));
     let nodes: Vec<_> = answered.chain(silent).collect();
     json!({ "result": result, "nodes": nodes, "differences": differences }).to_string()
 }
 
-fn describe(
-    outcome: &Result<(), CliError>,
-    fingerprints: &[(String, Fingerprint)],
-    differences: &[Difference],
-) -> Result<(), CliError> {
-    if let (Ok(()), [(_, Fingerprint { keys, fingerprint, .. }), ..]) = (outcome, fingerprints) {
-        let (nodes, keys) = (fingerprints.len(), counted(*keys, "key"));
+fn describe(outcome: &Result<(), CliError>, round: &VerifyRound, differences: &[Difference]) -> Result<(), CliError> {
+    if let (Ok(()), [(_, Fingerprint { keys, fingerprint, .. }), ..]) = (outcome, &round.fingerprints[..]) {
+        let (nodes, keys) = (round.fingerprints.len(), counted(*keys, "key"));
         return output::line(format_args!("{GOOD}equal{GOOD:#}: {nodes} nodes, {keys}, fingerprint {fingerprint}"));
     }
     for Difference { nodes: [one, other], keys, buckets_left_out, .. } in differences {

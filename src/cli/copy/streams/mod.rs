@@ -58,7 +58,7 @@ impl Transfer {
         let mut counts = Vec::new();
         for (key, replies) in keys.iter().zip(replies.chunks(3)) {
             let commands = self.short_stream(key, replies).unwrap_or_default();
-            counts.push(commands.count());
+            counts.push(commands.count);
             writes.append(commands);
         }
         let mut replies = self.target.call(writes).await?.into_iter();

@@ -22,23 +22,34 @@ fn facts(links: &[Value]) -> Value {
     })
 }
 
+/// Returns the answer of node 0, which has these fresh reports of the nodes 0, 1 and so on.
+fn cluster(reports: &[Value]) -> Value {
+    let node = |(id, facts): (usize, &Value)| match id {
+        0 => json!({"node": 0, "address": null, "self": true, "age_ms": 0, "facts": facts}),
+        _ => {
+            json!({"node": id, "address": format!("http://node{id}:7000"), "self": false, "age_ms": 20, "facts": facts})
+        }
+    };
+    let nodes: Vec<Value> = reports.iter().enumerate().map(node).collect();
+    json!({"node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "traces_url": null, "nodes": nodes})
+}
+
+/// Returns what the command prints, without styles.
+fn printed(cluster: &Value) -> String {
+    anstream::adapter::strip_str(&StatusAnswer::deserialize(cluster).unwrap().to_string()).to_string()
+}
+
 /// Returns the tables of a cluster in which node2 never answered. With `way_back`, only the link from node1 to node0 is
 /// down, since that time. Without it, the link from node0 to node1 is down, and the report of node1 is old.
 fn tables(way_back: Option<&str>) -> Vec<String> {
     let away = Some("2026-11-24T14:09:23.000Z");
     let (there, age_ms) = if way_back.is_some() { (link(1, None, 0), 20) } else { (link(1, away, 12), 37_400) };
     let back = link(0, way_back, if way_back.is_some() { 12 } else { 0 });
-    let cluster = json!({
-        "node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "traces_url": null, "nodes": [
-            {"node": 0, "address": null, "self": true, "age_ms": 0,
-             "facts": facts(&[there, link(2, away, 1)])},
-            {"node": 1, "address": "http://node1:7000", "self": false, "age_ms": age_ms,
-             "facts": facts(&[back])},
-            {"node": null, "address": "http://node2:7000", "self": false, "age_ms": null, "facts": null},
-        ],
-    });
-    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
-    let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
+    let mut cluster = cluster(&[facts(&[there, link(2, away, 1)]), facts(&[back])]);
+    cluster["nodes"][1]["age_ms"] = json!(age_ms);
+    let silent = json!({"node": null, "address": "http://node2:7000", "self": false, "age_ms": null, "facts": null});
+    cluster["nodes"].as_array_mut().unwrap().push(silent);
+    let text = printed(&cluster);
     text.lines()
         .map(|line| line.split("  ").filter(|part| !part.is_empty()).map(str::trim).collect::<Vec<_>>())
         .map(|parts| parts.join("|"))
@@ -83,14 +94,7 @@ fn state_transfer_is_shown_on_sender_and_receiver() {
     way["state_transfer"] = transfer(1, Some(90.4));
     let mut filled = facts(&[]);
     filled["catching_up"] = transfer(0, None);
-    let cluster = json!({
-        "node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "traces_url": null, "nodes": [
-            {"node": 0, "address": null, "self": true, "age_ms": 0, "facts": facts(&[way])},
-            {"node": 1, "address": "http://node1:7000", "self": false, "age_ms": 20, "facts": filled},
-        ],
-    });
-    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
-    let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
+    let text = printed(&cluster(&[facts(&[way]), filled]));
     assert!(text.contains("  catching up from 0, 25 %  "), "{text}");
     assert!(text.contains("  whole state, 25 %, 90 s left  "), "{text}");
 }
@@ -99,13 +103,7 @@ fn state_transfer_is_shown_on_sender_and_receiver() {
 fn reason_for_a_stalled_link_is_shown() {
     let mut way = link(1, None, 12);
     way["why"] = json!("upgrade it");
-    let cluster = json!({
-        "node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "traces_url": null, "nodes": [
-            {"node": 0, "address": null, "self": true, "age_ms": 0, "facts": facts(&[way])},
-        ],
-    });
-    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
-    let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
+    let text = printed(&cluster(&[facts(&[way])]));
     assert!(text.trim_end().ends_with("  upgrade it"), "{text}");
 }
 
@@ -118,16 +116,7 @@ fn damage_is_shown_per_node() {
     };
     let mut whole = facts(&[]);
     whole["damage"] = Value::Null;
-    let cluster = json!({
-        "node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "traces_url": null, "nodes": [
-            {"node": 0, "address": null, "self": true, "age_ms": 0, "facts": damaged(true, false)},
-            {"node": 1, "address": "http://node1:7000", "self": false, "age_ms": 20, "facts": damaged(true, true)},
-            {"node": 2, "address": "http://node2:7000", "self": false, "age_ms": 20, "facts": whole},
-            {"node": 3, "address": "http://node3:7000", "self": false, "age_ms": 20, "facts": facts(&[])},
-        ],
-    });
-    let cluster: StatusAnswer = serde_json::from_value(cluster).unwrap();
-    let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
+    let text = printed(&cluster(&[damaged(true, false), damaged(true, true), whole, facts(&[])]));
     let told: Vec<&str> = text.lines().filter(|line| line.contains("DAMAGED")).collect();
     assert_eq!(
         told,
@@ -143,17 +132,10 @@ fn damage_is_shown_per_node() {
 fn duplicate_id_is_shown_from_any_fresh_report() {
     let mut knows = facts(&[link(0, None, 0)]);
     knows["twins"] = json!([0]);
-    let cluster = json!({
-        "node": 0, "cluster": "causeway", "at": "2026-11-24T14:10:00.000Z", "traces_url": null, "nodes": [
-            {"node": 0, "address": null, "self": true, "age_ms": 0, "facts": facts(&[link(1, None, 0)])},
-            {"node": 1, "address": "http://node1:7000", "self": false, "age_ms": 20, "facts": knows},
-        ],
-    });
+    let cluster = cluster(&[facts(&[link(1, None, 0)]), knows]);
     let states = |cluster: &Value| {
-        let cluster: StatusAnswer = serde_json::from_value(cluster.clone()).unwrap();
-        let text = anstream::adapter::strip_str(&cluster.to_string()).to_string();
         let state = |line: &str| line.split("  ").filter(|part| !part.is_empty()).nth(1).unwrap().trim().to_owned();
-        text.lines().skip(3).take(2).map(state).collect::<Vec<_>>()
+        printed(cluster).lines().skip(3).take(2).map(state).collect::<Vec<_>>()
     };
     assert_eq!(states(&cluster), ["two processes", "up"]);
     let mut old = cluster;

@@ -1,16 +1,46 @@
-//! Compares the lists of members in the answer of `GET /cluster`. Has no I/O.
+//! `causeway members`: compares the nodes' lists of members in the answer of `GET /cluster`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use causeway_client::RawRequest;
+use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::output::{BAD, Cell, Table, shown};
-use crate::status::age;
+use super::client::NodeClient;
+use super::failure::CliError;
+use super::nodes::NodeAddresses;
+use super::output::{self, BAD, Cell, Table, counted, shown};
+use super::status::age;
+
+#[derive(Clone, Debug, Args)]
+pub struct MembersArgs {
+    /// Prints one JSON object
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    nodes: NodeAddresses,
+}
+
+pub(super) async fn run(members: &MembersArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&members.nodes)?;
+    let cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
+    let disagreements = cluster.disagreements();
+    match members.json {
+        true => output::line(cluster.report(&disagreements))?,
+        false => output::line(cluster.shown(&disagreements))?,
+    }
+    let mut problems = Vec::new();
+    if !disagreements.is_empty() {
+        problems.push(format!("the nodes disagree: {}", counted(disagreements.len() as u64, "difference")));
+    }
+    problems.extend(cluster.never_answered().iter().map(|node| format!("{node} has never answered")));
+    if problems.is_empty() { Ok(()) } else { Err(CliError::Negative(problems.join("; "))) }
+}
 
 /// The parts of the answer that are about members.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct MembersAnswer {
+struct MembersAnswer {
     node: u32,
     cluster: String,
     at: String,
@@ -29,11 +59,8 @@ struct MemberNode {
 struct MemberReport {
     version: String,
     /// `None` if the node has an older version, which does not report this.
-    #[serde(default)]
     removed: Option<BTreeSet<u32>>,
-    #[serde(default)]
     unknown_members: Option<Vec<UnlistedMember>>,
-    #[serde(default)]
     draining: Option<bool>,
     links: Vec<MemberLink>,
 }
@@ -76,6 +103,19 @@ impl MemberNode {
     fn unknown(&self) -> Option<Vec<u32>> {
         Some(self.facts.as_ref()?.unknown_members.as_ref()?.iter().map(|unknown| unknown.node).collect())
     }
+
+    fn json(&self) -> Value {
+        json!({
+            "node": self.node,
+            "address": self.address,
+            "age_ms": self.age_ms,
+            "members": self.list(),
+            "removed": self.removed(),
+            "unknown_members": self.unknown(),
+            "draining": self.facts.as_ref().and_then(|facts| facts.draining),
+            "version": self.facts.as_ref().map(|facts| &facts.version),
+        })
+    }
 }
 
 impl MembersAnswer {
@@ -96,7 +136,7 @@ impl MembersAnswer {
     }
 
     /// Returns one sentence for each disagreement.
-    pub(super) fn disagreements(&self) -> Vec<String> {
+    fn disagreements(&self) -> Vec<String> {
         let rows = self.rows();
         let ids: BTreeSet<u32> = rows.iter().filter_map(|row| row.node).collect();
         let removed: BTreeSet<u32> = rows.iter().filter_map(MemberNode::removed).flatten().copied().collect();
@@ -126,7 +166,7 @@ impl MembersAnswer {
     }
 
     /// Returns the nodes in the asked node's list from which it has no report, by id or else by address.
-    pub(super) fn never_answered(&self) -> Vec<String> {
+    fn never_answered(&self) -> Vec<String> {
         let name = |node: &MemberNode| match node.node {
             Some(id) => format!("node {id}"),
             None => shown(node.address.as_deref().unwrap_or("?")),
@@ -135,7 +175,7 @@ impl MembersAnswer {
     }
 
     /// Returns a table of the nodes, and the disagreements.
-    pub(super) fn shown(&self, disagreements: &[String]) -> String {
+    fn shown(&self, disagreements: &[String]) -> String {
         let mut table = Table::new(&["NODE", "LIST", "REMOVED", "UNKNOWN", "DRAINING", "VERSION", "FACTS", "ADDRESS"]);
         for row in self.rows() {
             let fact = |fact: Option<String>| Cell::from(fact.unwrap_or_else(|| "?".to_owned()));
@@ -163,23 +203,8 @@ impl MembersAnswer {
     }
 
     /// Returns the table and the disagreements as JSON.
-    pub(super) fn report(&self, disagreements: &[String]) -> Value {
-        let nodes: Vec<Value> = self
-            .rows()
-            .iter()
-            .map(|row| {
-                json!({
-                    "node": row.node,
-                    "address": row.address,
-                    "age_ms": row.age_ms,
-                    "members": row.list(),
-                    "removed": row.removed(),
-                    "unknown_members": row.unknown(),
-                    "draining": row.facts.as_ref().and_then(|facts| facts.draining),
-                    "version": row.facts.as_ref().map(|facts| &facts.version),
-                })
-            })
-            .collect();
+    fn report(&self, disagreements: &[String]) -> Value {
+        let nodes: Vec<Value> = self.rows().iter().map(MemberNode::json).collect();
         json!({"node": self.node, "cluster": self.cluster, "at": self.at, "nodes": nodes, "disagreements": disagreements})
     }
 }
