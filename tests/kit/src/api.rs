@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use reqwest::header::HeaderMap;
 use reqwest::{Client, ClientBuilder, Method, RequestBuilder};
+use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::sse::Events;
 use crate::{HANG_TIMEOUT, until};
 
 #[derive(Clone, Debug)]
@@ -28,11 +30,28 @@ impl Answer {
         self.header("causal-context").unwrap().to_owned()
     }
 
+    /// Returns the dot of a write.
+    pub fn dot(&self) -> String {
+        self.json()["dot"].as_str().unwrap_or_else(|| panic!("no dot: {}", self.body)).to_owned()
+    }
+
     /// Returns the last part of the problem's type.
     pub fn problem(&self) -> String {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{}", self.body);
         let kind = self.json()["type"].as_str().unwrap().to_owned();
         kind.strip_prefix("/problems/").unwrap().to_owned()
+    }
+
+    #[track_caller]
+    pub fn assert_problem(&self, status: u16, kind: &str) {
+        assert_eq!((self.status, &*self.problem()), (status, kind), "{}", self.body);
+    }
+
+    /// Expects a `503` that asks the client to try again after a second.
+    #[track_caller]
+    pub fn assert_unavailable(&self, kind: &str) {
+        self.assert_problem(503, kind);
+        assert_eq!(self.header("retry-after"), Some("1"));
     }
 }
 
@@ -99,6 +118,11 @@ impl Api {
         self.json_request(Method::PATCH, &format!("/set{query}"), body)
     }
 
+    /// Prepares `POST /read` with these keys.
+    pub fn read_many(&self, query: &str, keys: impl Serialize) -> RequestBuilder {
+        self.json_request(Method::POST, &format!("/read{query}"), &json!({ "keys": keys }))
+    }
+
     pub fn json_request(&self, method: Method, path: &str, body: &Value) -> RequestBuilder {
         self.request(method, path).header("content-type", "application/json").body(body.to_string())
     }
@@ -106,6 +130,11 @@ impl Api {
     /// Sends a `GET` request and accepts any status.
     pub async fn get(&self, path: &str) -> Answer {
         send(self.request(Method::GET, path)).await.unwrap()
+    }
+
+    /// Opens a stream of server-sent events.
+    pub async fn events(&self, path: &str) -> Events {
+        Events::open(self.request(Method::GET, path)).await.unwrap().unwrap()
     }
 
     /// Returns the value of a metric series: a metric's name with its labels, as `/metrics` prints them.
@@ -164,13 +193,36 @@ impl Api {
         siblings.map(|sibling| (text(&sibling["value"]), text(&sibling["dot"]))).collect()
     }
 
+    /// Returns the values of all siblings of a key, sorted.
+    pub async fn values(&self, key: &str) -> Vec<String> {
+        self.siblings(key).await.into_iter().map(|(value, _)| value).collect()
+    }
+
     pub async fn status(&self) -> Value {
         self.get("/status").await.json()
     }
 
-    /// Waits until `/status` is as wanted, and returns it.
+    /// Waits until a path answers with the wanted JSON, and returns that.
+    pub async fn until_shows(&self, path: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+        let shows = async || {
+            let answer = self.get(path).await;
+            (answer.status == 200).then(|| answer.json()).filter(&wanted)
+        };
+        until(shows, async || self.get(path).await.body).await
+    }
+
     pub async fn until_status(&self, wanted: impl Fn(&Value) -> bool) -> Value {
-        until(async || Some(self.status().await).filter(&wanted), async || self.status().await.to_string()).await
+        self.until_shows("/status", wanted).await
+    }
+
+    /// Returns what `/status` says about the peer with this id, or null.
+    pub async fn peer(&self, id: u32) -> Value {
+        let status = self.status().await;
+        status["peers"].as_array().unwrap().iter().find(|peer| peer["node"] == id).cloned().unwrap_or_default()
+    }
+
+    pub async fn until_peer(&self, id: u32, wanted: impl Fn(&Value) -> bool) -> Value {
+        until(async || Some(self.peer(id).await).filter(&wanted), async || self.status().await.to_string()).await
     }
 
     pub async fn until_ready(&self) {
@@ -212,19 +264,26 @@ pub async fn send_ok(request: RequestBuilder) -> Answer {
     answer
 }
 
+/// Repeats a request until its answer has this status, and returns that answer.
+pub async fn until_answers(status: u16, request: impl AsyncFn() -> Answer) -> Answer {
+    let has_status = async || Some(request().await).filter(|answer| answer.status == status);
+    until(has_status, async || format!("not {status}: {:.500}", request().await.body)).await
+}
+
 /// Waits until these nodes have the same version vector, with at least `ops` ops in it.
 pub async fn until_equal(apis: &[&Api], ops: u64) {
-    let vectors = async || {
-        let mut vectors = Vec::new();
-        for api in apis {
-            vectors.push(api.status().await["vector"].take());
-        }
-        vectors
-    };
     let equal = async || {
-        let vectors = vectors().await;
+        let vectors = vectors(apis).await;
         let count: u64 = vectors[0].as_object()?.values().filter_map(Value::as_u64).sum();
         (count >= ops && vectors.iter().all(|vector| *vector == vectors[0])).then_some(())
     };
-    until(equal, async || format!("not equal: {:?}", vectors().await)).await;
+    until(equal, async || format!("not equal: {:?}", vectors(apis).await)).await;
+}
+
+pub(crate) async fn vectors(apis: &[&Api]) -> Vec<Value> {
+    let mut vectors = Vec::new();
+    for api in apis {
+        vectors.push(api.status().await["vector"].take());
+    }
+    vectors
 }

@@ -88,11 +88,10 @@ impl TlsFiles {
 
     /// Makes a node use these files, and its client trust the authorities `callers_trust`.
     pub fn of(&self, launch: Launch, callers_trust: &[String]) -> Launch {
-        let text = |path: &PathBuf| path.to_str().unwrap().to_owned();
         launch
-            .with("CAUSEWAY_TLS_CERT_FILE", &text(&self.certificate))
-            .with("CAUSEWAY_TLS_KEY_FILE", &text(&self.key))
-            .with("CAUSEWAY_TLS_CA_FILE", &text(&self.authorities))
+            .with_path("CAUSEWAY_TLS_CERT_FILE", &self.certificate)
+            .with_path("CAUSEWAY_TLS_KEY_FILE", &self.key)
+            .with_path("CAUSEWAY_TLS_CA_FILE", &self.authorities)
             .called_over_tls(callers_trust)
     }
 }

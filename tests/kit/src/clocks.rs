@@ -32,7 +32,7 @@ impl Clocks {
     pub fn attach(&self, node: u32, launch: Launch) -> Launch {
         launch
             .preloading(&self.library)
-            .with("FAKETIME_TIMESTAMP_FILE", self.file(node).to_str().unwrap())
+            .with_path("FAKETIME_TIMESTAMP_FILE", &self.file(node))
             .with("FAKETIME_NO_CACHE", "1")
             .with("FAKETIME_DONT_FAKE_MONOTONIC", "1")
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::api::{Api, until_equal};
+use crate::api::{Api, until_equal, vectors};
 use crate::command::run;
 use crate::link::Link;
 use crate::process::{Launch, Process};
@@ -102,6 +102,11 @@ impl Cluster {
     /// Kills a node if it runs, and starts it again.
     pub async fn restart(&mut self, node: usize) {
         self.nodes.remove(node).kill();
+        self.put_back(node).await;
+    }
+
+    /// Starts a node that was taken out of `nodes`.
+    pub async fn put_back(&mut self, node: usize) {
         self.nodes.insert(node, self.launches[node].start_ready().await);
     }
 
@@ -124,7 +129,7 @@ impl Cluster {
     pub async fn until_converged(&self) {
         let fingerprints = async || {
             // A fingerprint reads all data, so one early round of them could take all the time of the wait.
-            if !self.vectors().await.windows(2).all(|pair| pair[0] == pair[1]) {
+            if !vectors(&self.apis()).await.windows(2).all(|pair| pair[0] == pair[1]) {
                 return None;
             }
             let mut all = Vec::new();
@@ -133,7 +138,7 @@ impl Cluster {
             }
             all.iter().all(|one| one["vector"] == all[0]["vector"]).then_some(all)
         };
-        let all = until(fingerprints, async || format!("not equal: {:?}", self.vectors().await)).await;
+        let all = until(fingerprints, async || format!("not equal: {:?}", vectors(&self.apis()).await)).await;
         assert!(
             all.iter().all(|one| one["fingerprint"].is_string() && one["fingerprint"] == all[0]["fingerprint"]),
             "{all:?}"
@@ -151,7 +156,7 @@ impl Cluster {
 
     /// Waits until all nodes have the same version vector, with at least `ops` ops in it.
     pub async fn until_equal(&self, ops: u64) {
-        until_equal(&Vec::from_iter(self.nodes.iter().map(|node| &node.api)), ops).await;
+        until_equal(&self.apis(), ops).await;
     }
 
     /// Waits until every node knows that all its peers are up to date.
@@ -162,11 +167,7 @@ impl Cluster {
         }
     }
 
-    async fn vectors(&self) -> Vec<Value> {
-        let mut vectors = Vec::new();
-        for node in &self.nodes {
-            vectors.push(node.api.status().await["vector"].clone());
-        }
-        vectors
+    fn apis(&self) -> Vec<&Api> {
+        self.nodes.iter().map(|node| &node.api).collect()
     }
 }

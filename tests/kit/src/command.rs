@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 
 use tempfile::TempDir;
 
@@ -58,11 +58,16 @@ pub fn run_with(arguments: &[&str], input: &[u8]) -> Run {
     Run::of(command, input)
 }
 
+/// Runs `causeway` with these arguments and these environment variables.
+pub fn run_with_variables(arguments: &[&str], variables: &[(&str, &str)]) -> Run {
+    let mut command = causeway();
+    command.args(arguments).envs(variables.iter().copied());
+    Run::of(command, b"")
+}
+
 /// Runs a command for the node at this port.
 pub fn ask(port: u16, arguments: &[&str]) -> Run {
-    let mut command = causeway();
-    command.args(arguments).args(["--node", &port.to_string()]);
-    Run::of(command, b"")
+    run(&[arguments, &["--node", &port.to_string()]].concat())
 }
 
 /// Writes a backup of the node at this port.
@@ -82,6 +87,17 @@ pub fn succeed(command: &mut Command) -> Output {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     output
+}
+
+/// A process that is killed on drop.
+pub struct KillOnDrop(pub Child);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 /// Runs `docker`, which must succeed, and returns its output.

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use reqwest::Method;
-use serde_json::{Value, json};
-use tempfile::TempDir;
+use serde_json::json;
 
 use crate::api::{Api, send, send_ok};
 use crate::process::Launch;
@@ -16,7 +14,6 @@ use crate::random::Random;
 pub struct Disk {
     pub launch: Launch,
     data: PathBuf,
-    directory: TempDir,
     writes: u64,
     acknowledged: Vec<u64>,
     /// Writes that were refused or have an unknown outcome.
@@ -34,35 +31,26 @@ pub enum Wrote {
 
 impl Disk {
     pub fn empty() -> Self {
-        let directory = TempDir::new().unwrap();
-        let data = directory.path().join("data");
-        Self::at(directory, data)
+        let launch = Launch::temporary();
+        let data = launch.directory.join("data");
+        Self::at(launch, data)
     }
 
     /// An empty disk with its data at `data`.
-    pub fn at(directory: TempDir, data: PathBuf) -> Self {
-        let launch = Launch::alone(directory.path());
+    pub fn at(launch: Launch, data: PathBuf) -> Self {
         // Without a disk reserve, the node writes until the disk itself fails.
-        let launch = launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap()).with("CAUSEWAY_MIN_FREE_BYTES", "0");
-        Self { launch, data, directory, writes: 0, acknowledged: Vec::new(), others: Vec::new() }
+        let launch = launch.with_path("CAUSEWAY_DATA_DIR", &data).with("CAUSEWAY_MIN_FREE_BYTES", "0");
+        Self { launch, data, writes: 0, acknowledged: Vec::new(), others: Vec::new() }
     }
 
     /// A path beside the data directory.
     pub fn beside(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
+        self.launch.directory.join(name)
     }
 
     /// Every file and directory of the data.
     pub fn paths(&self) -> Vec<PathBuf> {
-        let mut paths = vec![self.data.clone()];
-        let mut next = 0;
-        while let Some(path) = paths.get(next).cloned() {
-            next += 1;
-            if path.is_dir() {
-                paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-            }
-        }
-        paths
+        tree(&self.data)
     }
 
     pub fn data(&self) -> &Path {
@@ -124,14 +112,24 @@ impl Disk {
         // Small batches, so that values of any size fit into one answer.
         for numbers in numbers.chunks(8) {
             let keys: Vec<String> = numbers.iter().flat_map(|number| keys(*number)).collect();
-            let answer = send_ok(api.json_request(Method::POST, "/read", &json!({ "keys": keys }))).await;
-            let body = answer.json();
+            let body = send_ok(api.read_many("", keys)).await.json();
             assert!(body["left_out"].is_null());
             let values = body["values"].as_object().unwrap().clone();
-            found.extend(values.into_iter().filter_map(|(key, value)| Some((key, of_number(&value)?))));
+            found.extend(values.into_iter().filter_map(|(key, value)| Some((key, text_number(value.as_str()?)?))));
         }
         found
     }
+}
+
+/// Returns a directory, and then every file and directory below it. A node may delete some of them meanwhile.
+pub fn tree(directory: &Path) -> Vec<PathBuf> {
+    let mut paths = vec![directory.to_owned()];
+    let mut next = 0;
+    while let Some(path) = paths.get(next).cloned() {
+        next += 1;
+        paths.extend(fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path()));
+    }
+    paths
 }
 
 fn keys(number: u64) -> [String; 2] {
@@ -147,10 +145,6 @@ fn value(number: u64, bytes: usize) -> String {
         text.extend((0..64).step_by(4).map(|shift| b"0123456789abcdef"[(random >> shift) as usize & 15]));
     }
     String::from_utf8(text).unwrap()
-}
-
-fn of_number(value: &Value) -> Option<u64> {
-    text_number(value.as_str()?)
 }
 
 fn text_number(text: &str) -> Option<u64> {

@@ -7,6 +7,8 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
+use crate::api::Answer;
+
 #[derive(Debug)]
 pub struct Document(Value);
 
@@ -73,6 +75,12 @@ impl Document {
                 panic!("{why}: {call}");
             }
         }
+    }
+
+    /// Does the same for a whole answer. `target` is a path, with or without a query.
+    pub fn check_answer(&self, method: &str, target: &str, answer: &Answer) {
+        let path = target.split('?').next().unwrap();
+        self.check(method, path, answer.status, |name| answer.header(name).map(str::to_owned), &answer.body);
     }
 
     fn operation(&self, method: &str, path: &str) -> Option<&Value> {

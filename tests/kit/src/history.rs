@@ -18,8 +18,7 @@ use causeway_checker::history::{
 use causeway_protocol::causality::{self, VersionVector};
 use causeway_protocol::format::context;
 use parking_lot::Mutex;
-use reqwest::Method;
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 use crate::api::{Answer, Api, send};
 use crate::{build_directory, until};
@@ -195,7 +194,7 @@ async fn all_keys(api: &Api) -> Option<(BTreeMap<Key, Vec<Shown>>, Arc<Context>)
     let mut contexts = Vec::new();
     loop {
         let page = api.get(&format!("/keys?limit=50&after={after}")).await;
-        contexts.push(page.header("causal-context").unwrap().to_owned());
+        contexts.push(page.context());
         let page = page.json();
         keys.extend(page["keys"].as_array().unwrap().iter().map(|key| key["key"].as_str().unwrap().to_owned()));
         match page["next"].as_str() {
@@ -206,9 +205,7 @@ async fn all_keys(api: &Api) -> Option<(BTreeMap<Key, Vec<Shown>>, Arc<Context>)
     if keys.is_empty() {
         return Some((BTreeMap::new(), carried(&contexts[0]).context));
     }
-    let body = json!({ "keys": keys }).to_string();
-    let request = api.request(Method::POST, "/read?resolve=all").header("content-type", "application/json");
-    let answer = send(request.body(body)).await.unwrap();
+    let answer = send(api.read_many("?resolve=all", &keys)).await.unwrap();
     let context = answer.header("causal-context").unwrap();
     if contexts.iter().any(|other| other != context) {
         return None;
@@ -270,7 +267,7 @@ fn plain(value: Option<&str>, siblings: usize) -> State {
     State { siblings, shown: value.map(|text| Shown { value: number(text), detail: None }).into_iter().collect() }
 }
 
-pub fn one_read(answer: &Answer, all: bool) -> (Outcome, Option<Carried>) {
+pub(crate) fn one_read(answer: &Answer, all: bool) -> (Outcome, Option<Carried>) {
     let state = match answer.status {
         404 if answer.body == "key not found" => plain(None, 0),
         200 if all => listed(&answer.json()),
@@ -284,7 +281,7 @@ pub fn one_read(answer: &Answer, all: bool) -> (Outcome, Option<Carried>) {
 }
 
 /// Interprets an answer to `POST /read` with these keys.
-pub fn many_read(answer: &Answer, keys: &[Key], all: bool) -> (Outcome, Option<Carried>) {
+pub(crate) fn many_read(answer: &Answer, keys: &[Key], all: bool) -> (Outcome, Option<Carried>) {
     if answer.status != 200 {
         return (refused(answer), None);
     }
@@ -312,7 +309,7 @@ pub fn written(answer: &Answer) -> (Outcome, Option<Carried>) {
         return (refused(answer), None);
     }
     let carried = carried(answer.header("causal-context").unwrap());
-    let dot = dot(answer.json()["dot"].as_str().unwrap());
+    let dot = dot(&answer.dot());
     (Outcome::Written { dot, context: carried.context.clone() }, Some(carried))
 }
 

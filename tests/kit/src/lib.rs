@@ -3,7 +3,7 @@
 //! | subject | types and modules |
 //! |---|---|
 //! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`init`], [`usage`] |
-//! | clients | [`Api`], [`Events`], [`redis`] |
+//! | clients | [`Api`], [`Events`], [`raw`], [`redis`] |
 //! | faults | [`Link`], [`Clocks`], [`Disk`], [`namespace`] |
 //! | inputs | [`Random`], [`corpus`], [`pages`] |
 //! | credentials | [`Authority`], [`tokens`] |
@@ -31,6 +31,7 @@ pub mod otlp;
 pub mod pages;
 mod process;
 mod random;
+pub mod raw;
 pub mod redis;
 mod sse;
 pub mod tokens;

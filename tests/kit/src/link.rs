@@ -28,9 +28,9 @@ struct Traffic {
     writes: AtomicUsize,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct State {
-    open: bool,
+    is_cut: bool,
     held_path: Option<&'static str>,
     loses_answers: bool,
     target: u16,
@@ -45,14 +45,7 @@ impl Link {
     pub async fn to(target: u16) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (state, gate) = watch::channel(State {
-            open: true,
-            held_path: None,
-            loses_answers: false,
-            target,
-            breaks: 0,
-            byte_time: Duration::ZERO,
-        });
+        let (state, gate) = watch::channel(State { target, ..State::default() });
         let requests = Arc::<Traffic>::default();
         tokio::spawn(accept(listener, gate, requests.clone()));
         Self { port, state, requests }
@@ -63,11 +56,11 @@ impl Link {
     }
 
     pub fn cut(&self) {
-        self.state.send_modify(|state| state.open = false);
+        self.state.send_modify(|state| state.is_cut = true);
     }
 
     pub fn heal(&self) {
-        self.state.send_modify(|state| (state.open, state.held_path) = (true, None));
+        self.state.send_modify(|state| (state.is_cut, state.held_path) = (false, None));
     }
 
     /// Cuts the link only for the requests to one path.
@@ -113,7 +106,7 @@ type Gate = watch::Receiver<State>;
 
 /// Waits until the link is open; returns `None` when the test has ended.
 async fn opened(gate: &mut Gate) -> Option<()> {
-    gate.wait_for(|state| state.open).await.ok().map(drop)
+    gate.wait_for(|state| !state.is_cut).await.ok().map(drop)
 }
 
 async fn accept(listener: TcpListener, mut gate: Gate, requests: Arc<Traffic>) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use causeway_checker::history::{Call, Key, NodeId, Outcome, Refusal, Replaces, Resolve};
 use parking_lot::Mutex;
 use reqwest::{Method, RequestBuilder};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Map, Value as Json};
 use tokio::task::JoinHandle;
 
 use crate::api::{Answer, Api, send};
@@ -176,8 +176,7 @@ impl Session {
         let keys = self.keys(8);
         let resolve = self.resolve();
         let names: Vec<&str> = keys.iter().map(|key| &**key).collect();
-        let request = api.request(Method::POST, &format!("/read{}", query(resolve, '?')));
-        let request = request.header("content-type", "application/json").body(json!({ "keys": names }).to_string());
+        let request = api.read_many(&query(resolve, '?'), names);
         let context = if self.random.percent(70) { self.context() } else { None };
         (self.with_context(request, &context), Call::Read { keys, resolve }, context)
     }
@@ -257,8 +256,7 @@ const READER: u32 = 1_000;
 pub async fn read_all(plan: &Plan, recorder: &Recorder, node: NodeId, api: &Api) -> bool {
     let keys: Vec<Key> = (0..plan.keys).map(key).collect();
     let names: Vec<&str> = keys.iter().map(|key| &**key).collect();
-    let request = api.request(Method::POST, "/read?resolve=all").header("content-type", "application/json");
-    let request = request.body(json!({ "keys": names }).to_string()).timeout(GIVE_UP);
+    let request = api.read_many("?resolve=all", names).timeout(GIVE_UP);
     let call = Call::Read { keys: keys.clone(), resolve: Resolve::All };
     let (sent, answer) = Prepared { session: READER, node, request, call, context: None }.send(recorder).await;
     let outcome = match &answer {

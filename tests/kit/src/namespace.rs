@@ -5,6 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::command::succeed;
+
 /// Set for a test that runs inside a namespace.
 const INSIDE: &str = "CAUSEWAY_TEST_INSIDE_NAMESPACE";
 
@@ -131,6 +133,5 @@ pub fn heal() {
 }
 
 fn run(command: &str, arguments: &[&str]) {
-    let output = Command::new(command).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{command} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    succeed(Command::new(command).args(arguments));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
@@ -18,6 +18,7 @@ use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
 
+use crate::HANG_TIMEOUT;
 use crate::authority::{Authority, Issued};
 
 /// Attributes with their values as text.
@@ -88,7 +89,7 @@ impl Collector {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
         let (sender, spans) = watch::channel(Arc::default());
-        let service = TraceServiceServer::new(Intake { spans: sender, one_at_a_time: Mutex::default() });
+        let service = TraceServiceServer::new(Intake { spans: sender });
         let serving = server.add_service(service).serve_with_incoming(TcpIncoming::from(listener));
         let server = tokio::spawn(async move { serving.await.unwrap() });
         Self { address, spans, server }
@@ -125,6 +126,10 @@ impl Collector {
         }
     }
 
+    pub async fn until_named(&self, name: &str) -> Span {
+        self.until(HANG_TIMEOUT, |spans| spans.iter().find(|span| span.name == name).cloned()).await
+    }
+
     /// Waits until a trace has at least one of each of these spans, given as (service, name).
     pub async fn until_trace_has(&self, timeout: Duration, trace_id: &str, wanted: &[(&str, &str)]) -> Vec<Span> {
         let complete = |spans: &[Span]| {
@@ -150,7 +155,6 @@ fn summary(spans: &[Span]) -> Vec<(&str, &str, &str)> {
 
 struct Intake {
     spans: watch::Sender<Arc<Vec<Span>>>,
-    one_at_a_time: Mutex<()>,
 }
 
 #[tonic::async_trait]
@@ -166,7 +170,6 @@ impl TraceService for Intake {
             let spans = resource.scope_spans.into_iter().flat_map(|scope| scope.spans);
             arrived.extend(spans.map(|span| read(&service, span)));
         }
-        let _alone = self.one_at_a_time.lock().unwrap();
         self.spans.send_modify(|spans| Arc::make_mut(spans).extend(arrived));
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }

@@ -1,18 +1,21 @@
 //! A node as a process of the real binary.
 
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
 
 use crate::api::Api;
+use crate::command::succeed;
 use crate::{build_directory, free_port, until, usage};
 
 /// How to start a node; can be used repeatedly.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Launch {
     /// The port for clients.
     pub port: u16,
@@ -25,7 +28,8 @@ pub struct Launch {
     /// If the node uses TLS: the authorities that its clients trust.
     authorities: Vec<String>,
     /// The node's working directory, with `causeway-data/ID` and the node's log.
-    directory: PathBuf,
+    pub directory: PathBuf,
+    temporary: Option<Arc<TempDir>>,
 }
 
 impl Launch {
@@ -33,15 +37,19 @@ impl Launch {
     pub fn by_arguments(directory: &Path, id: u32, port: u16, peer_ports: &[u16]) -> Self {
         let peer_ports = peer_ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
         let arguments = vec![id.to_string(), port.to_string(), peer_ports];
-        let directory = directory.to_owned();
-        let (environment, wrapper, authorities) = (Vec::new(), Vec::new(), Vec::new());
-        Self { port, arguments, environment, wrapper, program: None, authorities, directory }
+        Self { port, arguments, directory: directory.to_owned(), ..Self::default() }
     }
 
     /// Configures node 0 as the only node of its cluster, at a free port.
     pub fn alone(directory: &Path) -> Self {
         let port = free_port();
         Self::by_arguments(directory, 0, port, &[port])
+    }
+
+    /// Does the same in a temporary directory, which clones of the launch and its processes keep alive.
+    pub fn temporary() -> Self {
+        let directory = Arc::new(TempDir::new().unwrap());
+        Self { temporary: Some(directory.clone()), ..Self::alone(directory.path()) }
     }
 
     /// Configures the node by environment variables. `peers` has all nodes, and the ports where this one reaches them.
@@ -52,9 +60,7 @@ impl Launch {
     /// Does the same, with this URL scheme for the peers.
     pub fn by_urls(directory: &Path, id: u32, port: u16, peers: &[(u32, u16)], scheme: &str) -> Self {
         let peers = peers.iter().map(|(id, port)| format!("{id}={scheme}://127.0.0.1:{port}"));
-        let mut launch = Self::by_arguments(directory, id, port, &[]);
-        launch.arguments.clear();
-        launch
+        Self { port, directory: directory.to_owned(), ..Self::default() }
             .with("CAUSEWAY_NODE_ID", &id.to_string())
             .with("CAUSEWAY_LISTEN", &format!("127.0.0.1:{port}"))
             .with("CAUSEWAY_PEERS", &peers.collect::<Vec<_>>().join(","))
@@ -62,7 +68,7 @@ impl Launch {
 
     /// Configures the node by a file, in which `port` is the port for clients.
     pub fn by_file(directory: &Path, file: &str, port: u16) -> Self {
-        Self { arguments: Vec::new(), ..Self::by_arguments(directory, 0, port, &[]) }.with("CAUSEWAY_CONFIG", file)
+        Self { port, directory: directory.to_owned(), ..Self::default() }.with("CAUSEWAY_CONFIG", file)
     }
 
     /// Runs the node under a command that must `exec` it, so that the process id is the node's.
@@ -80,13 +86,17 @@ impl Launch {
     /// Loads a library into the node. A static binary would ignore it, so cargo's binary replaces `CAUSEWAY_TEST_BINARY`.
     pub fn preloading(mut self, library: &Path) -> Self {
         self.program.get_or_insert_with(built_binary);
-        self.with("LD_PRELOAD", library.to_str().unwrap())
+        self.with_path("LD_PRELOAD", library)
     }
 
     /// Adds an environment variable.
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    pub fn with_path(self, name: &str, path: &Path) -> Self {
+        self.with(name, path.to_str().unwrap())
     }
 
     /// Makes the test's client use TLS and trust these authorities.
@@ -113,7 +123,7 @@ impl Launch {
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .current_dir(&self.directory)
-            .stdout(clone(&log))
+            .stdout(log.try_clone().unwrap())
             .stderr(log)
             .spawn()
             .unwrap();
@@ -121,13 +131,20 @@ impl Launch {
             [] => Api::new(self.port),
             authorities => Api::over_tls(self.port, authorities),
         };
-        Process { child, log_path, earlier_log_bytes, api }
+        Process { child, log_path, earlier_log_bytes, api, port: self.port, _temporary: self.temporary.clone() }
     }
 
     pub async fn start_ready(&self) -> Process {
         let mut process = self.start();
         process.until_ready().await;
         process
+    }
+
+    /// Returns the log of a start that must end with exit code 1.
+    pub async fn failed_start(&self) -> String {
+        let mut process = self.start();
+        assert_eq!(process.ended().await.code(), Some(1));
+        process.log_of_this_start()
     }
 }
 
@@ -169,16 +186,15 @@ fn node(program: OsString, wrapper: &[String]) -> Command {
     command
 }
 
-fn clone(file: &File) -> File {
-    file.try_clone().unwrap()
-}
-
 /// A running node, killed on drop.
 pub struct Process {
     child: Child,
     log_path: PathBuf,
     earlier_log_bytes: usize,
     pub api: Api,
+    /// The port for clients.
+    pub port: u16,
+    _temporary: Option<Arc<TempDir>>,
 }
 
 impl Process {
@@ -226,8 +242,7 @@ impl Process {
 
     /// Makes the node refuse writes, and waits until its peers have all its data.
     pub fn drain(&self) {
-        let output = causeway().args(["drain", "--node", &self.api.url("")]).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        succeed(causeway().args(["drain", "--node", &self.api.url("")]));
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -248,11 +263,8 @@ impl Process {
     pub async fn ended(&mut self) -> ExitStatus {
         let child = &mut self.child;
         let log_path = &self.log_path;
-        until(
-            async || child.try_wait().unwrap(),
-            async || format!("still running:\n{}", fs::read_to_string(log_path).unwrap()),
-        )
-        .await
+        let describe = async || format!("still running:\n{}", fs::read_to_string(log_path).unwrap());
+        until(async || child.try_wait().unwrap(), describe).await
     }
 
     pub fn log_path(&self) -> PathBuf {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use crate::command::succeed;
 use crate::process::causeway;
 
 /// A token and its line for the token file.
@@ -13,8 +14,7 @@ pub struct Issued {
 
 /// Runs `causeway token` with these arguments.
 pub fn issue(arguments: &[&str]) -> Issued {
-    let output = causeway().arg("token").args(arguments).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let output = succeed(causeway().arg("token").args(arguments));
     let printed = String::from_utf8(output.stdout).unwrap();
     let (token, line) = printed.trim_end().split_once('\n').unwrap();
     Issued { token: token.to_owned(), line: line.to_owned() }

@@ -3,8 +3,7 @@
 use std::fs;
 
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::{Disk, Process, Wrote};
-use tempfile::TempDir;
+use causeway_testkit::{Disk, Launch, Process, Wrote};
 
 /// How often the disk is filled and freed.
 const TIMES: usize = 2;
@@ -30,15 +29,14 @@ async fn node_recovers_from_full_disk_at_flush() {
 
 /// Fills a disk of `bytes` bytes, of which the node can use `room`, with values of `value_bytes`.
 async fn fill_and_free(bytes: u64, room: u64, value_bytes: usize) {
-    let directory = TempDir::new().unwrap();
-    let mounted_at = directory.path().join("mounted");
+    let launch = Launch::temporary();
+    let mounted_at = launch.directory.join("mounted");
     let (data, ballast) = (mounted_at.join("data"), mounted_at.join("ballast"));
-    let mut disk = Disk::at(directory, data);
+    let mut disk = Disk::at(launch, data);
     let small = SmallDisk::mount(&mounted_at, bytes);
     disk.check().await;
     for time in 1..=TIMES {
         let node = disk.launch.start_ready().await;
-        let before = node.log().len();
         small.leave(&ballast, room);
         let mut wrote = Wrote::Acknowledged;
         let mut count = 0;
@@ -48,7 +46,7 @@ async fn fill_and_free(bytes: u64, room: u64, value_bytes: usize) {
             assert!(count < TOO_MANY, "the disk never fills up");
         }
         assert_eq!(wrote, Wrote::Unknown, "time {time}");
-        told(&mut disk, &node, before).await;
+        told(&mut disk, &node).await;
         node.kill();
 
         // The disk is still full: the node answers reads, or says why it can't start.
@@ -69,12 +67,11 @@ async fn fill_and_free(bytes: u64, room: u64, value_bytes: usize) {
 }
 
 /// Checks that a node on a full disk says so, refuses writes and answers reads.
-async fn told(disk: &mut Disk, node: &Process, before: usize) {
+async fn told(disk: &mut Disk, node: &Process) {
     assert!(disk.reads(&node.api).await);
     assert_eq!(disk.write(&node.api, 1).await, Wrote::ReadOnly);
-    let ready = node.api.get("/readyz").await;
-    assert_eq!((ready.status, &ready.json()["type"]), (503, &"/problems/read-only".into()));
+    node.api.get("/readyz").await.assert_problem(503, "read-only");
     assert_eq!(node.api.status().await["read_only"], true);
-    let log = node.log()[before..].to_owned();
+    let log = node.log_of_this_start();
     assert!(log.contains("READ-ONLY") && log.contains("No space left on device"), "{log}");
 }
