@@ -39,8 +39,7 @@ async fn a_key_without_a_value_is_a_plain_404() {
 #[tokio::test]
 async fn value_is_read_back_byte_for_byte() {
     let node = Node::alone(Setup::default()).await;
-    let reply = node.set("", json!({"key1": "value1"}), &[]).await;
-    assert_eq!(reply.status, 200);
+    let reply = node.write(json!({"key1": "value1"})).await;
     assert_eq!(reply.header("content-type"), Some("application/json"));
     let answer = reply.json();
     assert_eq!(answer["durable_on"], json!([0]));
@@ -74,11 +73,9 @@ async fn head_matches_get_without_the_body() {
 #[tokio::test]
 async fn write_is_atomic_and_null_deletes() {
     let node = Node::alone(Setup::default()).await;
-    let reply = node.set("", json!({"a": "1", "b": "2", "never": null}), &[]).await;
-    assert_eq!(reply.status, 200);
+    node.write(json!({"a": "1", "b": "2", "never": null})).await;
     // One invalid entry prevents the whole write.
-    let reply = node.set("", json!({"a": "changed", "b": null, "c": 3}), &[]).await;
-    assert_eq!((reply.status, &*reply.problem()), (422, "wrong-type"));
+    node.set("", json!({"a": "changed", "b": null, "c": 3}), &[]).await.assert_problem(422, "wrong-type");
     assert_eq!(node.get("/read?key=a").await.body, "1");
     assert_eq!(node.get("/read?key=b").await.body, "2");
 
@@ -158,8 +155,7 @@ async fn json_view_shows_value_writer_and_time() {
 async fn data_survives_a_restart() {
     let node = Node::alone(Setup::default()).await;
     let context = node.put("key", "value").await;
-    let directory = node.stop().await;
-    let node = Node::on(directory, 0, 1, Setup::default()).await;
+    let node = Node::on(node.stop().await, 0, 1, Setup::default()).await;
     let reply = node.get_with("/read?key=key", &[("Causal-Context", &context), ("Prefer", "wait=0")]).await;
     assert_eq!((reply.status, &*reply.body), (200, "value"));
     let status = node.get("/status").await.json();
@@ -214,6 +210,10 @@ async fn status_shows_incarnations_and_ancestry() {
     assert_eq!(status["ancestry"], json!({ *second: [first.to_string()] }));
 }
 
+fn encode(text: &str) -> String {
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).collect()
+}
+
 #[test]
 fn any_text_round_trips() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -224,8 +224,7 @@ fn any_text_round_trips() {
         runtime.block_on(async {
             let reply = node.set("", json!({ &*key: value }), &[]).await;
             prop_assert_eq!(reply.status, 200, "{}", reply.body);
-            let query: String =
-                percent_encoding::utf8_percent_encode(&key, percent_encoding::NON_ALPHANUMERIC).collect();
+            let query = encode(&key);
             let reply = node.get(&format!("/read?key={query}")).await;
             prop_assert_eq!(&reply.body, &value);
             let many = node.read_many("", json!([key])).await.json();

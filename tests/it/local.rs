@@ -3,20 +3,20 @@
 pub(crate) mod faults;
 
 use std::future::pending;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use axum::Router;
 use causeway_http::{HttpOptions, router};
 use causeway_net::listen::{ListenOptions, ListenerEnd, serve};
 use causeway_node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
-use causeway_protocol::causality::{Dot, NodeId, VersionVector};
+use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
-use causeway_protocol::replica::{LinkId, Push, PushAnswer, Recovered, ReplicaOptions, Seed, SendOrder};
+use causeway_protocol::replica::{LinkId, Push, Recovered, ReplicaOptions, Seed, SendOrder};
 use causeway_storage::{BatchLimit, DiskStorage, OpenError, Storage, StoreIdentity};
-use causeway_testkit::{Answer, Document, client, send, until};
+use causeway_testkit::{Answer, Api, Document, send, until};
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -35,10 +35,13 @@ const CLUSTER: &str = "test";
 /// How long a test waits for anything before it fails.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
+/// The header that lets a node wait as long as [`DEADLINE`].
+pub(crate) const LONG_WAIT: (&str, &str) = ("Prefer", "wait=20");
+
 pub(crate) struct Node {
-    pub(crate) address: SocketAddr,
+    pub(crate) port: u16,
     pub(crate) handle: NodeHandle,
-    client: reqwest::Client,
+    pub(crate) api: Api,
     running: Option<RunningNode>,
     serving: Option<(watch::Sender<bool>, JoinHandle<ListenerEnd>)>,
     directory: Option<TempDir>,
@@ -61,13 +64,7 @@ impl Default for Setup {
 
 impl Node {
     /// Starts node `id` of a cluster of `members` nodes on this storage.
-    pub(crate) async fn start(
-        id: u32,
-        members: u32,
-        storage: Arc<dyn Storage>,
-        recovered: Recovered,
-        setup: Setup,
-    ) -> Self {
+    async fn start(id: u32, members: u32, storage: Arc<dyn Storage>, recovered: Recovered, setup: Setup) -> Self {
         let peers = (0..members).filter(|peer| *peer != id).map(|peer| Some(NodeId(peer))).collect();
         let mut replica = ReplicaOptions::new(CLUSTER, NodeId(id), peers);
         replica.max_siblings = setup.max_siblings;
@@ -75,16 +72,12 @@ impl Node {
         replica.digest_interval_ms = 100;
         let seed = Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() };
         let admission = AdmissionLimit { requests: setup.max_waiting, bytes: 64 << 20, wait: Duration::from_secs(20) };
-        let running = start(
-            NodeOptions { replica, seed, admission, addresses: vec![], min_free_bytes: 0, max_log_bytes: 1 << 30 },
-            storage,
-            recovered,
-            Arc::new(NoObserver),
-        )
-        .unwrap();
+        let options =
+            NodeOptions { replica, seed, admission, addresses: vec![], min_free_bytes: 0, max_log_bytes: 1 << 30 };
+        let running = start(options, storage, recovered, Arc::new(NoObserver)).unwrap();
         let handle = running.handle.clone();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+        let port = listener.local_addr().unwrap().port();
         let (stop, stopping) = watch::channel(false);
         let http = HttpOptions { stopping: Some(stopping.clone()), ..setup.http };
         // If a node is dropped without a stop, it serves requests until the test's runtime ends.
@@ -95,7 +88,7 @@ impl Node {
         };
         let serving = tokio::spawn(serve(listener, router(handle.clone(), http), setup.listen, stopped));
         let serving = Some((stop, serving));
-        Self { address, handle, client: client(&[]).build().unwrap(), running: Some(running), serving, directory: None }
+        Self { port, handle, api: Api::new(port), running: Some(running), serving, directory: None }
     }
 
     /// Starts node `id` of a cluster of `members` nodes in a new directory.
@@ -126,7 +119,7 @@ impl Node {
     }
 
     pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.client.request(method, format!("http://{}{path}", self.address)).timeout(DEADLINE)
+        self.api.request(method, path)
     }
 
     pub(crate) async fn get(&self, path: &str) -> Answer {
@@ -138,22 +131,21 @@ impl Node {
     }
 
     pub(crate) async fn set(&self, query: &str, values: Value, headers: &[(&str, &str)]) -> Answer {
-        let body = serde_json::json!({ "values": values }).to_string();
-        let request = self.request(Method::PATCH, &format!("/set{query}")).body(body);
-        checked(with(request.header("content-type", "application/json"), headers)).await
+        checked(with(self.api.patch(query, &values), headers)).await
+    }
+
+    /// Writes these values, and expects success.
+    pub(crate) async fn write(&self, values: Value) -> Answer {
+        succeed(self.api.patch("", &values), &[]).await
     }
 
     /// Writes one key, expects success, and returns the context.
     pub(crate) async fn put(&self, key: &str, value: &str) -> String {
-        let reply = self.set("", serde_json::json!({ key: value }), &[]).await;
-        assert_eq!(reply.status, 200, "{}", reply.body);
-        reply.context()
+        self.write(serde_json::json!({ key: value })).await.context()
     }
 
     pub(crate) async fn read_many(&self, query: &str, keys: Value) -> Answer {
-        let body = serde_json::json!({ "keys": keys }).to_string();
-        let request = self.request(Method::POST, &format!("/read{query}")).body(body);
-        checked(request.header("content-type", "application/json")).await
+        checked(self.api.read_many(query, keys)).await
     }
 
     /// Returns the values of a key; the last one to arrive comes first.
@@ -164,6 +156,11 @@ impl Node {
         }
         let siblings = reply.json()["siblings"].as_array().unwrap().clone();
         siblings.iter().map(|sibling| sibling["value"].as_str().unwrap().to_owned()).collect()
+    }
+
+    /// Waits until so many writes wait. Held commits keep them waiting.
+    pub(crate) async fn until_waiting(&self, writes: usize) {
+        self.api.until_status(|status| status["waiting_requests"] == writes).await;
     }
 
     /// Stops the node and returns its directory. Panics if connections had to be cut.
@@ -190,8 +187,14 @@ pub(crate) async fn checked(request: RequestBuilder) -> Answer {
     let request = request.unwrap();
     let (method, path) = (request.method().clone(), request.url().path().to_owned());
     let answer = send(RequestBuilder::from_parts(client, request)).await.unwrap();
-    let header = |name: &str| answer.header(name).map(str::to_owned);
-    document().await.check(method.as_str(), &path, answer.status, header, &answer.body);
+    document().await.check_answer(method.as_str(), &path, &answer);
+    answer
+}
+
+/// Does the same with these headers, and expects `200`.
+pub(crate) async fn succeed(request: RequestBuilder, headers: &[(&str, &str)]) -> Answer {
+    let answer = checked(with(request, headers)).await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
     answer
 }
 
@@ -200,8 +203,7 @@ pub(crate) async fn document() -> &'static Document {
     static DOCUMENT: OnceCell<Document> = OnceCell::const_new();
     let fetch = async || {
         let (node, _) = Node::with_faults(Setup::default()).await;
-        let response = node.request(Method::GET, "/openapi.json").send().await.unwrap();
-        Document::parse(&response.text().await.unwrap())
+        Document::parse(&node.api.get("/openapi.json").await.body)
     };
     DOCUMENT.get_or_init(fetch).await
 }
@@ -240,6 +242,18 @@ impl Cluster {
         }
     }
 
+    pub(crate) fn link_all(&self, up: bool) {
+        self.links.iter().for_each(|(_, link)| link.store(up, Ordering::SeqCst));
+    }
+
+    /// Connects all nodes, and waits until each has everything that these contexts include.
+    pub(crate) async fn heal(&self, contexts: &[String]) {
+        self.link_all(true);
+        for context in contexts {
+            self.all_reach(context).await;
+        }
+    }
+
     /// Waits until every node has everything that a context includes.
     pub(crate) async fn all_reach(&self, context: &str) {
         let context = format::context::decode(context).unwrap();
@@ -256,18 +270,20 @@ async fn carry(mut orders: Receiver<SendOrder>, from: NodeHandle, to: NodeHandle
             send_state(&from, &to, link, push, &up).await;
             continue;
         }
-        let outcome = if up.load(Ordering::SeqCst) {
-            if !probe {
-                let stored = from.disk().ops(&ops, BatchLimit { ops: 100, bytes: 1 << 20 }).unwrap();
-                push.ops = stored.iter().map(|op| Arc::new(format::op::decode(&op.bytes).unwrap())).collect();
-            }
-            // Report the last op of each origin.
-            let carried = push.ops.iter().map(|op| op.dot).collect::<VersionVector>().entries().collect();
-            to.push(push).await.map(|answer| (carried, answer)).ok()
-        } else {
-            None
-        };
-        finish(&from, link, outcome);
+        if !up.load(Ordering::SeqCst) {
+            from.send_failed(link, None);
+            continue;
+        }
+        if !probe {
+            let stored = from.disk().ops(&ops, BatchLimit { ops: 100, bytes: 1 << 20 }).unwrap();
+            push.ops = stored.iter().map(|op| Arc::new(format::op::decode(&op.bytes).unwrap())).collect();
+        }
+        // Report the last op of each origin.
+        let carried = push.ops.iter().map(|op| op.dot).collect::<VersionVector>().entries().collect();
+        match to.push(push).await {
+            Ok(answer) => from.answered(link, carried, answer),
+            Err(_) => from.send_failed(link, None),
+        }
     }
 }
 
@@ -288,11 +304,12 @@ async fn send_state(from: &NodeHandle, to: &NodeHandle, link: LinkId, push: Push
     }
 }
 
-fn finish(from: &NodeHandle, link: LinkId, outcome: Option<(Vec<Dot>, PushAnswer)>) {
-    match outcome {
-        Some((carried, answer)) => from.answered(link, carried, answer),
-        None => from.send_failed(link, None),
-    }
+/// Serves a router as long as the runtime lives, and returns its port.
+pub(crate) async fn spawn_server(router: Router) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(axum::serve(listener, router).into_future());
+    port
 }
 
 /// Builds a runtime whose threads use this subscriber instead of the process's default.

@@ -20,14 +20,15 @@ async fn filled(setup: Setup) -> Node {
     node
 }
 
-fn backup(node: &Node) -> reqwest::RequestBuilder {
-    node.request(Method::GET, "/backup")
+/// Asks for a backup, and reads none of it.
+async fn backup(node: &Node) -> reqwest::Response {
+    node.request(Method::GET, "/backup").send().await.unwrap()
 }
 
 #[tokio::test]
 async fn backup_is_a_snapshot_at_request_time() {
     let node = filled(Setup::default()).await;
-    let mut response = backup(&node).send().await.unwrap();
+    let mut response = backup(&node).await;
     assert_eq!(response.headers()["content-type"], CONTENT_TYPE);
     assert_eq!(response.headers()["cache-control"], "no-store");
     let mut reader = BackupReader::default();
@@ -62,20 +63,19 @@ async fn backup_is_a_snapshot_at_request_time() {
 
     let reply = node.request(Method::HEAD, "/backup").send().await.unwrap();
     assert_eq!((reply.status().as_u16(), &reply.headers()["content-type"]), (200, &response.headers()["content-type"]));
-    let reply = node.get("/backup?key=k").await;
-    assert_eq!((reply.status, &*reply.problem()), (400, "unknown-parameter"));
+    node.get("/backup?key=k").await.assert_problem(400, "unknown-parameter");
 }
 
 #[tokio::test]
 async fn third_concurrent_request_is_refused_until_a_client_leaves() {
     let node = filled(Setup::default()).await;
-    let first = backup(&node).send().await.unwrap();
-    let second = backup(&node).send().await.unwrap();
+    let first = backup(&node).await;
+    let second = backup(&node).await;
     let reply = node.get("/backup").await;
-    assert_eq!((reply.status, &*reply.problem(), reply.header("retry-after")), (503, "overloaded", Some("1")));
+    reply.assert_unavailable("overloaded");
     assert_eq!(reply.json()["limit"], 2);
     drop(first);
-    let taken = async || (backup(&node).send().await.unwrap().status() == 200).then_some(());
+    let taken = async || (backup(&node).await.status() == 200).then_some(());
     until(taken, async || "there is never room again".to_owned()).await;
     drop(second);
 }
@@ -84,8 +84,8 @@ async fn third_concurrent_request_is_refused_until_a_client_leaves() {
 async fn stalled_backup_client_is_disconnected() {
     let http = HttpOptions { backup_timeout: Duration::from_millis(100), ..HttpOptions::default() };
     let node = filled(Setup { http, ..Setup::default() }).await;
-    let slow = [backup(&node).send().await.unwrap(), backup(&node).send().await.unwrap()];
-    let room = async || (backup(&node).send().await.unwrap().status() == 200).then_some(());
+    let slow = [backup(&node).await, backup(&node).await];
+    let room = async || (backup(&node).await.status() == 200).then_some(());
     until(room, async || "who takes nothing is waited for".to_owned()).await;
     // A free place shows only that one of the two was cut off.
     let bodies = futures_util::future::join_all(slow.map(|response| response.bytes())).await;
@@ -95,7 +95,7 @@ async fn stalled_backup_client_is_disconnected() {
 #[tokio::test]
 async fn a_node_that_stops_does_not_wait_for_a_backup() {
     let node = filled(Setup::default()).await;
-    let under_way = backup(&node).send().await.unwrap();
+    let under_way = backup(&node).await;
     let ended = tokio::spawn(under_way.bytes());
     // `stop` panics if the node must cut the backup's connection.
     node.stop().await;
@@ -113,6 +113,6 @@ async fn unreadable_store_fails_the_backup() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     storage.damage_snapshots.store(true, Ordering::SeqCst);
     node.put("key", "value").await;
-    let response = backup(&node).send().await.unwrap();
+    let response = backup(&node).await;
     assert!(response.bytes().await.is_err(), "a backup without what can't be read");
 }

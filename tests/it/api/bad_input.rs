@@ -2,7 +2,6 @@
 
 mod cases;
 mod good;
-mod raw;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,11 +9,11 @@ use std::time::Duration;
 use cases::Case;
 use causeway_http::{HttpLimits, HttpOptions};
 use causeway_net::listen::ListenOptions;
+use causeway_testkit::Answer;
+use causeway_testkit::raw::{self, SET};
 use causeway_util::budget::Budget;
-use raw::Answer;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::local::{DEADLINE, Node, Setup, document};
 
@@ -50,19 +49,34 @@ fn documented() -> BTreeMap<String, u16> {
     .collect()
 }
 
-fn check(case: &Case, answer: &Answer, documented: &BTreeMap<String, u16>) {
+/// Sends bytes, closes the sending side, and reads the answer; returns `None` if there is none.
+async fn ask(node: &Node, bytes: &[u8]) -> Option<Answer> {
+    let mut stream = raw::connect(node.port).await;
+    // If the server has already closed the connection, its answer can still be read.
+    let _ = stream.write_all(bytes).await;
+    let _ = stream.shutdown().await;
+    let answer = raw::rest(&mut stream).await;
+    (!answer.is_empty()).then(|| raw::parse(&answer))
+}
+
+/// Sends the request of a case, and checks the answer against the case and against the documentation.
+async fn check(node: &Node, case: &Case, documented: &BTreeMap<String, u16>) {
     let name = case.name;
+    let answer = ask(node, &case.bytes).await.unwrap_or_else(|| panic!("{name}: no answer"));
     assert_eq!(answer.status, case.status, "{name}: {answer:?}");
+    let request = String::from_utf8_lossy(&case.bytes);
+    let [method, target, ..] = request.split(' ').collect::<Vec<_>>()[..] else { panic!("{name}: no request line") };
+    document().await.check_answer(method, target.trim_start_matches("http://x"), &answer);
     let Some(kind) = case.problem else {
         return;
     };
     assert_eq!(documented.get(kind), Some(&case.status), "{name}: docs/http/api.md says otherwise");
     assert_eq!(answer.header("content-type"), Some("application/problem+json"), "{name}: {answer:?}");
     assert_eq!(answer.header("cache-control"), Some("no-store"), "{name}");
-    if answer.body.is_empty() && case.method() == "HEAD" {
+    if answer.body.is_empty() && method == "HEAD" {
         return;
     }
-    let problem: serde_json::Value = serde_json::from_str(&answer.body).unwrap();
+    let problem = answer.json();
     assert_eq!(problem["type"], format!("/problems/{kind}"), "{name}: {problem}");
     assert_eq!(problem["status"], case.status, "{name}: {problem}");
     assert!(problem["title"].as_str().is_some_and(|title| !title.is_empty()), "{name}: {problem}");
@@ -84,10 +98,7 @@ async fn bad_requests_get_documented_errors_and_change_nothing() {
     let cases = cases::all(&token);
     assert!(cases.len() >= 60, "{}", cases.len());
     for case in &cases {
-        let answer = raw::ask(node.address, &case.bytes).await;
-        let answer = answer.unwrap_or_else(|| panic!("{}: no answer", case.name));
-        check(case, &answer, &documented);
-        answer.check_document(case, document().await);
+        check(&node, case, &documented).await;
         assert_eq!(state(&node).await, before, "{} changed something", case.name);
     }
 }
@@ -114,8 +125,7 @@ const NOT_BY_INPUT: [&str; 16] = [
 
 #[tokio::test]
 async fn every_documented_problem_has_a_case() {
-    let (node, token) = node().await;
-    drop(node);
+    let (_, token) = node().await;
     let cases = cases::all(&token);
     for kind in documented().keys() {
         let elsewhere = NOT_BY_INPUT.contains(&&**kind) || kind == "body-too-slow";
@@ -127,9 +137,7 @@ async fn every_documented_problem_has_a_case() {
 async fn unusual_valid_requests_are_accepted() {
     let (node, token) = node().await;
     for case in good::good(&token) {
-        let answer = raw::ask(node.address, &case.bytes).await.unwrap();
-        assert_eq!(answer.status, case.status, "{}: {answer:?}", case.name);
-        answer.check_document(&case, document().await);
+        check(&node, &case, &documented()).await;
     }
 }
 
@@ -156,13 +164,11 @@ async fn slow_body_gets_408_and_connection_closes() {
     let (node, _) = node().await;
     let before = state(&node).await;
     for head in ["content-length: 40\r\n\r\n{\"values\"", "transfer-encoding: chunked\r\n\r\n3\r\n{\"v\r\n"] {
-        let mut stream = TcpStream::connect(node.address).await.unwrap();
-        let request = format!("PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n{head}");
-        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut stream = raw::begin(node.port, format!("{SET}{head}")).await;
         // The client sends nothing more and keeps the connection open, so only the server can end it.
-        let answer = raw::read_to_end(&mut stream).await;
-        assert_eq!((answer.status, documented()["body-too-slow"]), (408, 408), "{answer:?}");
-        assert!(answer.body.contains("/problems/body-too-slow"), "{answer:?}");
+        let answer = raw::parse(&raw::rest(&mut stream).await);
+        answer.assert_problem(408, "body-too-slow");
+        assert_eq!(documented()["body-too-slow"], 408);
         assert_eq!(answer.header("connection"), Some("close"));
     }
     assert_eq!(state(&node).await, before);
@@ -172,25 +178,18 @@ async fn slow_body_gets_408_and_connection_closes() {
 #[tokio::test]
 async fn expect_100_continue_is_honoured() {
     let (node, _) = node().await;
-    let ask = |length: usize| {
-        format!(
-            "PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\nexpect: 100-continue\r\n\
-             content-length: {length}\r\n\r\n"
-        )
-    };
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
-    stream.write_all(ask(30_000).as_bytes()).await.unwrap();
-    assert_eq!(raw::read_to_end(&mut stream).await.status, 413);
+    let head = |length: usize| format!("{SET}expect: 100-continue\r\ncontent-length: {length}\r\n\r\n");
+    let mut stream = raw::begin(node.port, head(30_000)).await;
+    assert_eq!(raw::parse(&raw::rest(&mut stream).await).status, 413);
 
     let body = br#"{"values": {"asked": "first"}}"#;
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
-    stream.write_all(ask(body.len()).as_bytes()).await.unwrap();
+    let mut stream = raw::begin(node.port, head(body.len())).await;
     let mut line = [0; 25];
     stream.read_exact(&mut line).await.unwrap();
     assert_eq!(&line, b"HTTP/1.1 100 Continue\r\n\r\n");
     stream.write_all(body).await.unwrap();
     stream.shutdown().await.unwrap();
-    assert_eq!(raw::read_to_end(&mut stream).await.status, 200);
+    assert_eq!(raw::parse(&raw::rest(&mut stream).await).status, 200);
     assert_eq!(node.get("/read?key=asked").await.body, "first");
 }
 
@@ -216,7 +215,7 @@ async fn invalid_http_affects_only_its_connection() {
         ("too many headers", many_headers.as_bytes(), &[431]),
     ];
     for (name, bytes, allowed) in broken {
-        let answer = raw::ask(node.address, bytes).await;
+        let answer = ask(&node, bytes).await;
         let status = answer.as_ref().map_or(0, |answer| answer.status);
         assert!(allowed.contains(&status), "{name}: {answer:?}");
         assert_eq!(state(&node).await, before, "{name} changed something");
@@ -228,8 +227,7 @@ async fn invalid_http_affects_only_its_connection() {
 async fn a_head_that_is_too_slow_loses_its_connection() {
     let (node, _) = node().await;
     for beginning in ["", "GET /read?key=kept HTTP/1.1\r\nhost: x\r\n"] {
-        let mut stream = TcpStream::connect(node.address).await.unwrap();
-        stream.write_all(beginning.as_bytes()).await.unwrap();
+        let mut stream = raw::begin(node.port, beginning).await;
         let mut rest = Vec::new();
         tokio::time::timeout(DEADLINE, stream.read_to_end(&mut rest)).await.expect("closed by the server").unwrap();
         assert!(rest.is_empty(), "{rest:?}");
@@ -242,8 +240,8 @@ async fn oversized_body_is_refused_during_upload() {
     let (node, _) = node().await;
     for length in [None, Some(3_000_000)] {
         let framing = length.map_or("transfer-encoding: chunked".to_owned(), |n: usize| format!("content-length: {n}"));
-        let head = format!("PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n{framing}\r\n\r\n");
-        let (mut reader, mut writer) = TcpStream::connect(node.address).await.unwrap().into_split();
+        let head = format!("{SET}{framing}\r\n\r\n");
+        let (mut reader, mut writer) = raw::connect(node.port).await.into_split();
         let sending = tokio::spawn(async move {
             writer.write_all(head.as_bytes()).await?;
             for _ in 0..300 {
@@ -253,9 +251,7 @@ async fn oversized_body_is_refused_during_upload() {
             }
             std::io::Result::Ok(writer)
         });
-        let answer = raw::read_to_end(&mut reader).await;
-        assert_eq!(answer.status, 413, "{answer:?}");
-        assert!(answer.body.contains("/problems/request-too-large"), "{answer:?}");
+        raw::parse(&raw::rest(&mut reader).await).assert_problem(413, "request-too-large");
         // The server may have cut the upload off. That does not matter here.
         let _ = sending.await.unwrap();
     }

@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 
-use crate::local::{Cluster, Node, Setup, document};
+use crate::local::{Cluster, Node, Setup, checked, document};
 
 #[tokio::test]
 async fn paths_allow_exactly_the_documented_methods() {
@@ -25,12 +25,8 @@ async fn paths_allow_exactly_the_documented_methods() {
 #[tokio::test]
 async fn head_matches_the_documented_get() {
     let node = Node::alone(Setup::default()).await;
-    let document = document().await;
-    for (_, path, query) in document.calls().into_iter().filter(|(method, ..)| method == "GET") {
-        let reply = node.request(Method::HEAD, &format!("{path}?{query}")).send().await.unwrap();
-        let header = |name: &str| Some(reply.headers().get(name)?.to_str().unwrap().to_owned());
-        document.check("HEAD", &path, reply.status().as_u16(), header, "");
-        assert!(reply.bytes().await.unwrap().is_empty(), "{path}");
+    for (_, path, query) in document().await.calls().into_iter().filter(|(method, ..)| method == "GET") {
+        assert_eq!(checked(node.request(Method::HEAD, &format!("{path}?{query}"))).await.body, "", "{path}");
     }
 }
 

@@ -3,17 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use causeway_testkit::until;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::local::{Node, Setup, checked};
+use crate::local::{Node, Setup, succeed};
 
 async fn put(node: &Node, draining: bool) -> Value {
-    let request = node.request(Method::PUT, "/draining").header("content-type", "application/json");
-    let reply = checked(request.body(json!({"draining": draining}).to_string())).await;
-    assert_eq!(reply.status, StatusCode::OK, "{}", reply.body);
-    reply.json()
+    succeed(node.api.json_request(Method::PUT, "/draining", &json!({"draining": draining})), &[]).await.json()
 }
 
 #[tokio::test]
@@ -23,14 +19,11 @@ async fn drain_finishes_pending_writes_and_refuses_new_ones() {
     storage.hold_commits.store(true, Ordering::SeqCst);
     let writer = node.clone();
     let under_way = tokio::spawn(async move { writer.set("", json!({"key": "under way"}), &[]).await });
-    let waiting = async || (node.get("/status").await.json()["waiting_requests"] == 1).then_some(());
-    until(waiting, async || node.get("/status").await.body).await;
+    node.until_waiting(1).await;
 
     let answer = put(&node, true).await;
     assert_eq!((&answer["draining"], &answer["drain"]["writes_under_way"]), (&json!(true), &json!(1)), "{answer}");
-    let reply = node.set("", json!({"key": "later"}), &[]).await;
-    assert_eq!((reply.status, &*reply.problem()), (503, "draining"));
-    assert_eq!(reply.header("retry-after"), Some("1"));
+    node.set("", json!({"key": "later"}), &[]).await.assert_unavailable("draining");
     assert_eq!(node.get("/readyz").await.problem(), "draining");
     assert!(!under_way.is_finished());
 

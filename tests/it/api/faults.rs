@@ -1,16 +1,14 @@
 //! Faults of a node: each gets its specific error, and everything that still works continues.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
-use causeway_testkit::until;
+use causeway_testkit::raw::{self, SET};
+use causeway_testkit::until_answers;
 use causeway_util::budget::Budget;
-use reqwest::Method;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use crate::local::{DEADLINE, Node, Setup, checked};
+use crate::local::{DEADLINE, Node, Setup};
 
 #[tokio::test]
 async fn unreadable_record_is_never_a_missing_key() {
@@ -24,7 +22,7 @@ async fn unreadable_record_is_never_a_missing_key() {
         node.read_many("", json!(["key"])).await,
         node.read_many("?resolve=all", json!(["key"])).await,
     ] {
-        assert_eq!((reply.status, &*reply.problem()), (500, "storage-unreadable"), "{}", reply.body);
+        reply.assert_problem(500, "storage-unreadable");
         assert!(reply.json()["detail"].as_str().unwrap().contains("checksum"));
         assert!(reply.json().get("trace_id").is_none(), "there is no trace");
     }
@@ -35,8 +33,7 @@ async fn read_failure_refuses_only_the_affected_write() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     node.put("key", "value").await;
     storage.fail_reads.store(true, Ordering::SeqCst);
-    let reply = node.set("", json!({"key": "changed"}), &[]).await;
-    assert_eq!((reply.status, &*reply.problem()), (500, "storage-unreadable"));
+    node.set("", json!({"key": "changed"}), &[]).await.assert_problem(500, "storage-unreadable");
     assert_eq!(node.get("/read?key=key").await.problem(), "storage-unreadable");
     storage.fail_reads.store(false, Ordering::SeqCst);
     assert_eq!(node.siblings("key").await, ["value"]);
@@ -48,13 +45,10 @@ async fn failed_commit_is_reported_as_read_only() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     node.put("key", "value").await;
     storage.fail_commits.store(true, Ordering::SeqCst);
-    let reply = node.set("", json!({"key": "unknown"}), &[]).await;
-    assert_eq!((reply.status, &*reply.problem()), (500, "outcome-unknown"));
+    node.set("", json!({"key": "unknown"}), &[]).await.assert_problem(500, "outcome-unknown");
     storage.fail_commits.store(false, Ordering::SeqCst);
-    let reply = node.set("", json!({"key": "refused"}), &[]).await;
-    assert_eq!((reply.status, &*reply.problem()), (503, "read-only"));
-    let reply = node.get("/readyz").await;
-    assert_eq!((reply.status, &*reply.problem()), (503, "read-only"));
+    node.set("", json!({"key": "refused"}), &[]).await.assert_problem(503, "read-only");
+    node.get("/readyz").await.assert_problem(503, "read-only");
     // The node is still alive and answers reads and `/status`.
     assert_eq!(node.get("/livez").await.status, 200);
     assert_eq!(node.get("/read?key=key").await.body, "value");
@@ -67,7 +61,7 @@ async fn panic_fails_only_its_own_request() {
     node.put("key", "value").await;
     storage.panic_on_reads.store(true, Ordering::SeqCst);
     for reply in [node.get("/read?key=key").await, node.get("/keys").await, node.read_many("", json!(["key"])).await] {
-        assert_eq!((reply.status, &*reply.problem()), (500, "internal"));
+        reply.assert_problem(500, "internal");
         assert!(!reply.body.contains("told to panic"), "what is inside stays inside: {}", reply.body);
     }
     storage.panic_on_reads.store(false, Ordering::SeqCst);
@@ -80,10 +74,7 @@ async fn writes_over_the_queue_limit_get_503() {
     storage.hold_commits.store(true, Ordering::SeqCst);
     let first = node.set("", json!({"first": "1"}), &[]);
     let second = async {
-        let deadline = Instant::now() + DEADLINE;
-        while node.get("/status").await.json()["waiting_requests"] != 1 {
-            assert!(Instant::now() < deadline, "the first write never waited");
-        }
+        node.until_waiting(1).await;
         let second = node.set("", json!({"second": "2"}), &[]).await;
         // Reads don't wait for commits.
         assert_eq!(node.get("/read?key=first").await.status, 404);
@@ -92,8 +83,7 @@ async fn writes_over_the_queue_limit_get_503() {
     };
     let (first, second) = tokio::join!(first, second);
     assert_eq!(first.status, 200);
-    assert_eq!((second.status, &*second.problem()), (503, "overloaded"));
-    assert_eq!(second.header("retry-after"), Some("1"));
+    second.assert_unavailable("overloaded");
     assert_eq!(node.get("/read?key=second").await.status, 404);
 }
 
@@ -103,17 +93,12 @@ async fn request_bodies_share_a_memory_limit() {
     (setup.http.bodies, setup.http.limits.request_bytes, setup.http.limits.entries) = (Budget::new(496), 400, 1);
     let node = Node::alone(setup).await;
     let large = json!({"key": "v".repeat(300)});
-    assert_eq!(node.set("", large.clone(), &[]).await.status, 200);
-    let mut coming = TcpStream::connect(node.address).await.unwrap();
-    let head = "PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: 400\r\n\r\n";
-    coming.write_all(format!("{head}{}", " ".repeat(399)).as_bytes()).await.unwrap();
-    let refused = async || Some(node.set("", large.clone(), &[]).await).filter(|reply| reply.status == 503);
-    let reply = until(refused, async || "it is always taken".to_owned()).await;
-    assert_eq!((&*reply.problem(), reply.header("retry-after")), ("overloaded", Some("1")));
+    node.write(large.clone()).await;
+    let coming = raw::begin(node.port, format!("{SET}content-length: 400\r\n\r\n{}", " ".repeat(399))).await;
+    until_answers(503, async || node.set("", large.clone(), &[]).await).await.assert_unavailable("overloaded");
     drop(coming);
     // Refused and incomplete bodies no longer count towards the limit.
-    let taken = async || (node.set("", large.clone(), &[]).await.status == 200).then_some(());
-    until(taken, async || "it is still counted".to_owned()).await;
+    until_answers(200, async || node.set("", large.clone(), &[]).await).await;
 }
 
 #[tokio::test]
@@ -121,20 +106,11 @@ async fn connection_over_the_limit_gets_503() {
     let mut setup = Setup::default();
     setup.listen.max_connections = 2;
     let node = Node::alone(setup).await;
-    let mut held = Vec::new();
-    for _ in 0..2 {
-        held.push(TcpStream::connect(node.address).await.unwrap());
-    }
-    let reply = checked(node.request(Method::GET, "/read?key=key")).await;
-    assert_eq!((reply.status, &*reply.problem()), (503, "overloaded"));
-    assert_eq!(reply.header("retry-after"), Some("1"));
+    let mut held = vec![raw::connect(node.port).await, raw::connect(node.port).await];
+    node.get("/read?key=key").await.assert_unavailable("overloaded");
     held.pop();
     // The server needs a moment to notice the closed connection.
-    let deadline = Instant::now() + DEADLINE;
-    while node.get("/read?key=key").await.status != 404 {
-        assert!(Instant::now() < deadline);
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_answers(404, async || node.get("/read?key=key").await).await;
     drop(held);
 }
 
@@ -142,22 +118,12 @@ async fn connection_over_the_limit_gets_503() {
 async fn a_client_that_goes_away_leaves_nothing_behind() {
     let (node, storage) = Node::with_faults(Setup { max_waiting: 1, ..Setup::default() }).await;
     storage.hold_commits.store(true, Ordering::SeqCst);
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
     let body = r#"{"values": {"key": "of one who left"}}"#;
-    let request = format!(
-        "PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    tokio::io::AsyncWriteExt::write_all(&mut stream, request.as_bytes()).await.unwrap();
-    let deadline = Instant::now() + DEADLINE;
-    while node.get("/status").await.json()["waiting_requests"] != 1 {
-        assert!(Instant::now() < deadline, "the write never waited");
-    }
+    let stream = raw::begin(node.port, format!("{SET}content-length: {}\r\n\r\n{body}", body.len())).await;
+    node.until_waiting(1).await;
     drop(stream);
     storage.hold_commits.store(false, Ordering::SeqCst);
-    while node.get("/status").await.json()["waiting_requests"] != 0 {
-        assert!(Instant::now() < deadline, "it still waits");
-    }
+    node.until_waiting(0).await;
     // The node had accepted the write, so it was made, and the node still works.
     assert_eq!(node.get("/read?key=key").await.body, "of one who left");
 }
@@ -165,12 +131,12 @@ async fn a_client_that_goes_away_leaves_nothing_behind() {
 #[tokio::test]
 async fn a_refusal_does_not_end_the_connection() {
     let node = Node::alone(Setup::default()).await;
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
+    let mut stream = raw::connect(node.port).await;
     for (path, status) in
         [("/read", "400"), ("/none", "404"), ("/set", "405"), ("/read?key=key", "404"), ("/livez", "200")]
     {
         let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n");
-        tokio::io::AsyncWriteExt::write_all(&mut stream, request.as_bytes()).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = [0; 4096];
         let mut length = 0;
         while !complete(&answer[..length]) {

@@ -1,17 +1,17 @@
 //! `GET /fingerprint`: equal states have equal fingerprints, and the buckets show where states differ.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use causeway_http::{HttpLimits, HttpOptions};
-use causeway_testkit::until;
-use serde_json::{Value, json};
+use causeway_testkit::{send, until, until_answers};
+use reqwest::Method;
+use serde_json::Value;
 
-use crate::local::{Cluster, Node, Setup};
+use crate::local::{Cluster, Node, Setup, succeed};
 
 async fn fingerprint(node: &Node) -> Value {
-    let reply = node.get("/fingerprint").await;
-    assert_eq!(reply.status, 200, "{}", reply.body);
-    reply.json()
+    succeed(node.request(Method::GET, "/fingerprint"), &[]).await.json()
 }
 
 /// Returns the indexes of the buckets that differ.
@@ -25,9 +25,7 @@ async fn converged_nodes_have_equal_fingerprints() {
     let [one, other, _] = &cluster.nodes[..] else { unreachable!() };
     assert_eq!(fingerprint(one).await["fingerprint"], fingerprint(other).await["fingerprint"], "of nothing");
 
-    for (a, b) in [(0, 1), (0, 2), (1, 2)] {
-        cluster.link(a, b, false);
-    }
+    cluster.link_all(false);
     // Write more keys than a node reads at once, and siblings that arrive in a different order on every node.
     let mut contexts = Vec::new();
     for (index, node) in cluster.nodes.iter().enumerate() {
@@ -40,12 +38,7 @@ async fn converged_nodes_have_equal_fingerprints() {
     assert_ne!(apart.0["fingerprint"], apart.1["fingerprint"]);
     assert_eq!(apart.0["keys"], 201);
 
-    for (a, b) in [(0, 1), (0, 2), (1, 2)] {
-        cluster.link(a, b, true);
-    }
-    for context in contexts {
-        cluster.all_reach(&context).await;
-    }
+    cluster.heal(&contexts).await;
     let first = fingerprint(one).await;
     assert_eq!(first["keys"], 203);
     for node in &cluster.nodes {
@@ -108,21 +101,16 @@ async fn third_concurrent_request_is_refused_until_a_client_leaves() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     node.put("key", "value").await;
     storage.hold_snapshots.store(true, Ordering::SeqCst);
-    let waiting: Vec<_> =
-        (0..2).map(|_| tokio::spawn(node.request(reqwest::Method::GET, "/fingerprint").send())).collect();
+    let waiting: Vec<_> = (0..2).map(|_| tokio::spawn(node.request(Method::GET, "/fingerprint").send())).collect();
     let refused = async || {
         // If this request is accepted, it waits like the others. Then give it up and try again.
-        let reply = node.request(reqwest::Method::GET, "/fingerprint?bucket=1");
-        let reply = reply.timeout(std::time::Duration::from_millis(200)).send().await.ok()?;
-        Some(reply)
+        send(node.request(Method::GET, "/fingerprint?bucket=1").timeout(Duration::from_millis(200))).await.ok()
     };
     let reply = until(refused, async || "a third is never refused".to_owned()).await;
-    assert_eq!((reply.status().as_u16(), reply.headers()["retry-after"].to_str().unwrap()), (503, "1"));
-    let problem: Value = serde_json::from_str(&reply.text().await.unwrap()).unwrap();
-    assert_eq!((&problem["type"], &problem["limit"]), (&json!("/problems/overloaded"), &json!(2)));
+    reply.assert_unavailable("overloaded");
+    assert_eq!(reply.json()["limit"], 2);
 
     waiting.iter().for_each(|request| request.abort());
     storage.hold_snapshots.store(false, Ordering::SeqCst);
-    let taken = async || (node.get("/fingerprint").await.status == 200).then_some(());
-    until(taken, async || "there is never room again".to_owned()).await;
+    until_answers(200, async || node.get("/fingerprint").await).await;
 }

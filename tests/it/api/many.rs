@@ -6,7 +6,8 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use serde_json::{Value, json};
 
-use crate::local::{Cluster, Node, Setup};
+use super::encode;
+use crate::local::{Node, Setup};
 
 #[tokio::test]
 async fn multi_key_read_is_a_snapshot_in_write_format() {
@@ -34,24 +35,6 @@ async fn multi_key_read_is_a_snapshot_in_write_format() {
     // A client can write the answer back unchanged.
     assert_eq!(node.set("", values, &[]).await.status, 200);
     assert_eq!(node.siblings("a").await, ["beside"]);
-}
-
-#[tokio::test]
-async fn many_keys_resolve_as_one_does() {
-    let cluster = Cluster::of(2).await;
-    cluster.link(0, 1, false);
-    let contexts = [cluster.nodes[0].put("key", "left").await, cluster.nodes[1].put("key", "right").await];
-    cluster.link(0, 1, true);
-    for context in contexts {
-        cluster.all_reach(&context).await;
-    }
-    for node in &cluster.nodes {
-        for resolve in ["arrival", "newest"] {
-            let one = node.get(&format!("/read?key=key&resolve={resolve}")).await.body;
-            let many = node.read_many(&format!("?resolve={resolve}"), json!(["key"])).await.json();
-            assert_eq!(many["values"]["key"], one);
-        }
-    }
 }
 
 #[tokio::test]
@@ -83,10 +66,6 @@ async fn page(node: &Node, query: &str) -> (Vec<String>, Option<String>) {
     (keys.collect(), answer["next"].as_str().map(str::to_owned))
 }
 
-fn encode(text: &str) -> String {
-    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).collect()
-}
-
 #[tokio::test]
 async fn keys_come_in_pages_in_byte_order() {
     let node = Node::alone(Setup::default()).await;
@@ -107,8 +86,7 @@ fn pages_are_complete() {
     let node = runtime.block_on(Node::alone(Setup::default()));
     let mut runner = TestRunner::new(Config { cases: 40, failure_persistence: None, ..Config::default() });
     let input = (prop::collection::btree_set("[abü]{1,4}", 1..150), "[ab]{0,2}", 1..90_usize);
-    let mut held: BTreeSet<String> = BTreeSet::new();
-    let held = std::cell::RefCell::new(&mut held);
+    let held = std::cell::RefCell::new(BTreeSet::<String>::new());
     let outcome = runner.run(&input, |(keys, prefix, limit)| {
         runtime.block_on(async {
             let values: serde_json::Map<String, Value> = keys.iter().map(|key| (key.clone(), json!("v"))).collect();
@@ -136,9 +114,7 @@ async fn keys_of_large_values_are_listed_in_smaller_steps() {
     let node = Node::alone(Setup::default()).await;
     let large = "x".repeat(1 << 20);
     for turn in 0..3 {
-        let keys: serde_json::Map<String, Value> =
-            (0..6).map(|index| (format!("{turn}/{index}"), json!(large))).collect();
-        assert_eq!(node.set("", Value::Object(keys), &[]).await.status, 200);
+        node.write((0..6).map(|index| (format!("{turn}/{index}"), json!(large))).collect()).await;
     }
     let (keys, next) = page(&node, "limit=17").await;
     assert_eq!((keys.len(), next.as_deref()), (17, Some("2/4")));

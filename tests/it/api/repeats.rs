@@ -1,12 +1,11 @@
 //! `Idempotency-Key`: a repeated write is made once.
 
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use causeway_testkit::Answer;
 use serde_json::json;
 
-use crate::local::{Cluster, DEADLINE, Node, Setup};
+use crate::local::{Cluster, LONG_WAIT, Node, Setup};
 
 const KEY: &str = "Idempotency-Key";
 const REPLAYED: &str = "idempotency-replayed";
@@ -85,16 +84,14 @@ async fn repeat_context_covers_seen_values_and_the_write() {
 #[tokio::test]
 async fn a_repeat_is_known_where_the_write_has_arrived() {
     let cluster = Cluster::of(2).await;
-    let patient = format!("wait={}", DEADLINE.as_secs());
-    let headers = [(KEY, "order-1"), ("Prefer", &*patient)];
+    let headers = [(KEY, "order-1"), LONG_WAIT];
     let first = cluster.nodes[0].set("?acks=all", json!({"a": "1"}), &headers).await;
     assert_eq!(first.json()["durable_on"], json!([0, 1]));
     let again = cluster.nodes[1].set("?acks=all", json!({"a": "1"}), &headers).await;
     assert_eq!((again.status, again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
     assert_eq!(again.json()["dot"], first.json()["dot"]);
     assert_eq!(again.json()["durable_on"], json!([0, 1]));
-    let other = cluster.nodes[1].set("", json!({"a": "2"}), &headers).await;
-    assert_eq!((other.status, &*other.problem()), (422, "idempotency-key-reused"));
+    cluster.nodes[1].set("", json!({"a": "2"}), &headers).await.assert_problem(422, "idempotency-key-reused");
     for node in &cluster.nodes {
         assert_eq!(node.siblings("a").await, ["1"]);
     }
@@ -110,8 +107,7 @@ async fn a_repeat_is_known_after_a_restart() {
         let again = node.set("", json!({"a": "1"}), &[(KEY, "order-1")]).await;
         assert_eq!((again.status, again.header(REPLAYED)), (200, Some("true")), "{}", again.body);
         assert_eq!(again.json()["dot"], first.json()["dot"]);
-        let other = node.set("", json!({"a": null}), &[(KEY, "order-1")]).await;
-        assert_eq!((other.status, &*other.problem()), (422, "idempotency-key-reused"));
+        node.set("", json!({"a": null}), &[(KEY, "order-1")]).await.assert_problem(422, "idempotency-key-reused");
         assert_eq!(node.siblings("a").await, ["newer"]);
     }
 }
@@ -122,10 +118,7 @@ async fn sent_twice_at_once(fails: bool) -> [Answer; 2] {
     storage.hold_commits.store(true, Ordering::SeqCst);
     let write = || async { node.set("", json!({"a": "1"}), &[(KEY, "order-1")]).await };
     let release = async {
-        let deadline = Instant::now() + DEADLINE;
-        while node.get("/status").await.json()["waiting_requests"] != 2 {
-            assert!(Instant::now() < deadline, "one of the two does not wait for the commit");
-        }
+        node.until_waiting(2).await;
         storage.fail_commits.store(fails, Ordering::SeqCst);
         storage.hold_commits.store(false, Ordering::SeqCst);
     };
@@ -148,6 +141,6 @@ async fn a_repeat_waits_for_the_commit_of_the_first() {
 #[tokio::test]
 async fn repeat_of_a_failed_commit_has_unknown_outcome() {
     for reply in sent_twice_at_once(true).await {
-        assert_eq!((reply.status, &*reply.problem()), (500, "outcome-unknown"));
+        reply.assert_problem(500, "outcome-unknown");
     }
 }

@@ -4,19 +4,19 @@ use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::{CausalContext, Incarnation, NodeId, Origin};
 use causeway_protocol::format::context;
+use causeway_testkit::until;
 use serde_json::json;
 
-use crate::local::{Cluster, DEADLINE, Node, Setup};
+use crate::local::{Cluster, LONG_WAIT, Node, Setup};
 
 #[tokio::test]
 async fn a_client_reads_its_own_write_at_another_node() {
     let cluster = Cluster::of(2).await;
-    let patient = format!("wait={}", DEADLINE.as_secs());
     for turn in 0..20 {
         let (here, there) = (&cluster.nodes[turn % 2], &cluster.nodes[(turn + 1) % 2]);
         let value = turn.to_string();
         let context = here.put("key", &value).await;
-        let headers = [("Causal-Context", &*context), ("Prefer", &*patient)];
+        let headers = [("Causal-Context", &*context), LONG_WAIT];
         assert_eq!(there.get_with("/read?key=key", &headers).await.body, value);
         assert_eq!(there.get_with("/keys", &headers).await.json()["keys"][0]["key"], "key");
     }
@@ -36,8 +36,7 @@ async fn lagging_node_waits_then_lists_missing_ops() {
         node.set("", json!({"key": "other"}), &headers).await,
         node.set("?replaces=held", json!({"key": "other"}), &headers).await,
     ] {
-        assert_eq!((reply.status, &*reply.problem()), (503, "context-not-reached"));
-        assert_eq!(reply.header("retry-after"), Some("1"));
+        reply.assert_unavailable("context-not-reached");
         let lacking = reply.json()["lacking"].clone();
         assert_eq!(lacking.as_array().unwrap().len(), 1, "{lacking}");
         assert_eq!((&lacking[0]["wanted"], &lacking[0]["have"]), (&json!(1), &json!(0)));
@@ -49,8 +48,7 @@ async fn lagging_node_waits_then_lists_missing_ops() {
     assert_eq!(node.get("/read?key=key").await.status, 404);
 
     cluster.link(0, 1, true);
-    let patient = format!("wait={}", DEADLINE.as_secs());
-    let reply = node.get_with("/read?key=key", &[("Causal-Context", &context), ("Prefer", &patient)]).await;
+    let reply = node.get_with("/read?key=key", &[("Causal-Context", &context), LONG_WAIT]).await;
     assert_eq!(reply.body, "value");
 }
 
@@ -59,8 +57,7 @@ async fn a_wait_ends_as_soon_as_the_context_is_reached() {
     let cluster = Cluster::of(2).await;
     cluster.link(0, 1, false);
     let context = cluster.nodes[0].put("key", "value").await;
-    let patient = format!("wait={}", DEADLINE.as_secs());
-    let headers = [("Causal-Context", &*context), ("Prefer", &*patient)];
+    let headers = [("Causal-Context", &*context), LONG_WAIT];
     let (reply, ()) = tokio::join!(cluster.nodes[1].get_with("/read?key=key", &headers), async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         cluster.link(0, 1, true);
@@ -73,21 +70,18 @@ async fn lost_ops_are_reported_as_unobtainable() {
     let cluster = Cluster::of(2).await;
     let lost = Origin::new(NodeId(1), Incarnation(0xdead)).dot(7);
     let context = context::encode(&CausalContext::of_state([lost].into_iter().collect()));
-    let node = &cluster.nodes[0];
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        let reply = node.get_with("/read?key=key", &[("Causal-Context", &context), ("Prefer", "wait=0")]).await;
-        assert_eq!((reply.status, &*reply.problem()), (503, "context-not-reached"));
+    let headers = [("Causal-Context", &*context), ("Prefer", "wait=0")];
+    let read = async || cluster.nodes[0].get_with("/read?key=key", &headers).await;
+    let unobtainable = async || {
+        let reply = read().await;
+        reply.assert_problem(503, "context-not-reached");
         let problem = reply.json();
         assert_eq!(problem["lacking"][0]["origin"], "1.000000000000dead");
         // Before the node has heard from its peer, it can't know that the peer lacks the op, too.
-        if problem["lacking"][0]["obtainable"] == false {
-            assert!(problem["detail"].as_str().unwrap().contains("can supply"), "{problem}");
-            break;
-        }
-        assert!(Instant::now() < deadline, "{problem}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        (problem["lacking"][0]["obtainable"] == false).then_some(problem)
+    };
+    let problem = until(unobtainable, async || read().await.body).await;
+    assert!(problem["detail"].as_str().unwrap().contains("can supply"), "{problem}");
 }
 
 #[tokio::test]
@@ -98,7 +92,7 @@ async fn future_context_is_reported_as_not_reached() {
     let future = context::encode(&CausalContext::of_state([last.origin.dot(last.counter + 1)].into_iter().collect()));
     let headers = [("Causal-Context", &*future), ("Prefer", "wait=0")];
     let reply = node.get_with("/read?key=key", &headers).await;
-    assert_eq!((reply.status, &*reply.problem()), (503, "context-not-reached"));
+    reply.assert_problem(503, "context-not-reached");
     assert_eq!(reply.json()["lacking"][0]["have"], 1);
 }
 

@@ -4,10 +4,11 @@ use std::future::pending;
 
 use causeway_http::{HttpOptions, Resolve, router};
 use causeway_net::listen::{ListenOptions, serve};
-use serde_json::{Value, json};
+use causeway_testkit::{Api, send_ok};
+use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::local::{Cluster, DEADLINE, Node, Setup};
+use crate::local::{Cluster, LONG_WAIT, Node, Setup};
 
 /// Returns two connected nodes that both wrote `key` during a partition.
 async fn conflict() -> Cluster {
@@ -15,9 +16,7 @@ async fn conflict() -> Cluster {
     cluster.link(0, 1, false);
     let left = cluster.nodes[0].put("key", "left").await;
     let right = cluster.nodes[1].put("key", "right").await;
-    cluster.link(0, 1, true);
-    cluster.all_reach(&left).await;
-    cluster.all_reach(&right).await;
+    cluster.heal(&[left, right]).await;
     cluster
 }
 
@@ -47,20 +46,29 @@ async fn newest_sibling_is_equal_on_all_nodes() {
 }
 
 #[tokio::test]
+async fn many_keys_resolve_as_one_does() {
+    let cluster = conflict().await;
+    for node in &cluster.nodes {
+        for resolve in ["arrival", "newest"] {
+            let one = node.get(&format!("/read?key=key&resolve={resolve}")).await.body;
+            let many = node.read_many(&format!("?resolve={resolve}"), json!(["key"])).await.json();
+            assert_eq!(many["values"]["key"], one);
+        }
+    }
+}
+
+#[tokio::test]
 async fn default_resolution_can_be_newest() {
     let cluster = conflict().await;
     let newest = cluster.nodes[0].get("/read?key=key&resolve=newest").await.body;
     for node in &cluster.nodes {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/read", listener.local_addr().unwrap());
+        let api = Api::new(listener.local_addr().unwrap().port());
         let router = router(node.handle.clone(), HttpOptions { resolve: Resolve::Newest, ..HttpOptions::default() });
         tokio::spawn(serve(listener, router, ListenOptions::default(), pending()));
-        let one = reqwest::get(format!("{url}?key=key")).await.unwrap().text().await.unwrap();
-        let many = reqwest::Client::new().post(&url).header("content-type", "application/json");
-        let many = many.body(r#"{"keys": ["key"]}"#).send().await.unwrap().text().await.unwrap();
-        let many: Value = serde_json::from_str(&many).unwrap();
-        assert_eq!((&one, &many["values"]["key"]), (&newest, &json!(newest)));
-        let shown = reqwest::get(format!("{url}?key=key&resolve=arrival")).await.unwrap().text().await.unwrap();
+        assert_eq!(api.get("/read?key=key").await.body, newest);
+        assert_eq!(send_ok(api.read_many("", ["key"])).await.json()["values"]["key"], newest);
+        let shown = api.get("/read?key=key&resolve=arrival").await.body;
         assert_eq!(shown, node.get("/read?key=key").await.body, "it can still be asked for");
     }
 }
@@ -139,7 +147,7 @@ async fn sibling_limit_refuses_writes_until_resolved() {
         assert_eq!(node.set("", json!({"key": value}), &with_nothing).await.status, 200);
     }
     let reply = node.set("", json!({"key": "three"}), &with_nothing).await;
-    assert_eq!((reply.status, &*reply.problem()), (409, "too-many-siblings"));
+    reply.assert_problem(409, "too-many-siblings");
     let problem = reply.json();
     assert_eq!((&problem["key"], &problem["siblings"], &problem["limit"]), (&json!("key"), &json!(2), &json!(2)));
     assert_eq!(node.siblings("key").await, ["two", "one"]);
@@ -175,8 +183,7 @@ async fn arrival_order_survives_a_restart() {
         node.set("", json!({"key": value}), &[("Causal-Context", &nothing)]).await;
     }
     let before = node.get("/read?key=key&resolve=all").await.json()["siblings"].clone();
-    let directory = node.stop().await;
-    let node = Node::on(directory, 0, 1, Setup::default()).await;
+    let node = Node::on(node.stop().await, 0, 1, Setup::default()).await;
     assert_eq!(node.get("/read?key=key").await.body, "third");
     assert_eq!(node.get("/read?key=key&resolve=all").await.json()["siblings"], before);
 }
@@ -185,16 +192,14 @@ async fn arrival_order_survives_a_restart() {
 async fn acknowledgements_are_waited_for_as_long_as_asked() {
     let cluster = Cluster::of(3).await;
     let node = &cluster.nodes[0];
-    let wait = format!("wait={}", DEADLINE.as_secs());
-    let patient = [("Prefer", &*wait)];
-    let reply = node.set("?acks=all", json!({"key": "everywhere"}), &patient).await;
+    let reply = node.set("?acks=all", json!({"key": "everywhere"}), &[LONG_WAIT]).await;
     assert_eq!((reply.status, &reply.json()["durable_on"]), (200, &json!([0, 1, 2])));
 
     cluster.link(0, 2, false);
     cluster.link(1, 2, false);
-    let reply = node.set("?acks=majority", json!({"key": "on two"}), &patient).await;
+    let reply = node.set("?acks=majority", json!({"key": "on two"}), &[LONG_WAIT]).await;
     assert_eq!((reply.status, &reply.json()["durable_on"]), (200, &json!([0, 1])));
-    let reply = node.set("?acks=2", json!({"key": "on two"}), &patient).await;
+    let reply = node.set("?acks=2", json!({"key": "on two"}), &[LONG_WAIT]).await;
     assert_eq!((reply.status, &reply.json()["durable_on"]), (200, &json!([0, 1])));
 
     // The node answers when the time is up, and continues to replicate.
@@ -209,6 +214,6 @@ async fn acknowledgements_are_waited_for_as_long_as_asked() {
     assert_eq!(cluster.nodes[2].get("/read?key=key").await.body, "late");
 
     let reply = node.set("?acks=4", json!({"key": "nowhere"}), &[]).await;
-    assert_eq!((reply.status, &*reply.problem()), (422, "too-many-acks"));
+    reply.assert_problem(422, "too-many-acks");
     assert_eq!(reply.json()["limit"], 3);
 }

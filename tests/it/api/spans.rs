@@ -6,15 +6,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use causeway_observability::telemetry::{LogFormat, subscriber};
+use causeway_protocol::causality::Dot;
 use causeway_protocol::format;
-use causeway_protocol::replica::OpRange;
+use causeway_protocol::replica::{OpRange, TraceContext};
 use causeway_storage::BatchLimit;
+use causeway_testkit::Answer;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanKind, Status, TracerProvider};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider, Span, SpanData, SpanProcessor};
 use reqwest::Method;
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 use tracing::Dispatch;
 use tracing::dispatcher::{DefaultGuard, set_default};
 
@@ -73,15 +76,9 @@ fn logged<W: Write + 'static>(spans: &Spans, writer: impl Fn() -> W + Send + Syn
     Dispatch::new(subscriber("error", LogFormat::Json, writer, Some(provider.tracer("causeway"))).0)
 }
 
-impl Traced {
-    /// Returns the trace context that is stored with an op.
-    fn stored(&self, dot: &str) -> Option<causeway_protocol::replica::TraceContext> {
-        stored(&self.node, dot)
-    }
-}
-
-fn stored(node: &Node, dot: &str) -> Option<causeway_protocol::replica::TraceContext> {
-    let dot: causeway_protocol::causality::Dot = dot.parse().unwrap();
+/// Returns the trace context that is stored with the op of a write.
+fn stored(node: &Node, write: &Answer) -> Option<TraceContext> {
+    let dot: Dot = write.dot().parse().unwrap();
     let range = OpRange { origin: dot.origin, first: dot.counter, last: dot.counter };
     let ops = node.handle.disk().ops(&[range], BatchLimit { ops: 1, bytes: 1 << 20 }).unwrap();
     format::op::decode(&ops[0].bytes).unwrap().trace
@@ -93,7 +90,6 @@ const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 async fn a_write_is_a_server_span_that_its_op_remembers() {
     let traced = traced(Sampler::AlwaysOn).await;
     let reply = traced.node.set("", json!({"key": "value"}), &[("traceparent", PARENT)]).await;
-    let dot = reply.json()["dot"].as_str().unwrap().to_owned();
     let [span] = &traced.spans.take()[..] else { panic!("one request, one span") };
     assert_eq!((&*span.name, &span.span_kind), ("PATCH /set", &SpanKind::Server));
     assert_eq!(span.span_context.trace_id().to_string(), "0af7651916cd43dd8448eb211c80319c");
@@ -105,11 +101,11 @@ async fn a_write_is_a_server_span_that_its_op_remembers() {
         ("url.path", "/set"),
         ("url.scheme", "http"),
         ("http.response.status_code", "200"),
-        ("causeway.dot", &dot),
+        ("causeway.dot", &reply.dot()),
     ] {
         assert_eq!(attribute(span, name).as_deref(), Some(value), "{name}");
     }
-    let trace = traced.stored(&dot).unwrap();
+    let trace = stored(&traced.node, &reply).unwrap();
     assert_eq!(trace.trace_id, span.span_context.trace_id().to_bytes());
     assert_eq!(trace.span_id, span.span_context.span_id().to_bytes());
     assert!(trace.is_sampled());
@@ -121,7 +117,7 @@ async fn unsampled_trace_is_propagated_unsampled() {
     let unsampled = PARENT.replace("-01", "-00");
     let reply = traced.node.set("", json!({"key": "value"}), &[("traceparent", &unsampled)]).await;
     assert!(traced.spans.take().is_empty());
-    let trace = traced.stored(reply.json()["dot"].as_str().unwrap()).unwrap();
+    let trace = stored(&traced.node, &reply).unwrap();
     assert!(!trace.is_sampled());
     assert_eq!(trace.trace_id[..2], [0x0a, 0xf7]);
 }
@@ -132,10 +128,10 @@ async fn new_traces_are_sampled_and_parent_traces_continue() {
     let none = traced(few(0.0)).await;
     let reply = none.node.set("", json!({"key": "value"}), &[]).await;
     assert!(none.spans.take().is_empty());
-    assert_eq!(none.stored(reply.json()["dot"].as_str().unwrap()), None);
+    assert_eq!(stored(&none.node, &reply), None);
     let reply = none.node.set("", json!({"key": "value"}), &[("traceparent", PARENT)]).await;
     assert_eq!(none.spans.take().len(), 1);
-    assert!(none.stored(reply.json()["dot"].as_str().unwrap()).unwrap().is_sampled());
+    assert!(stored(&none.node, &reply).unwrap().is_sampled());
     drop(none);
 
     let half = traced(few(0.5)).await;
@@ -224,23 +220,10 @@ async fn a_failure_can_be_looked_up_by_its_trace() {
     assert!(refused.json().get("trace_id").is_none(), "that is the client's mistake");
 }
 
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 #[test]
 fn request_logs_carry_trace_and_span_ids() {
-    let (spans, log) = (Spans::default(), Log::default());
-    let writer = log.clone();
+    let (spans, log) = (Spans::default(), NamedTempFile::new().unwrap());
+    let writer = Arc::new(log.reopen().unwrap());
     // The node reads the store on other threads, which need the subscriber, too.
     let runtime = runtime_with(logged(&spans, move || writer.clone()));
     let mut setup = Setup::default();
@@ -257,7 +240,7 @@ fn request_logs_carry_trace_and_span_ids() {
         node.get_with("/read?key=key", &traced).await;
     };
     runtime.block_on(runtime.spawn(requests)).unwrap();
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let log = std::fs::read_to_string(log.path()).unwrap();
     let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(lines[0].get("trace_id").is_none(), "the first request had no trace");
     let logged: Vec<_> = lines[1..].iter().map(|line| (line["trace_id"].as_str(), line["span_id"].as_str())).collect();
@@ -271,11 +254,11 @@ fn request_logs_carry_trace_and_span_ids() {
 async fn op_carries_client_trace_without_a_tracer() {
     let node = Node::alone(Setup::default()).await;
     let reply = node.set("", json!({"key": "value"}), &[("traceparent", PARENT)]).await;
-    let trace = stored(&node, reply.json()["dot"].as_str().unwrap()).unwrap();
+    let trace = stored(&node, &reply).unwrap();
     assert_eq!((trace.span_id[0], trace.flags), (0xb7, 1));
     for broken in ["", "00-0-0-01", "00-00000000000000000000000000000000-b7ad6b7169203331-01"] {
         let reply = node.set("", json!({"key": "value"}), &[("traceparent", broken)]).await;
-        assert_eq!(stored(&node, reply.json()["dot"].as_str().unwrap()), None, "{broken}");
+        assert_eq!(stored(&node, &reply), None, "{broken}");
     }
 }
 

@@ -7,18 +7,11 @@ use causeway_testkit::{Answer, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::local::{Cluster, Node, Setup, checked};
+use crate::local::{Cluster, Node, Setup, succeed};
 
 /// Sends `PATCH /set` with a whole body, and expects success.
 pub(super) async fn patch(node: &Node, body: Value, headers: &[(&str, &str)]) -> Answer {
-    let request = node.request(Method::PATCH, "/set").header("content-type", "application/json");
-    succeed(request.body(body.to_string()), headers).await
-}
-
-async fn succeed(request: reqwest::RequestBuilder, headers: &[(&str, &str)]) -> Answer {
-    let reply = checked(headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))).await;
-    assert_eq!(reply.status, 200, "{}", reply.body);
-    reply
+    succeed(node.api.patch_body("", &body), headers).await
 }
 
 async fn put(node: &Node, path: &str, value: &[u8], headers: &[(&str, &str)]) -> Answer {
@@ -140,9 +133,7 @@ async fn partitioned_adds_read_as_one_sum() {
     cluster.link(0, 1, false);
     let left = patch(&cluster.nodes[0], json!({"add": {"n": i64::MAX}}), &[]).await;
     let right = patch(&cluster.nodes[1], json!({"add": {"n": 3}}), &[]).await;
-    cluster.link(0, 1, true);
-    cluster.all_reach(&left.context()).await;
-    cluster.all_reach(&right.context()).await;
+    cluster.heal(&[left.context(), right.context()]).await;
     for node in &cluster.nodes {
         let read = node.get("/keys/n").await;
         assert_eq!((&*read.body, read.header("causeway-siblings")), ("9223372036854775810", Some("1")));

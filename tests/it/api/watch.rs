@@ -1,7 +1,6 @@
 //! `GET /watch` on nodes in this process. tests/system tests it with processes under faults.
 
 mod mirror;
-mod values;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,36 +15,29 @@ use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::values::patch;
 use crate::local::{Cluster, DEADLINE, Node, Setup, checked};
 
 /// Opens a watch. `query` starts with `?` or is empty.
 async fn open(node: &Node, query: &str) -> Events {
-    open_with(node, query, None).await
+    node.api.events(&format!("/watch{query}")).await
 }
 
-async fn open_with(node: &Node, query: &str, last_event_id: Option<&str>) -> Events {
-    let mut request = node.request(Method::GET, &format!("/watch{query}")).timeout(3 * DEADLINE);
-    if let Some(id) = last_event_id {
-        request = request.header("last-event-id", id);
-    }
+/// Does the same, and skips the event `start`.
+async fn started(node: &Node, query: &str) -> Events {
+    let mut watch = open(node, query).await;
+    watch.expect("start").await;
+    watch
+}
+
+async fn open_with(node: &Node, query: &str, last_event_id: &str) -> Events {
+    let request = node.request(Method::GET, &format!("/watch{query}")).header("last-event-id", last_event_id);
     Events::open(request).await.unwrap().unwrap()
-}
-
-/// Starts a node whose watches send a `cursor` event after this time without other events.
-async fn keeping_alive(keep_alive: Duration) -> Node {
-    let http = HttpOptions { watch_keep_alive: keep_alive, ..HttpOptions::default() };
-    Node::alone(Setup { http, ..Setup::default() }).await
 }
 
 /// Returns the cursor behind this op, at this position of the node's log.
 fn cursor(node: &Node, position: u64, dot: &str) -> String {
     format!("{position}-{dot}-{}", node.handle.disk().log_id())
-}
-
-async fn dot(node: &Node, values: Value) -> String {
-    let reply = node.set("", values, &[]).await;
-    assert_eq!(reply.status, 200, "{}", reply.body);
-    reply.json()["dot"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -58,7 +50,7 @@ async fn watch_streams_new_changes_of_its_prefix() {
     assert_eq!(start.json(), json!({"node": 0, "context": before["context"]}));
     assert_eq!(start.cursor(), cursor(&node, 1, first));
 
-    let second = dot(&node, json!({"a/1": "changed"})).await;
+    let second = node.write(json!({"a/1": "changed"})).await.dot();
     let change = watch.expect("change").await;
     let written_at = node.get("/read?key=a/1&resolve=all").await.json()["siblings"][0]["written_at"].clone();
     let entry = json!({"key": "a/1", "value": "changed", "replaces": [first]});
@@ -67,8 +59,8 @@ async fn watch_streams_new_changes_of_its_prefix() {
     assert_eq!(change.cursor(), cursor(&node, 2, &second));
 
     // A watch reports only the keys with its prefix, and nothing for writes without such keys.
-    dot(&node, json!({"b": "x", "a": "x"})).await;
-    let several = dot(&node, json!({"a/2": "2", "b": "y", "a/1": null, "a/3": ""})).await;
+    node.write(json!({"b": "x", "a": "x"})).await;
+    let several = node.write(json!({"a/2": "2", "b": "y", "a/1": null, "a/3": ""})).await.dot();
     let change = watch.expect("change").await;
     let entries = json!([
         {"key": "a/1", "value": null, "replaces": [second]},
@@ -101,7 +93,7 @@ async fn change_names_replaced_dots_and_trace() {
     let not_recorded = [("traceparent", &*format!("00-{trace}-b7ad6b7169203331-00"))];
     let reply = node.set("", json!({"k": "v"}), &not_recorded).await;
     assert_eq!(watch.expect("change").await.json()["trace_id"], Value::Null);
-    let path = format!("/writes/{}", reply.json()["dot"].as_str().unwrap());
+    let path = format!("/writes/{}", reply.dot());
     assert_eq!(node.get(&path).await.json()["trace_id"], Value::Null);
 }
 
@@ -112,7 +104,7 @@ async fn watch_resumes_from_cursor_across_restarts() {
     let mut ids = vec![watch.expect("start").await.cursor().to_owned()];
     let mut told = Vec::new();
     for number in 0..6 {
-        dot(&node, json!({ format!("k{number}"): "v", "other": "v" })).await;
+        node.write(json!({ format!("k{number}"): "v", "other": "v" })).await;
         let change = watch.expect("change").await;
         ids.push(change.cursor().to_owned());
         told.push(change);
@@ -120,8 +112,8 @@ async fn watch_resumes_from_cursor_across_restarts() {
     for restarted in [false, true] {
         for (index, id) in ids.iter().enumerate() {
             let by_query = open(&node, &format!("?prefix=k&after={id}")).await;
-            let by_header = open_with(&node, "?prefix=k", Some(id)).await;
-            let by_both = open_with(&node, "?prefix=k&after=0", Some(id)).await;
+            let by_header = open_with(&node, "?prefix=k", id).await;
+            let by_both = open_with(&node, "?prefix=k&after=0", id).await;
             for mut watch in [by_query, by_header, by_both] {
                 assert_eq!(watch.expect("start").await.cursor(), id);
                 for expected in &told[index..] {
@@ -139,17 +131,16 @@ async fn watch_resumes_from_cursor_across_restarts() {
 async fn watch_replays_a_long_log_then_follows() {
     let node = Node::alone(Setup::default()).await;
     let key = |number: u64| format!("{}{number}", if number.is_multiple_of(7) { "k" } else { "other" });
-    let write = async |number| (dot(&node, json!({ key(number): "v" })).await.parse::<Dot>().unwrap(), key(number));
+    let write =
+        async |number| (node.write(json!({ key(number): "v" })).await.dot().parse::<Dot>().unwrap(), key(number));
     let mut written = Vec::new();
     for first in (0..1500).step_by(100) {
         written.extend(join_all((first..first + 100).map(write)).await);
     }
     written.sort();
-    let (mut all, mut some) = (open(&node, "?after=0").await, open(&node, "?after=0&prefix=k").await);
-    let mut new = open(&node, "?prefix=k").await;
-    for watch in [&mut all, &mut some, &mut new] {
-        watch.expect("start").await;
-    }
+    let mut all = started(&node, "?after=0").await;
+    let mut some = started(&node, "?after=0&prefix=k").await;
+    let mut new = started(&node, "?prefix=k").await;
     for number in 1500..1530 {
         written.push(write(number).await);
     }
@@ -163,16 +154,16 @@ async fn watch_replays_a_long_log_then_follows() {
 
 #[tokio::test]
 async fn idle_watch_gets_cursor_events() {
-    let node = keeping_alive(Duration::from_millis(20)).await;
-    let mut watch = open(&node, "?prefix=k").await;
-    watch.expect("start").await;
+    let http = HttpOptions { watch_keep_alive: Duration::from_millis(20), ..HttpOptions::default() };
+    let node = Node::alone(Setup { http, ..Setup::default() }).await;
+    let mut watch = started(&node, "?prefix=k").await;
     let silent = watch.expect("cursor").await;
     assert_eq!((silent.cursor(), &*silent.data), ("0", "{}"));
-    let last = dot(&node, json!({"other": "v"})).await;
+    let last = node.write(json!({"other": "v"})).await.dot();
     let cursor = cursor(&node, 1, &last);
     while watch.expect("cursor").await.cursor() != cursor {}
     // A watch that resumes at this cursor need not read that op again.
-    dot(&node, json!({"k": "v"})).await;
+    node.write(json!({"k": "v"})).await;
     let mut resumed = open(&node, &format!("?prefix=k&after={cursor}")).await;
     assert_eq!(resumed.expect("start").await.cursor(), cursor);
     assert!(resumed.expect("change").await.cursor().starts_with("2-"));
@@ -198,8 +189,8 @@ async fn past_the_limit_a_watch_is_refused_until_another_ends() {
     let node = Node::alone(Setup { http, ..Setup::default() }).await;
     let (mut kept, dropped) = (open(&node, "").await, open(&node, "").await);
     let refused = node.get("/watch").await;
-    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
-    assert_eq!((&refused.json()["limit"], refused.header("retry-after")), (&json!(2), Some("1")));
+    refused.assert_unavailable("overloaded");
+    assert_eq!(refused.json()["limit"], 2);
     drop(dropped);
     // The node notices the closed connection when it sends something.
     let request = || node.request(Method::GET, "/watch").timeout(DEADLINE);
@@ -210,9 +201,9 @@ async fn past_the_limit_a_watch_is_refused_until_another_ends() {
 #[tokio::test]
 async fn cursor_of_another_log_is_gone() {
     let node = Node::alone(Setup::default()).await;
-    let first = dot(&node, json!({"k": "1"})).await;
+    let first = node.write(json!({"k": "1"})).await.dot();
     let other = Node::on_disk(1, 1, Setup::default()).await;
-    let of_other = dot(&other, json!({"k": "1"})).await;
+    let of_other = other.write(json!({"k": "1"})).await.dot();
     let mut gone: Vec<String> = [2, 3, u64::MAX].map(|position| cursor(&node, position, &first)).into();
     gone.extend([cursor(&node, 1, &of_other), cursor(&other, 1, &of_other), cursor(&other, 1, &first)]);
     for cursor in gone {
@@ -226,12 +217,12 @@ async fn cursor_of_another_log_is_gone() {
     let copy = tempfile::tempdir().unwrap();
     copy_directory(directory.path(), copy.path());
     let node = Node::on(directory, 0, 1, Setup::default()).await;
-    let lost = dot(&node, json!({"k": "2"})).await;
+    let lost = node.write(json!({"k": "2"})).await.dot();
     node.stop().await;
     let node = Node::on(copy, 0, 1, Setup::default()).await;
     let known = format!("/watch?after={}", cursor(&node, 2, &lost));
     assert_eq!(node.get(&known).await.problem(), "cursor-gone");
-    dot(&node, json!({"k": "other"})).await;
+    node.write(json!({"k": "other"})).await;
     assert_eq!(node.get(&known).await.problem(), "cursor-gone");
     open(&node, &format!("?after={}", cursor(&node, 1, &first))).await.expect("start").await;
 }
@@ -240,13 +231,11 @@ async fn cursor_of_another_log_is_gone() {
 #[tokio::test]
 async fn foreign_cursor_is_gone_despite_a_matching_op() {
     let cluster = Cluster::of(3).await;
-    for (one, other) in [(0, 1), (0, 2), (1, 2)] {
-        cluster.link(one, other, false);
-    }
+    cluster.link_all(false);
     cluster.nodes[0].put("a", "v").await;
     cluster.nodes[1].put("b", "v").await;
     let reply = cluster.nodes[2].set("", json!({"k": "v"}), &[]).await;
-    let same = reply.json()["dot"].as_str().unwrap().to_owned();
+    let same = reply.dot();
     let context = context::decode(&reply.context()).unwrap();
     let mut cursors = Vec::new();
     for to in [0, 1] {
@@ -254,8 +243,7 @@ async fn foreign_cursor_is_gone_despite_a_matching_op() {
         cluster.link(2, to, true);
         node.handle.views().reached(&context.wait, DEADLINE).await.unwrap();
         cluster.link(2, to, false);
-        let mut watch = open(node, "?after=0&prefix=k").await;
-        watch.expect("start").await;
+        let mut watch = started(node, "?after=0&prefix=k").await;
         let cursor = watch.expect("change").await.cursor().to_owned();
         assert!(cursor.starts_with(&format!("2-{same}")), "{cursor}");
         cursors.push(cursor);
@@ -274,9 +262,7 @@ async fn stop_closes_watches_with_a_reason() {
     let node = Node::alone(Setup { listen, ..Setup::default() }).await;
     let mut watches = Vec::new();
     for _ in 0..5 {
-        let mut watch = open(&node, "").await;
-        watch.expect("start").await;
-        watches.push(watch);
+        watches.push(started(&node, "").await);
     }
     // `stop` waits for the watches, and panics if connections must be cut.
     let stopped = tokio::spawn(node.stop());
@@ -325,8 +311,7 @@ async fn slow_watcher_is_closed_and_can_resume() {
         watch.expect_end().await;
         // The client can resume there without a gap.
         let key = told.to_string();
-        let mut resumed = open(&node, &format!("?prefix={key}&after={last}")).await;
-        resumed.expect("start").await;
+        let mut resumed = started(&node, &format!("?prefix={key}&after={last}")).await;
         assert_eq!(resumed.expect("change").await.json()["entries"][0]["key"], key);
         return;
     }
@@ -351,4 +336,48 @@ async fn no_event_is_ahead_of_the_keys() {
     };
     let (_, names) = tokio::join!(node.put("logged", "2"), watching);
     assert_eq!(names[1..], ["change", "cursor"]);
+}
+
+#[tokio::test]
+async fn key_watch_ignores_longer_keys_and_touches() {
+    let node = Node::alone(Setup::default()).await;
+    let mut watch = started(&node, "?key=k").await;
+    let written = patch(&node, json!({"base64": {"k": "/w==", "k2": ""}, "ttl": 3600}), &[]).await;
+    let expires_at = written.header("causeway-expires");
+    let entry = json!({"key": "k", "value": null, "base64": "/w==", "expires_at": expires_at, "replaces": []});
+    assert_eq!(watch.expect("change").await.json()["entries"], json!([entry]));
+    patch(&node, json!({"touch": ["k"], "values": {"k2": "v"}, "ttl": null}), &[]).await;
+    node.put("k", "next").await;
+    assert_eq!(watch.expect("change").await.json()["entries"][0]["value"], "next");
+}
+
+#[tokio::test]
+async fn counter_events_carry_the_running_sum() {
+    let cluster = Cluster::of(2).await;
+    let first = patch(&cluster.nodes[0], json!({"add": {"n": 1}}), &[]).await.context();
+    cluster.all_reach(&first).await;
+    let node = &cluster.nodes[1];
+    patch(node, json!({"add": {"a": 100, "n": 10}}), &[]).await;
+    node.set("", json!({"n": null}), &[("causal-context", &first)]).await;
+    node.set("", json!({"n": null}), &[]).await;
+    let mut watch = started(node, "?key=n&after=0").await;
+    for sum in [Some("1"), Some("11"), Some("10"), None] {
+        let entry = &watch.expect("change").await.json()["entries"][0];
+        assert_eq!((entry["value"].as_str(), entry["counter"] == true), (sum, sum.is_some()));
+    }
+}
+
+/// A client that keeps values by their dots must not end up with a sum for each node.
+#[tokio::test]
+async fn the_event_of_an_add_replaces_the_previous_sum() {
+    let cluster = Cluster::of(2).await;
+    let mut watch = started(&cluster.nodes[0], "?key=n").await;
+    let mut copy = Vec::new();
+    for node in [0, 1, 1, 0] {
+        cluster.all_reach(&patch(&cluster.nodes[node], json!({"add": {"n": 1}}), &[]).await.context()).await;
+        let change = watch.expect("change").await.json();
+        copy.retain(|dot| !change["entries"][0]["replaces"].as_array().unwrap().contains(dot));
+        assert!(copy.is_empty(), "{change} leaves {copy:?}");
+        copy.push(change["dot"].clone());
+    }
 }

@@ -1,22 +1,11 @@
 //! What a node reports during a partition: the cluster, acknowledgements of writes, waiting ops, and conflicts.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use causeway_testkit::{Api, Cluster, Events, send_ok, until};
-use reqwest::Method;
+use causeway_testkit::{Cluster, send_ok};
 use serde_json::{Value, json};
 
 use crate::local::{Node, Setup};
-
-/// Waits until the answer meets a condition, and returns it.
-async fn until_shows(api: &Api, path: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-    let look = async || {
-        let answer = api.get(path).await;
-        (answer.status == 200).then(|| answer.json()).filter(|body| wanted(body))
-    };
-    until(look, async || api.get(path).await.body).await
-}
 
 fn node(cluster: &Value, id: usize) -> &Value {
     &cluster["nodes"][id]
@@ -40,11 +29,11 @@ async fn a_healthy_cluster_is_seen_from_every_node() {
                 facts["keys"] == 1 && links.len() == 2 && links.iter().all(|link| link["up_to_date"] == true)
             })
         };
-        let seen = until_shows(api, "/cluster", all_well).await;
+        let seen = api.until_shows("/cluster", all_well).await;
         assert_eq!(seen["nodes"].as_array().unwrap().len(), 3);
         assert_eq!(seen["nodes"].as_array().unwrap().iter().filter(|node| node["self"] == true).count(), 1);
     }
-    let latency = until_shows(cluster.api(0), "/latency", |body| {
+    let latency = cluster.api(0).until_shows("/latency", |body| {
         body["peers"].as_array().is_some_and(|peers| peers.iter().all(|peer| peer["points"][0]["ops"] == 1))
     });
     assert_eq!(latency.await["step_ms"], 5000);
@@ -55,37 +44,33 @@ async fn partition_shows_backlog_and_heal_preview() {
     let cluster = Cluster::linked().await;
     cluster.api(0).set("before", "v").await;
     cluster.until_equal(1).await;
-    until_shows(cluster.api(0), "/cluster", |seen| node(seen, 2)["facts"]["keys"] == 1).await;
+    cluster.api(0).until_shows("/cluster", |seen| node(seen, 2)["facts"]["keys"] == 1).await;
     cluster.cut_off(2);
-    let dot = cluster.api(0).set("during", "v").await.json()["dot"].as_str().unwrap().to_owned();
+    let dot = cluster.api(0).set("during", "v").await.dot();
     cluster.api(0).set("during", "again").await;
     cluster.api(2).set("during", "there").await;
 
-    let seen = until_shows(cluster.api(0), "/cluster", |seen| {
-        !link(seen, 0, 2)["away_since"].is_null() && link(seen, 0, 2)["ops_to_ship"] == 2
-    });
-    let seen = seen.await;
+    let is_behind = |link: &Value| !link["away_since"].is_null() && link["ops_to_ship"] == 2;
+    let seen = cluster.api(0).until_shows("/cluster", |seen| is_behind(link(seen, 0, 2))).await;
     assert!(link(&seen, 0, 2)["why"].is_string(), "{seen}");
     assert!(link(&seen, 0, 1)["away_since"].is_null(), "{seen}");
     assert!(!link(&seen, 0, 2)["oldest_waiting"].is_null() && link(&seen, 0, 2)["bytes_to_ship"].as_u64().unwrap() > 0);
-    let seen =
-        until_shows(cluster.api(0), "/cluster", |seen| node(seen, 2)["age_ms"].as_u64().is_some_and(|age| age > 1_000));
-    assert_eq!(node(&seen.await, 2)["facts"]["keys"], 1, "what it told last, and how old that is");
+    let seen = cluster.api(0).until_shows("/cluster", |seen| node(seen, 2)["age_ms"].as_u64() > Some(1_000)).await;
+    assert_eq!(node(&seen, 2)["facts"]["keys"], 1, "what it told last, and how old that is");
 
     let pending = cluster.api(0).get("/pending?peer=2").await.json();
     assert_eq!((&pending["ops"], &pending["keys"][0]["key"]), (&json!(2), &json!("during")));
     assert_eq!(pending["keys"].as_array().unwrap().len(), 1);
 
-    let receipt =
-        until_shows(cluster.api(1), &format!("/writes/{dot}"), |receipt| node(receipt, 1)["has"] == true).await;
+    let path = format!("/writes/{dot}");
+    let receipt = cluster.api(1).until_shows(&path, |receipt| node(receipt, 1)["has"] == true).await;
     assert_eq!((&receipt["node"], &receipt["keys"]), (&json!(0), &json!(["during"])));
     assert!(node(&receipt, 0)["visible_at"].is_string() && node(&receipt, 1)["visible_at"].is_string(), "{receipt}");
     assert_eq!((&node(&receipt, 2)["has"], &node(&receipt, 2)["blocked_by"]["kind"]), (&json!(false), &json!("away")));
 
     cluster.heal();
     cluster.until_equal(4).await;
-    let path = format!("/writes/{dot}");
-    let receipt = until_shows(cluster.api(1), &path, |receipt| node(receipt, 2)["visible_at"].is_string()).await;
+    let receipt = cluster.api(1).until_shows(&path, |receipt| node(receipt, 2)["visible_at"].is_string()).await;
     assert!(node(&receipt, 2)["blocked_by"].is_null());
     for id in 0..3 {
         let conflicts = cluster.api(id).get("/conflicts").await.json();
@@ -134,17 +119,14 @@ async fn one_way_cut_is_reported_per_direction() {
     cluster.links[&(0, 1)].cut();
     let one_way = |seen: &Value| !link(seen, 0, 1)["away_since"].is_null() && link(seen, 1, 0)["away_since"].is_null();
     // node2 receives the node reports of both.
-    until_shows(cluster.api(2), "/cluster", |seen| {
-        (0..3).all(|id| node(seen, id)["facts"].is_object()) && one_way(seen)
-    })
-    .await;
+    let has_all_reports = |seen: &Value| (0..3).all(|id| node(seen, id)["facts"].is_object());
+    cluster.api(2).until_shows("/cluster", |seen| has_all_reports(seen) && one_way(seen)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_events_report_cut_and_heal() {
     let cluster = Cluster::linked().await;
-    let request = cluster.api(0).request(Method::GET, "/cluster/events").timeout(Duration::from_secs(60));
-    let mut events = Events::open(request).await.unwrap().unwrap();
+    let mut events = cluster.api(0).events("/cluster/events").await;
     for cut in [false, true, false] {
         if cut {
             cluster.cut_off(1);
@@ -152,10 +134,7 @@ async fn cluster_events_report_cut_and_heal() {
             cluster.heal();
         }
         loop {
-            let event = tokio::time::timeout(Duration::from_secs(20), events.next()).await.expect("an event in time");
-            let event = event.unwrap().expect("it goes on");
-            assert_eq!(event.name, "cluster");
-            let seen = event.json();
+            let seen = events.expect("cluster").await.json();
             let away = !link(&seen, 0, 1)["away_since"].is_null();
             if node(&seen, 1)["node"] == 1 && away == cut {
                 break;
@@ -170,12 +149,12 @@ async fn receipt_lookup_lists_unreachable_nodes() {
     cluster.api(0).set("before", "v").await;
     cluster.until_equal(1).await;
     cluster.cut_off(2);
-    let dot = cluster.api(0).set("during", "v").await.json()["dot"].as_str().unwrap().to_owned();
+    let dot = cluster.api(0).set("during", "v").await.dot();
     let answer = cluster.api(2).get(&format!("/writes/{dot}")).await;
     assert_eq!((answer.status, &answer.json()["type"]), (404, &json!("/problems/unknown-write")));
     assert_eq!(answer.json()["not_asked"].as_array().unwrap().len(), 2, "{}", answer.body);
     cluster.heal();
-    until_shows(cluster.api(2), &format!("/writes/{dot}"), |receipt| node(receipt, 2)["has"] == true).await;
+    cluster.api(2).until_shows(&format!("/writes/{dot}"), |receipt| node(receipt, 2)["has"] == true).await;
     let (origin, _) = dot.rsplit_once('.').unwrap();
     let answer = cluster.api(2).get(&format!("/writes/{origin}.999")).await;
     assert_eq!((answer.status, &answer.json()["not_asked"]), (404, &json!([])), "{}", answer.body);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use causeway_testkit::{Api, Cluster, sized, until};
 use serde_json::Value;
 
-async fn write_many(api: Api, count: usize, key: impl Fn(usize) -> String, value: String) {
+async fn write_many(api: &Api, count: usize, key: impl Fn(usize) -> String, value: String) {
     for number in 0..count {
         api.set(&key(number), &value).await;
     }
@@ -35,7 +35,7 @@ async fn an_op_arrives_once_in_a_healthy_mesh() {
     let round = async || {
         let before = redundant().await;
         let count = sized(30, 100);
-        let write = |node| write_many(cluster.api(node).clone(), count, |key| format!("key-{key}"), "value".to_owned());
+        let write = |node| write_many(cluster.api(node), count, |key| format!("key-{key}"), "value".to_owned());
         tokio::join!(write(0), write(1), write(2));
         cluster.until_acknowledged().await;
         (redundant().await == before).then_some(())
@@ -52,12 +52,8 @@ async fn nothing_is_missing_after_all_were_cut_from_each_other() {
     cluster.until_equal(1).await;
     cluster.cut_all();
     let shared = |number| format!("key-{number}");
-    let writers: Vec<_> = (0..3)
-        .map(|node| tokio::spawn(write_many(cluster.api(node).clone(), WRITES, shared, format!("of node{node}"))))
-        .collect();
-    for writer in writers {
-        writer.await.unwrap();
-    }
+    let write = |node| write_many(cluster.api(node), WRITES, shared, format!("of node{node}"));
+    tokio::join!(write(0), write(1), write(2));
     for node in 0..3 {
         assert_eq!(cluster.api(node).siblings("key-0").await.len(), 1, "nothing came through the cut");
     }
@@ -87,21 +83,15 @@ async fn a_node_that_was_killed_catches_up() {
     cluster.api(0).set("early", "value").await;
     cluster.until_equal(1).await;
     let node0 = cluster.api(0).clone();
-    let of_node2 = |status: &Value| {
-        status["peers"].as_array().unwrap().iter().find(|peer| peer["node"] == 2).cloned().unwrap_or_default()
-    };
     // node2 may have the op before node0 has received its acknowledgement.
-    let heard = async || (of_node2(&node0.status().await)["up_to_date"] == true).then_some(());
-    until(heard, async || node0.status().await.to_string()).await;
+    node0.until_peer(2, |peer| peer["up_to_date"] == true).await;
     cluster.nodes.remove(2).kill();
     node0.set("late", "value").await;
-    let status = node0.status().await;
-    let node2 = of_node2(&status);
-    assert_eq!((&node2["ops_to_ship"], &node2["up_to_date"]), (&Value::from(1), &Value::from(false)), "{status}");
-    assert!(node2["bytes_to_ship"].as_u64().unwrap() > "latevalue".len() as u64, "{status}");
-    assert!(node2["oldest_waiting"].is_string(), "{status}");
-    let node2 = cluster.launches[2].start_ready().await;
-    cluster.nodes.push(node2);
+    let node2 = node0.peer(2).await;
+    assert_eq!((&node2["ops_to_ship"], &node2["up_to_date"]), (&Value::from(1), &Value::from(false)), "{node2}");
+    assert!(node2["bytes_to_ship"].as_u64().unwrap() > "latevalue".len() as u64, "{node2}");
+    assert!(node2["oldest_waiting"].is_string(), "{node2}");
+    cluster.put_back(2).await;
     cluster.api(2).set("own", "value").await;
     cluster.until_equal(3).await;
     assert_eq!(cluster.api(2).read("late").await.as_deref(), Some("value"));

@@ -1,14 +1,12 @@
 //! State transfer between processes: a node lacks ops that no log contains any more, so it receives another node's
 //! whole state. Meanwhile, clients use all nodes, and nodes are killed.
 
-mod extended;
-
 use std::collections::BTreeMap;
 use std::fs;
 
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::{Api, Cluster, until};
-use serde_json::Value;
+use causeway_testkit::{Api, Clocks, Cluster};
+use serde_json::json;
 
 /// Four writes of this size fill a segment of the log.
 const VALUE_BYTES: usize = 256 << 10;
@@ -49,30 +47,9 @@ impl Written {
 
     /// Waits until every node has exactly this data.
     async fn until_on_all(&self, cluster: &Cluster) {
-        let states = async || {
-            let mut states = Vec::new();
-            for node in &cluster.nodes {
-                states.push(node.api.get("/fingerprint").await.json());
-            }
-            states
-        };
-        let keys = self.0.values().flatten().count();
-        let is_same = |state: &Value, other: &Value| {
-            state["vector"] == other["vector"] && state["fingerprint"] == other["fingerprint"] && state["keys"] == keys
-        };
-        let same = async || {
-            let states = states().await;
-            states.iter().all(|state| is_same(state, &states[0])).then_some(())
-        };
-        until(same, async || {
-            let mut shown = String::new();
-            for node in &cluster.nodes {
-                shown += &format!("{}\n", node.api.status().await);
-            }
-            format!("not the same, or not {keys} keys:\n{shown}")
-        })
-        .await;
+        cluster.until_converged().await;
         for node in &cluster.nodes {
+            assert_eq!(node.api.get("/fingerprint").await.json()["keys"], self.0.values().flatten().count());
             for (key, value) in &self.0 {
                 assert!(node.api.read(key).await == *value, "{key} reads otherwise");
             }
@@ -80,17 +57,13 @@ impl Written {
     }
 }
 
-/// Kills a node and writes until the logs of the others no longer contain what it lacks.
-async fn leave_behind(cluster: &mut Cluster, node: usize, written: &mut Written) {
-    cluster.nodes.remove(node).kill();
+/// Kills node 2 and writes until the logs of the others no longer contain what it lacks.
+async fn leave_behind(cluster: &mut Cluster, written: &mut Written) {
+    cluster.nodes.remove(2).kill();
     written.many(cluster.api(0), "meanwhile", 40).await;
     for api in [cluster.api(0), cluster.api(1)] {
         api.until_trimmed(SHORT_LOG_BYTES).await;
     }
-}
-
-async fn start(cluster: &mut Cluster, node: usize) {
-    cluster.nodes.insert(node, cluster.launches[node].start_ready().await);
 }
 
 /// Waits until a node has received a few keys of a state transfer, but not all; returns the sender's id.
@@ -107,24 +80,18 @@ async fn long_absent_node_gets_state_transfer_under_load() {
         written.set(cluster.api(0), key, "before").await;
     }
     cluster.until_equal(3).await;
-    leave_behind(&mut cluster, 2, &mut written).await;
+    leave_behind(&mut cluster, &mut written).await;
     written.delete(cluster.api(1), "gone").await;
     written.set(cluster.api(1), "changed", "after").await;
-    start(&mut cluster, 2).await;
+    cluster.put_back(2).await;
 
     let giver = until_filling(cluster.api(2)).await;
-    let sending = cluster.api(giver).status().await;
-    assert!(sending["peers"].as_array().unwrap().iter().any(|peer| peer["state_transfer"]["peer"] == 2), "{sending}");
+    assert_eq!(cluster.api(giver).peer(2).await["state_transfer"]["peer"], 2);
     let sending_to_it =
         format!("causeway_state_transfer_sending{{peer=\"http://127.0.0.1:{}\"}}", cluster.launches[2].port);
-    let gauge = async |node: usize, series: &str| {
-        let shown = cluster.api(node).get("/metrics").await.body;
-        let line = shown.lines().find(|line| line.starts_with(series)).unwrap_or_else(|| panic!("no {series}"));
-        line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap()
-    };
-    assert_eq!(gauge(2, "causeway_state_transfer_receiving ").await, 1.0);
-    assert!(gauge(2, "causeway_state_transfer_receiving_keys_left ").await > 0.0);
-    assert_eq!(gauge(giver, &sending_to_it).await, 1.0);
+    assert_eq!(cluster.api(2).metric("causeway_state_transfer_receiving").await, Some(1.0));
+    assert!(cluster.api(2).metric("causeway_state_transfer_receiving_keys_left").await > Some(0.0));
+    assert_eq!(cluster.api(giver).metric(&sending_to_it).await, Some(1.0));
     // Until the transfer ends, the node shows its old data, reports that it is behind, and serves clients as usual.
     let read = cluster.api(2).get("/read?key=gone").await;
     assert_eq!((&*read.body, read.header("causeway-catching-up")), ("before", Some("1")));
@@ -148,9 +115,9 @@ async fn wiped_node_catches_up_and_accepts_writes() {
     let mut written = Written::default();
     written.set(cluster.api(2), "its own", "before").await;
     cluster.until_equal(1).await;
-    leave_behind(&mut cluster, 2, &mut written).await;
+    leave_behind(&mut cluster, &mut written).await;
     fs::remove_dir_all(cluster.launches[2].data_dir(2)).unwrap();
-    start(&mut cluster, 2).await;
+    cluster.put_back(2).await;
     written.until_on_all(&cluster).await;
     written.set(cluster.api(2), "its own", "after").await;
     written.set(cluster.api(0), "another", "after").await;
@@ -167,8 +134,8 @@ async fn kill_during_state_transfer_loses_nothing() {
     let mut written = Written::default();
     written.many(cluster.api(0), "before", 4).await;
     cluster.until_equal(4).await;
-    leave_behind(&mut cluster, 2, &mut written).await;
-    start(&mut cluster, 2).await;
+    leave_behind(&mut cluster, &mut written).await;
+    cluster.put_back(2).await;
 
     until_filling(cluster.api(2)).await;
     written.set(cluster.api(2), "before the first kill", "there").await;
@@ -179,4 +146,55 @@ async fn kill_during_state_transfer_loses_nothing() {
     cluster.restart(giver).await;
     written.set(cluster.api(2), "after the kills", "there").await;
     written.until_on_all(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libfaketime"]
+async fn bytes_expiries_and_counters_of_both_sides_are_merged() {
+    let clocks = Clocks::install();
+    let mut cluster = Cluster::linked_with(|node, launch| {
+        clocks.attach(node, launch).with("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())
+    })
+    .await;
+    cluster.until_acknowledged().await;
+    let (sender, receiver) = (cluster.api(0), cluster.api(2));
+    sender.write(json!({"values": {"here": "ann", "there": "bob", "logged-out": "eve"}, "ttl": 3_600})).await;
+    sender.write(json!({"add": {"visits": 1}})).await;
+    receiver.write(json!({"add": {"visits": 10}})).await;
+    cluster.until_converged().await;
+
+    cluster.cut_off(2);
+    Written::default().many(sender, "meanwhile", 28).await;
+    sender.write(json!({"values": {"logged-out": null}, "base64": {"bytes": "/wD+"}, "add": {"visits": 100}})).await;
+    sender.write(json!({"values": {"short": "joe"}, "add": {"rate": 1}, "ttl": 3_600})).await;
+    sender.write(json!({"touch": ["here"], "ttl": null})).await;
+    let renewal = receiver.write(json!({"touch": ["there", "logged-out"], "ttl": 86_400})).await;
+    receiver.write(json!({"add": {"visits": 1_000}})).await;
+    cluster.api(1).until_reads("short", "joe").await;
+    for node in &cluster.nodes[..2] {
+        node.api.until_trimmed(SHORT_LOG_BYTES).await;
+    }
+    cluster.heal();
+    receiver.until_metric("causeway_state_transfer_adoptions_total", |transfers| transfers > 0.0).await;
+    cluster.until_converged().await;
+    cluster.restart(2).await;
+
+    for api in cluster.nodes.iter().map(|node| &node.api) {
+        assert_eq!(api.read("visits").await.as_deref(), Some("1111"));
+        assert_eq!(api.read("logged-out").await, None);
+        assert_eq!(api.get("/read?key=bytes&resolve=all&values=base64").await.json()["siblings"][0]["base64"], "/wD+");
+        for (key, expires) in [("here", None), ("there", renewal.header("causeway-expires"))] {
+            let answer = api.get(&format!("/keys/{key}")).await;
+            assert_eq!((answer.status, answer.header("causeway-expires")), (200, expires), "{key}");
+        }
+    }
+
+    // Drained nodes remove nothing, so the receiver must find `short` and `rate` in the state that it got.
+    for node in &cluster.nodes[..2] {
+        node.drain();
+    }
+    clocks.set_all(3 * 3_600);
+    cluster.api(2).until_metric("causeway_expired_keys_total", |removed| removed == 2.0).await;
+    cluster.until_converged().await;
+    assert_eq!(cluster.api(2).status().await["keys"], 28 + 4);
 }

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use causeway_testkit::Launch;
+use causeway_testkit::{Launch, succeed};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -19,9 +19,7 @@ fn text(path: &str) -> String {
 }
 
 fn output(command: &mut Command) -> String {
-    let output = command.current_dir(root()).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    String::from_utf8(succeed(command.current_dir(root())).stdout).unwrap()
 }
 
 fn cargo(arguments: &[&str]) -> String {
@@ -212,8 +210,7 @@ fn containers_have_minimal_privileges() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_leaves_no_core_dump() {
-    let directory = TempDir::new().unwrap();
-    let node = Launch::alone(directory.path()).start_ready().await;
+    let node = Launch::temporary().start_ready().await;
     let limits = fs::read_to_string(format!("/proc/{}/limits", node.id())).unwrap();
     let core = limits.lines().find_map(|line| line.strip_prefix("Max core file size")).unwrap();
     let core: Vec<u64> = core.split_whitespace().take(2).map(|limit| limit.parse().unwrap()).collect();

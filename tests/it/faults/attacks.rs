@@ -2,13 +2,11 @@
 //! port, or controls the connection between two nodes, but does not know the cluster's secret. It also tests how
 //! secrets are introduced and replaced.
 //!
-//! [`browsers`]: malicious web pages. [`tokens`]: clients without the right token. [`ports`]: requests of peers at the
-//! client port. [`slow`], [`bombs`]: denial of service. [`leaks`]: secrets in a node's output. [`tls`]: peers without a
-//! valid certificate.
+//! [`browsers`]: malicious web pages. [`tokens`]: clients without the right token. [`slow`], [`bombs`]: denial of
+//! service. [`leaks`]: secrets in a node's output. [`tls`]: peers without a valid certificate.
 
 mod browsers;
 mod leaks;
-mod ports;
 mod slow;
 mod tap;
 mod tls;
@@ -20,9 +18,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use causeway_net::security::auth::{Keyring, RequestSigner, Secrets, digest};
-use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, TRANSFER_CALL};
+use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use causeway_testkit::{Answer, Api, Cluster, Launch, Process, ask, free_ports, send_ok, until};
-use serde_json::{Value, json};
+use serde_json::json;
 use tap::{Caught, Does, Tap};
 use tempfile::TempDir;
 
@@ -43,7 +41,7 @@ fn file(directory: &Path, name: &str, lines: &[&str]) -> PathBuf {
 /// A node with the cluster's secret from this file.
 fn with_secret(directory: &Path, secret: &Path, id: u32, port: u16, peers: &[(u32, u16)]) -> Launch {
     let own = directory.join(id.to_string());
-    Launch::by_environment(&own, id, port, peers).with("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap())
+    Launch::by_environment(&own, id, port, peers).with_path("CAUSEWAY_SECRET_FILE", secret)
 }
 
 /// An attacker controls the connection from node 1 to node 0. The bystander is another node of their cluster.
@@ -77,20 +75,14 @@ impl World {
     async fn catch(&self, key: &'static str) -> Caught {
         self.way.catch(key, &self.node1.api).await
     }
-
-    /// Node 1's status of its peer node 0.
-    async fn peer0(&self) -> Value {
-        self.node1.api.status().await["peers"][0].clone()
-    }
 }
 
 /// Checks that a request was refused as not authenticated, and returns the reason.
 fn reason(answer: &Answer) -> String {
-    assert_eq!(answer.status, 401, "{answer:?}");
-    assert_eq!(answer.header("content-type"), Some("application/problem+json"));
+    answer.assert_problem(401, "peer-not-authenticated");
     assert_eq!(answer.header("causeway-peer-auth"), None);
     let problem = answer.json();
-    assert_eq!((&problem["type"], &problem["status"]), (&json!("/problems/peer-not-authenticated"), &json!(401)));
+    assert_eq!(problem["status"], 401);
     let reason = problem["reason"].as_str().unwrap().to_owned();
     assert_eq!(answer.header("www-authenticate"), Some(&*format!("Causeway-Peer reason={reason}")));
     assert!(!answer.body.contains(SECRET));
@@ -186,16 +178,49 @@ async fn forged_answers_are_refused() {
         let key = format!("unseen{index}");
         world.way.does(lie);
         world.node1.api.set(&key, "value").await;
-        let told = async || {
-            let peer = world.peer0().await;
-            peer["why"].as_str().is_some_and(|found| found.contains(why)).then_some(peer)
-        };
-        let peer = until(told, async || world.peer0().await.to_string()).await;
+        let peer = world.node1.api.until_peer(0, |peer| peer["why"].as_str().is_some_and(|it| it.contains(why))).await;
         assert_eq!((&peer["up_to_date"], &peer["ops_to_ship"]), (&json!(false), &json!(1)), "{peer}");
         assert_eq!(world.node0.api.read(&key).await, None);
         world.way.does(Does::Nothing);
         world.node0.api.until_reads(&key, "value").await;
     }
+}
+
+/// A node with a separate peer port refuses the requests of peers at its client port, even if their signature is valid.
+#[tokio::test(flavor = "multi_thread")]
+async fn client_port_refuses_signed_peer_requests() {
+    let directory = TempDir::new().unwrap();
+    let secret = file(directory.path(), "secret", &[SECRET]);
+    let [clients, peers, other] = free_ports();
+    let way = Tap::to(peers).await;
+    let launch = |id, port, nodes: &[(u32, u16)]| with_secret(directory.path(), &secret, id, port, nodes);
+    let node0 =
+        launch(0, clients, &[(0, peers), (1, other)]).with("CAUSEWAY_PEER_LISTEN", &format!("127.0.0.1:{peers}"));
+    let node0 = node0.start_ready().await;
+    let node1 = launch(1, other, &[(0, way.port), (1, other)]).start_ready().await;
+    node1.api.set("before", "value").await;
+    node0.api.until_reads("before", "value").await;
+
+    let push = way.catch("held", &node1.api).await;
+    let hello =
+        RequestSigner::new(1, 99).sign(&keyring(SECRET, "causeway"), "POST", HELLO_CALL, None, digest(b"")).unwrap();
+    let hello = Caught { path: HELLO_CALL.to_owned(), proof: Some(hello.header().to_owned()), body: Vec::new() };
+    let before = node0.api.status().await["vector"].clone();
+    let elsewhere =
+        [TRANSFER_CALL, REPORT_CALL, ROLE_CALL].map(|path| Caught { path: path.to_owned(), ..push.clone() });
+    for request in [&push, &hello].into_iter().chain(&elsewhere) {
+        let answer = request.send(&node0.api).await;
+        assert_eq!((answer.status, &answer.json()["type"]), (404, &"/problems/not-found".into()), "{}", request.path);
+        assert_eq!(answer.header("causeway-peer-auth"), None);
+    }
+    assert_eq!(node0.api.status().await["vector"], before);
+    assert_eq!(node0.api.read("held").await, None);
+
+    // Both requests are valid, so the peer port accepts them.
+    let port = Api::new(peers);
+    assert_eq!(hello.send(&port).await.status, 200);
+    assert_eq!(push.send(&port).await.status, 200, "{}", push.path);
+    assert_eq!(node0.api.read("held").await.as_deref(), Some("value"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,7 +229,7 @@ async fn secret_mismatch_is_reported_on_both_nodes() {
     let secret = file(directory.path(), "secret", &[SECRET]);
     let ports = free_ports::<2>();
     let launch = |id: u32| Launch::by_arguments(&directory.path().join(id.to_string()), id, ports[id as usize], &ports);
-    let with = launch(0).with("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap()).start_ready().await;
+    let with = launch(0).with_path("CAUSEWAY_SECRET_FILE", &secret).start_ready().await;
     let without = launch(1).start_ready().await;
     let views = [
         (
@@ -265,11 +290,9 @@ impl Writers {
         until(grown, async || format!("{:?} after {before:?}", counts())).await;
     }
 
-    async fn stop(mut self) -> u64 {
+    async fn stop(self) -> u64 {
         self.stop.store(true, Ordering::SeqCst);
-        while let Some(ended) = self.tasks.join_next().await {
-            ended.unwrap();
-        }
+        self.tasks.join_all().await;
         self.written.iter().map(|count| count.load(Ordering::SeqCst) as u64).sum()
     }
 }
@@ -302,9 +325,7 @@ async fn secret_rotation_fails_no_write() {
     ];
     let path = |node: u32| file(directory.path(), &node.to_string(), steps[0]);
     let paths = [0, 1, 2].map(path);
-    let cluster =
-        Cluster::mesh_with(|id, launch| launch.with("CAUSEWAY_SECRET_FILE", paths[id as usize].to_str().unwrap()))
-            .await;
+    let cluster = Cluster::mesh_with(|id, launch| launch.with_path("CAUSEWAY_SECRET_FILE", &paths[id as usize])).await;
     spread(&cluster, 0).await;
     let writers = Writers::start(&[0, 1, 2].map(|node| cluster.api(node).clone()));
     for (step, lines) in steps.into_iter().enumerate().skip(1) {
@@ -337,7 +358,7 @@ async fn secret_rotation_fails_no_write() {
 async fn nodes_with_a_secret_replicate_and_exchange_reports() {
     let directory = TempDir::new().unwrap();
     let secret = file(directory.path(), "secret", &["# the cluster's", SECRET]);
-    let with_secret = |_, launch: Launch| launch.with("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap());
+    let with_secret = |_, launch: Launch| launch.with_path("CAUSEWAY_SECRET_FILE", &secret);
     let cluster = Cluster::mesh_with(with_secret).await;
     let large = "v".repeat(1 << 20);
     for node in 0..3 {
@@ -346,11 +367,7 @@ async fn nodes_with_a_secret_replicate_and_exchange_reports() {
     cluster.until_equal(3).await;
     cluster.until_acknowledged().await;
     send_ok(cluster.api(0).patch("?acks=all", &json!({"acks": "all"})).header("prefer", "wait=10")).await;
-    let known = async || {
-        let seen = cluster.api(0).get("/cluster").await.json();
-        (0..3).all(|id| seen["nodes"][id]["facts"]["keys"] == 4).then_some(())
-    };
-    until(known, async || cluster.api(0).get("/cluster").await.body).await;
+    cluster.api(0).until_shows("/cluster", |seen| (0..3).all(|id| seen["nodes"][id]["facts"]["keys"] == 4)).await;
     for node in &cluster.nodes {
         assert!(node.log().contains("this cluster has secrets: this node signs with "), "{}", node.log());
         assert!(!node.log().contains(SECRET));

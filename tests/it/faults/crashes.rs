@@ -32,15 +32,8 @@ async fn kills_lose_nothing_acknowledged() {
     let recorder = Recorder::new();
     recorder.node(0, What::Up(Volume::Empty));
     let nodes = vec![(0, node.api.clone())];
-    let plan = Plan {
-        seed,
-        sessions: 6,
-        keys: 100,
-        value_digits: 1,
-        think: Duration::from_millis(2),
-        requests: usize::MAX,
-        nodes,
-    };
+    let think = Duration::from_millis(2);
+    let plan = Plan { seed, sessions: 6, keys: 100, value_digits: 1, think, requests: usize::MAX, nodes };
     let load = Load::start(&plan, &recorder);
 
     let written = || recorder.outcomes().get("written").copied().unwrap_or_default();
@@ -69,6 +62,8 @@ async fn kills_lose_nothing_acknowledged() {
     // A start may end before its kill, but not every one of many.
     assert!(kills < MANY || in_recovery > 0, "no kill met a starting node");
     recorder.judge("crashes");
+    let peers = node.api.status().await["peers"].take();
+    assert!(peers.as_array().unwrap().iter().all(|peer| peer["heard"].is_null()), "{peers}");
 }
 
 /// With a short log and many overwrites, the kills meet the linking, emptying and deleting of value files.
@@ -76,8 +71,7 @@ async fn kills_lose_nothing_acknowledged() {
 #[ignore = "takes long"]
 async fn kills_lose_no_large_value() {
     const KEYS: u64 = 200;
-    let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]).with("CAUSEWAY_LOG_MAX_BYTES", "4194304");
+    let launch = Launch::temporary().with("CAUSEWAY_LOG_MAX_BYTES", "4194304");
     let mut random = Random::new(Random::seed("large values"));
     let value = |number: u64| format!("{number:08}").repeat(4 << 10);
     // For each key, the last acknowledged write, and the last one that was sent.
@@ -109,13 +103,10 @@ async fn kills_lose_no_large_value() {
 /// Proves that these tests can fail: a node loses acknowledged writes, and the history does not mention the loss.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_that_lost_writes_is_found() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let (data, copy) = (directory.path().join("data"), directory.path().join("copy"));
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
-    let launch = launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap());
+    let launch = Launch::temporary();
+    let (data, copy) = (launch.data_dir(0), launch.directory.join("copy"));
     let recorder = Recorder::new();
-    let nodes = vec![(0, Api::new(port))];
+    let nodes = vec![(0, Api::new(launch.port))];
     let plan =
         Plan { seed: 0, sessions: 2, keys: 10, value_digits: 1, think: Duration::ZERO, requests: usize::MAX, nodes };
     for (volume, finished) in [(Volume::Empty, false), (Volume::Kept, false), (Volume::Kept, true)] {

@@ -3,30 +3,21 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_protocol::format::backup::{BackupPart, BackupReader};
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::{Api, Cluster, ask, back_up, send_ok, sized};
+use causeway_testkit::{Api, Cluster, Process, back_up, send_ok, sized};
 use serde_json::{Value, json};
-use tempfile::TempDir;
-
-fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
-}
 
 /// Replaces a node's directory with a backup, and starts the node.
 async fn restore(cluster: &mut Cluster, node: usize, from: &Path) {
     let data = cluster.launches[node].data_dir(node as u32);
     fs::remove_dir_all(&data).unwrap();
     causeway_testkit::restore(from, &data, node as u32).printed();
-    cluster.nodes.insert(node, cluster.launches[node].start_ready().await);
-}
-
-async fn values(api: &Api, key: &str) -> Vec<String> {
-    api.siblings(key).await.into_iter().map(|(value, _)| value).collect()
+    cluster.put_back(node).await;
 }
 
 /// These nodes write a key while none can reach another.
@@ -70,7 +61,6 @@ fn keys(file: &Path) -> BTreeSet<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_backup_has_an_effect_without_its_cause() {
     let cluster = Cluster::mesh().await;
-    let directory = TempDir::new().unwrap();
     // These keys are between `a/` and `z/`, so reading both takes time.
     for number in 0..30 {
         cluster.api(2).set(&format!("m/{number}"), &"v".repeat(256 << 10)).await;
@@ -79,9 +69,9 @@ async fn no_backup_has_an_effect_without_its_cause() {
     let writing = tokio::spawn(write_pairs(cluster.api(0).clone(), cluster.api(1).clone(), stop.clone()));
     let (mut taken, mut last) = (Vec::new(), 0);
     while taken.len() < sized(3, 8) {
-        let file = directory.path().join(format!("{}", taken.len()));
+        let file = cluster.directory.path().join(format!("{}", taken.len()));
         let (port, path) = (cluster.launches[taken.len() % 3].port, file.clone());
-        tokio::task::spawn_blocking(move || ask(port, &["backup", text(&path)]).printed()).await.unwrap();
+        tokio::task::spawn_blocking(move || back_up(port, &path)).await.unwrap();
         let found = keys(&file);
         let effects: Vec<_> = found.iter().filter_map(|key| key.strip_prefix("z/")).collect();
         for number in &effects {
@@ -102,8 +92,7 @@ async fn no_backup_has_an_effect_without_its_cause() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_node_catches_up_without_duplicates() {
     let mut cluster = Cluster::linked().await;
-    let directory = TempDir::new().unwrap();
-    let file = directory.path().join("backup");
+    let file = cluster.directory.path().join("backup");
     for (node, key) in ["kept", "changed", "gone"].into_iter().enumerate() {
         cluster.api(node).set(key, "before").await;
     }
@@ -133,9 +122,9 @@ async fn restored_node_catches_up_without_duplicates() {
 
     restore(&mut cluster, 1, &file).await;
     // The restored node accepts writes at once, before it has heard from the others, in a new incarnation.
-    let dot = cluster.api(1).set("at once", "after").await.json()["dot"].clone();
+    let dot = cluster.api(1).set("at once", "after").await.dot();
     cluster.verify(&["--wait", "30"]);
-    let known = cluster.api(0).get(&format!("/writes/{}", dot.as_str().unwrap())).await;
+    let known = cluster.api(0).get(&format!("/writes/{dot}")).await;
     assert_eq!(known.status, 200, "{}", known.body);
     for node in 0..3 {
         let api = cluster.api(node);
@@ -148,18 +137,18 @@ async fn restored_node_catches_up_without_duplicates() {
             ("while it was away", "more"),
             ("at once", "after"),
         ] {
-            assert_eq!(values(api, key).await, [value], "{key} at {node}");
+            assert_eq!(api.values(key).await, [value], "{key} at {node}");
         }
         assert_eq!(api.read("gone").await, None);
         assert_eq!(api.read("unheard").await, None);
-        assert_eq!(values(api, "conflict").await, ["by 0", "by 1"]);
-        assert_eq!(values(api, "new conflict").await, ["by 0", "by 1", "by 2"]);
+        assert_eq!(api.values("conflict").await, ["by 0", "by 1"]);
+        assert_eq!(api.values("new conflict").await, ["by 0", "by 1", "by 2"]);
         assert_eq!(api.status().await["twins"], json!([]));
     }
     // Its writes replace the values that it shows.
     cluster.api(1).set("conflict", "settled").await;
     cluster.verify(&["--wait", "30"]);
-    assert_eq!(values(cluster.api(0), "conflict").await, ["settled"]);
+    assert_eq!(cluster.api(0).values("conflict").await, ["settled"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,8 +157,7 @@ async fn restored_node_recovers_trimmed_writes() {
         launch.with("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string()).with("CAUSEWAY_MIN_FREE_BYTES", "0")
     })
     .await;
-    let directory = TempDir::new().unwrap();
-    let file = directory.path().join("backup");
+    let file = cluster.directory.path().join("backup");
     for key in ["kept", "changed", "gone"] {
         cluster.api(1).set(key, "before").await;
     }
@@ -193,7 +181,7 @@ async fn restored_node_recovers_trimmed_writes() {
     for node in 0..3 {
         let api = cluster.api(node);
         for (key, value) in [("kept", "before"), ("changed", "since"), ("by itself", "since"), ("at once", "after")] {
-            assert_eq!(values(api, key).await, [value], "{key} at {node}");
+            assert_eq!(api.values(key).await, [value], "{key} at {node}");
         }
         assert_eq!(api.read("gone").await, None);
     }
@@ -205,8 +193,7 @@ async fn restored_node_recovers_trimmed_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_cluster_is_restored_from_one_backup() {
     let mut cluster = Cluster::linked().await;
-    let directory = TempDir::new().unwrap();
-    let file: PathBuf = directory.path().join("backup");
+    let file = cluster.directory.path().join("backup");
     cluster.api(0).set("key", "value").await;
     conflict(&cluster, "conflict", &[0, 2]).await;
     cluster.until_equal(3).await;
@@ -215,9 +202,7 @@ async fn a_whole_cluster_is_restored_from_one_backup() {
     cluster.until_equal(4).await;
     let vector = |status: Value| status["vector"].clone();
 
-    while let Some(node) = cluster.nodes.pop() {
-        node.kill();
-    }
+    cluster.nodes.drain(..).for_each(Process::kill);
     for node in 0..3 {
         restore(&mut cluster, node, &file).await;
     }
@@ -226,7 +211,7 @@ async fn a_whole_cluster_is_restored_from_one_backup() {
     for node in 0..3 {
         assert_eq!(vector(cluster.api(node).status().await), restored);
         assert_eq!(cluster.api(node).read("later").await, None);
-        assert_eq!(values(cluster.api(node), "conflict").await, ["by 0", "by 2"]);
+        assert_eq!(cluster.api(node).values("conflict").await, ["by 0", "by 2"]);
     }
     for node in 0..3 {
         cluster.api(node).set(&format!("by {node}"), "after").await;
@@ -234,7 +219,7 @@ async fn a_whole_cluster_is_restored_from_one_backup() {
         cluster.verify(&["--wait", "30"]);
     }
     for node in 0..3 {
-        assert_eq!(values(cluster.api(node), "turns").await, ["of 2"]);
+        assert_eq!(cluster.api(node).values("turns").await, ["of 2"]);
         assert_eq!(cluster.api(node).status().await["twins"], json!([]));
     }
 }

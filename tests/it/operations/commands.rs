@@ -5,40 +5,51 @@ mod certificates;
 mod collections;
 mod follow;
 mod init;
-mod members;
 mod secret;
 mod token;
 mod values;
 mod verify;
 
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::thread;
 
 use axum::Router;
 use axum::http::Uri;
 use axum::response::Redirect;
 use causeway_protocol::causality::Dot;
-use causeway_testkit::{Cluster, Launch, Process, Run, ask, causeway, free_ports, run, run_with};
+use causeway_testkit::{Cluster, Launch, Process, Run, ask, free_ports, run, run_with, run_with_variables};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::local::spawn_server;
 
 /// A single node, its port, and its directory.
 async fn alone() -> (Process, u16, TempDir) {
     let directory = TempDir::new().unwrap();
+    let launch = Launch::alone(directory.path());
+    (launch.start_ready().await, launch.port, directory)
+}
+
+/// Configures a node without peers on this data directory.
+fn on(data: &Path, node: u32) -> Launch {
     let [port] = free_ports();
-    let node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
-    (node, port, directory)
+    Launch::by_environment(data.parent().unwrap(), node, port, &[(node, port)]).with_path("CAUSEWAY_DATA_DIR", data)
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_follow_the_redirects_of_a_proxy() {
     let (_node, port, _directory) = alone().await;
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let proxy = listener.local_addr().unwrap().port();
     let redirect =
         move |uri: Uri, _body: String| async move { Redirect::permanent(&format!("http://127.0.0.1:{port}{uri}")) };
-    tokio::spawn(axum::serve(listener, Router::new().fallback(redirect)).into_future());
+    let proxy = spawn_server(Router::new().fallback(redirect)).await;
     ask(proxy, &["set", "key=value"]).printed();
     assert_eq!(ask(proxy, &["get", "key"]).printed().trim_end(), "value");
 }
@@ -127,8 +138,7 @@ async fn get_reports_and_lists_siblings() {
 async fn a_context_file_makes_a_session_across_nodes() {
     let cluster = Cluster::linked().await;
     let ports: Vec<u16> = cluster.launches.iter().map(|launch| launch.port).collect();
-    let directory = TempDir::new().unwrap();
-    let file = directory.path().join("context");
+    let file = cluster.directory.path().join("context");
     let file = file.to_str().unwrap();
     for turn in 0..6 {
         let value = turn.to_string();
@@ -140,13 +150,13 @@ async fn a_context_file_makes_a_session_across_nodes() {
     // `--context` takes the file's content. A node that lacks these writes refuses the request and says so.
     cluster.cut_all();
     ask(ports[0], &["set", "key", "unheard", "--context-file", file]).printed();
-    let token = std::fs::read_to_string(file).unwrap();
+    let token = fs::read_to_string(file).unwrap();
     let message = ask(ports[1], &["get", "key", "--context", token.trim(), "--wait", "0.1"]).failed(3);
     assert!(message.contains("answered 503") && message.contains("omit the context"), "{message}");
     assert!(message.contains("of origin 0.") && message.contains("can still come"), "{message}");
     assert!(message.contains("--wait"), "{message}");
     // A truncated file, as a full disk leaves it.
-    std::fs::write(file, &token[..token.len() / 2]).unwrap();
+    fs::write(file, &token[..token.len() / 2]).unwrap();
     let message = ask(ports[0], &["get", "key", "--context-file", file]).failed(3);
     assert!(message.contains("answered 400") && message.contains(file), "{message}");
     assert_eq!(ask(ports[1], &["get", "key"]).printed(), "5", "without it every node answers");
@@ -164,6 +174,16 @@ async fn too_few_acks_print_the_dot_and_fail() {
     assert_eq!(ask(ports[0], &["get", "key"]).printed(), "value");
 }
 
+/// The tests of `cluster::members` cover lists that differ.
+#[tokio::test(flavor = "multi_thread")]
+async fn members_fails_for_a_node_that_never_answered() {
+    let directory = TempDir::new().unwrap();
+    let [port, absent] = free_ports();
+    let _node = Launch::by_environment(directory.path(), 0, port, &[(0, port), (1, absent)]).start_ready().await;
+    let run = ask(port, &["members"]);
+    assert_eq!((run.code, &*run.err), (Some(1), "causeway: node 1 has never answered\n"), "{run:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn node_is_chosen_by_option_or_environment() {
     let (_node, port, _directory) = alone().await;
@@ -172,11 +192,7 @@ async fn node_is_chosen_by_option_or_environment() {
     ask(port, &["set", "key", "value"]).printed();
     assert_eq!(run(&["get", "key", "--node", &format!("{nobody},{port}")]).printed(), "value");
     assert_eq!(run(&["get", "key", "--node", &nobody.to_string(), "--node", &port.to_string()]).printed(), "value");
-    let by_variable = |name: &str, value: String| {
-        let mut command = causeway();
-        command.args(["get", "key"]).env(name, value);
-        Run::of(command, b"")
-    };
+    let by_variable = |name: &str, value: String| run_with_variables(&["get", "key"], &[(name, &value)]);
     assert_eq!(by_variable("CAUSEWAY_NODE", format!("http://127.0.0.1:{port}")).printed(), "value");
     assert_eq!(by_variable("CAUSEWAY_LISTEN", format!("0.0.0.0:{port}")).printed(), "value");
 
@@ -201,14 +217,12 @@ async fn refusal_prints_the_error_of_the_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sibling_limit_error_suggests_a_remedy() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]).with("CAUSEWAY_MAX_SIBLINGS", "2");
-    let _node = launch.start_ready().await;
-    let file = directory.path().join("session");
+    let launch = Launch::temporary().with("CAUSEWAY_MAX_SIBLINGS", "2");
+    let (_node, port) = (launch.start_ready().await, launch.port);
+    let file = launch.directory.join("session");
     let file = file.to_str().unwrap();
     ask(port, &["set", "other=x", "--context-file", file]).printed();
-    let old = std::fs::read_to_string(file).unwrap();
+    let old = fs::read_to_string(file).unwrap();
     for value in ["1", "2"] {
         ask(port, &["set", "key", value, "--context", old.trim()]).printed();
     }
@@ -264,12 +278,12 @@ fn no_arguments_print_usage_hints() {
 
 #[tokio::test]
 async fn first_start_logs_new_store_and_its_path() {
-    let (node, port, directory) = alone().await;
-    let count = |log: String, text: &str| log.matches(text).count();
-    assert!(count(node.log(), directory.path().to_str().unwrap()) > 0);
+    let launch = Launch::temporary();
+    let node = launch.start_ready().await;
+    assert!(node.log().contains(launch.directory.to_str().unwrap()));
     node.terminate().await;
-    let again = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
-    assert_eq!(count(again.log(), "begins with an empty store"), 1, "only the first start says so");
+    let again = launch.start_ready().await;
+    assert_eq!(again.times_logged("begins with an empty store"), 1, "only the first start says so");
 }
 
 #[test]

@@ -1,16 +1,15 @@
 //! A process's logs and traces, as its environment configures them.
 
 use causeway_testkit::otlp::Collector;
-use causeway_testkit::{Authority, HANG_TIMEOUT, Launch, Process, TlsFiles, free_ports, until};
+use causeway_testkit::redis::with_all;
+use causeway_testkit::{Authority, Launch, Process, TlsFiles};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The only node of a cluster, with these additional variables.
-fn launch(directory: &TempDir, variables: &[(&str, &str)]) -> Launch {
-    let [port] = free_ports();
-    let launch = Launch::by_environment(directory.path(), 0, port, &[(0, port)]);
-    variables.iter().fold(launch, |launch, (name, value)| launch.with(name, value))
+/// Starts the only node of a cluster, with these additional variables.
+async fn start(variables: &[(&str, &str)]) -> Process {
+    with_all(Launch::temporary(), variables).start_ready().await
 }
 
 /// The first log line with this beginning.
@@ -22,15 +21,15 @@ fn line(node: &Process, start: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_lines_carry_their_span_id() {
-    let (directory, collector) = (TempDir::new().unwrap(), Collector::bind("127.0.0.1:0").await);
-    let mut node = launch(&directory, &[("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.endpoint())]).start_ready().await;
+    let collector = Collector::bind("127.0.0.1:0").await;
+    let mut node = start(&[("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.endpoint())]).await;
     node.api.set_draining(true).await;
     node.signal(Signal::TERM);
     assert!(node.ended().await.success());
     for (message, name) in
         [("opening the data", "start"), ("causeway runs", "start"), ("this node is being drained", "PUT /draining")]
     {
-        let span = collector.until(HANG_TIMEOUT, |spans| spans.iter().find(|span| span.name == name).cloned()).await;
+        let span = collector.until_named(name).await;
         let line = line(&node, message);
         assert_eq!((&line["trace_id"], &line["span_id"]), (&span.trace_id.into(), &span.span_id.into()), "{line}");
     }
@@ -44,19 +43,16 @@ async fn spans_go_to_a_collector_over_tls() {
     let authority = Authority::new("traces");
     let collector = Collector::over_tls(&authority.issue(), &authority).await;
     let files = TlsFiles::new(directory.path(), "client", &authority.issue(), &[&authority]);
-    let node = launch(
-        &directory,
-        &[
-            ("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.endpoint().replace("http://", "https://")),
-            ("OTEL_EXPORTER_OTLP_CERTIFICATE", files.authorities.to_str().unwrap()),
-            ("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", files.certificate.to_str().unwrap()),
-            ("OTEL_EXPORTER_OTLP_CLIENT_KEY", files.key.to_str().unwrap()),
-            ("OTEL_BSP_SCHEDULE_DELAY", "50"),
-        ],
-    );
-    let node = node.start_ready().await;
+    let variables = [
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint().replace("http://", "https://")),
+        ("OTEL_EXPORTER_OTLP_CERTIFICATE", files.authorities.to_str().unwrap()),
+        ("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", files.certificate.to_str().unwrap()),
+        ("OTEL_EXPORTER_OTLP_CLIENT_KEY", files.key.to_str().unwrap()),
+        ("OTEL_BSP_SCHEDULE_DELAY", "50"),
+    ];
+    let node = start(&variables).await;
     node.api.set("key", "value").await;
-    collector.until(HANG_TIMEOUT, |spans| spans.iter().any(|span| span.name == "PATCH /set").then_some(())).await;
+    collector.until_named("PATCH /set").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,8 +63,7 @@ async fn invalid_exporter_settings_disable_traces() {
         (("OTEL_EXPORTER_OTLP_CERTIFICATE", "/nowhere"), "/nowhere: No such file"),
         (("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://"), "invalid"),
     ] {
-        let directory = TempDir::new().unwrap();
-        let node = launch(&directory, &[NOWHERE, variable, ("CAUSEWAY_LOG", "warning")]).start_ready().await;
+        let node = start(&[NOWHERE, variable, ("CAUSEWAY_LOG", "warning")]).await;
         let said = line(&node, "there are no traces: ");
         assert!(said["message"].as_str().unwrap().contains(why) && said["level"] == "WARN", "{said}");
         assert_eq!(line(&node, "CAUSEWAY_LOG: 'warning' is neither")["level"], "WARN");
@@ -78,11 +73,10 @@ async fn invalid_exporter_settings_disable_traces() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn collector_without_grpc_gets_the_remedy() {
-    let directories = [(); 2].map(|()| TempDir::new().unwrap());
-    let http_only = launch(&directories[0], &[]).start_ready().await;
+    let http_only = start(&[]).await;
     let endpoint = http_only.api.url("");
     let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
-    let node = launch(&directories[1], &variables).start_ready().await;
-    until(async || node.log().find("traces don't get"), async || node.log()).await;
+    let node = start(&variables).await;
+    node.until_logged("traces don't get").await;
     assert!(node.log().contains("OTLP over gRPC, usually 4317"), "{}", node.log());
 }

@@ -10,6 +10,8 @@ use causeway_testkit::{Api, Cluster, send, sized, until};
 use reqwest::Method;
 use scrape::Scrape;
 
+const ACKNOWLEDGED: &str = "causeway_acknowledgement_latency_seconds_count";
+
 async fn scrape(api: &Api) -> Scrape {
     let answer = api.get("/metrics").await;
     assert_eq!(answer.status, 200);
@@ -34,12 +36,9 @@ async fn client_and_peer_activity_is_counted() {
     send(cluster.api(0).request(Method::DELETE, "/nowhere/at/all")).await.unwrap();
     cluster.until_equal(3).await;
 
-    let shown = until_shows(cluster.api(0), |shown| {
-        ["node1", "node2"]
-            .iter()
-            .all(|peer| shown.get("causeway_acknowledgement_latency_seconds_count", &[("peer", peer)]) == 3.0)
-    })
-    .await;
+    let both_have_all =
+        |shown: &Scrape| ["node1", "node2"].iter().all(|peer| shown.get(ACKNOWLEDGED, &[("peer", peer)]) == 3.0);
+    let shown = until_shows(cluster.api(0), both_have_all).await;
     let requests = |method, route, status| {
         let labels = [("method", method), ("route", route), ("status", status)];
         shown.get("causeway_http_request_duration_seconds_count", &labels)
@@ -80,11 +79,9 @@ async fn metrics_show_a_partition_until_it_heals() {
     cluster.api(0).set("key", "before").await;
     cluster.until_equal(1).await;
     let away = [("peer", "node2")];
-    until_shows(cluster.api(0), |shown| shown.get("causeway_acknowledgement_latency_seconds_count", &away) == 1.0)
-        .await;
+    until_shows(cluster.api(0), |shown| shown.get(ACKNOWLEDGED, &away) == 1.0).await;
 
-    let ways = cluster.links.iter().filter(|((from, to), _)| *from == 2 || *to == 2).map(|(_, way)| way);
-    ways.clone().for_each(|way| way.cut());
+    cluster.cut_off(2);
     cluster.api(0).set("key", "here").await;
     cluster.api(2).set("key", "there").await;
     let is_away = |shown: &Scrape| {
@@ -99,15 +96,15 @@ async fn metrics_show_a_partition_until_it_heals() {
         shown.get("causeway_pushes_total", &away)
             > shown.get("causeway_pushes_total", &[("peer", "node2"), ("outcome", "ok")])
     );
-    assert_eq!(shown.get("causeway_acknowledgement_latency_seconds_count", &away), 1.0);
+    assert_eq!(shown.get(ACKNOWLEDGED, &away), 1.0);
     assert_eq!(shown.get("causeway_peer_away", &[("peer", "node1")]), 0.0);
 
-    ways.for_each(|way| way.heal());
+    cluster.heal();
     cluster.until_equal(3).await;
     let is_back = |shown: &Scrape| {
         shown.get("causeway_peer_away", &away) == 0.0
             && shown.get("causeway_peer_to_ship_ops", &away) == 0.0
-            && shown.get("causeway_acknowledgement_latency_seconds_count", &away) == 2.0
+            && shown.get(ACKNOWLEDGED, &away) == 2.0
     };
     let shown = until_shows(cluster.api(0), is_back).await;
     assert_eq!(shown.get("causeway_peer_to_ship_oldest_seconds", &away), 0.0);

@@ -2,62 +2,15 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{Api, HANG_TIMEOUT, Launch, causeway, free_ports, send, send_ok, sized};
+use causeway_testkit::{Api, HANG_TIMEOUT, Launch, Run, free_ports, run, run_with_variables, send, send_ok};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
-
-/// Writes one key after the other until the node is gone; returns those that were acknowledged.
-async fn write_until_gone(api: Api, writer: usize, gone: Arc<AtomicBool>) -> Vec<String> {
-    let mut acknowledged = Vec::new();
-    for count in 0.. {
-        let key = format!("key-{writer}-{count}");
-        match send(api.patch("", &json!({ &key: format!("value of {key}") }))).await {
-            Ok(answer) if answer.status == 200 => acknowledged.push(key),
-            // Unknown: the node may have the write or not.
-            _ if gone.load(Ordering::Relaxed) => break,
-            Ok(answer) => panic!("{key}: {} {}", answer.status, answer.body),
-            Err(error) => panic!("{key}: {error}"),
-        }
-    }
-    acknowledged
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn acknowledged_writes_survive_a_kill_without_peers() {
-    let directory = TempDir::new().unwrap();
-    // Nothing ever listens on the other two ports.
-    let ports = free_ports::<3>();
-    let launch = Launch::by_arguments(directory.path(), 0, ports[0], &ports);
-    let mut acknowledged = Vec::new();
-    for round in 0..3 {
-        let node = launch.start_ready().await;
-        let gone = Arc::new(AtomicBool::new(false));
-        let start = 8 * round;
-        let writers: Vec<_> = (start..start + 8)
-            .map(|writer| tokio::spawn(write_until_gone(node.api.clone(), writer, gone.clone())))
-            .collect();
-        node.api.until_status(|status| status["keys"].as_u64() > Some((sized(150, 400) * (round + 1)) as u64)).await;
-        gone.store(true, Ordering::Relaxed);
-        node.kill();
-        for writer in writers {
-            acknowledged.extend(writer.await.unwrap());
-        }
-    }
-    let node = launch.start_ready().await;
-    assert!(acknowledged.len() > 400, "{}", acknowledged.len());
-    for key in &acknowledged {
-        assert_eq!(node.api.read(key).await, Some(format!("value of {key}")));
-    }
-    let peers = node.api.status().await["peers"].clone();
-    assert!(peers.as_array().unwrap().iter().all(|peer| peer["heard"].is_null()), "{peers}");
-}
 
 /// Repeats a write with an idempotency key until it is answered. Returns its dot, and whether it had been made before.
 async fn write_once(api: &Api, key: &str, nothing_seen: &str) -> (String, bool) {
@@ -67,8 +20,7 @@ async fn write_once(api: &Api, key: &str, nothing_seen: &str) -> (String, bool) 
         let request = request.header("Idempotency-Key", format!("of-{key}")).header("Causal-Context", nothing_seen);
         match send(request).await {
             Ok(answer) if answer.status == 200 => {
-                let dot = answer.json()["dot"].as_str().unwrap().to_owned();
-                return (dot, answer.header("idempotency-replayed").is_some());
+                return (answer.dot(), answer.header("idempotency-replayed").is_some());
             }
             other => assert!(began.elapsed() < HANG_TIMEOUT, "{key}: {other:?}"),
         }
@@ -78,8 +30,7 @@ async fn write_once(api: &Api, key: &str, nothing_seen: &str) -> (String, bool) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retried_write_is_applied_once_across_kills() {
-    let directory = TempDir::new().unwrap();
-    let launch = Launch::alone(directory.path());
+    let launch = Launch::temporary();
     let mut node = launch.start_ready().await;
     // A write with this context replaces nothing, so a second write of the same key would add a sibling.
     let nothing_seen = node.api.get("/read?key=none").await.context();
@@ -120,13 +71,10 @@ async fn retried_write_is_applied_once_across_kills() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_process_on_a_directory_is_refused() {
-    let directory = TempDir::new().unwrap();
-    let [first, second] = free_ports();
-    let node = Launch::by_arguments(directory.path(), 0, first, &[first]).start_ready().await;
-    let mut intruder = Launch::by_arguments(directory.path(), 0, second, &[second]).start();
-    let status = intruder.ended().await;
-    assert_eq!(status.code(), Some(1), "{}", intruder.log());
-    assert!(intruder.log().contains("in use by another process"), "{}", intruder.log());
+    let launch = Launch::temporary();
+    let node = launch.start_ready().await;
+    let log = Launch::alone(&launch.directory).failed_start().await;
+    assert!(log.contains("in use by another process"), "{log}");
     node.api.set("key", "the first goes on").await;
 }
 
@@ -135,10 +83,7 @@ async fn a_directory_of_another_node_is_refused() {
     let directory = TempDir::new().unwrap();
     let [port] = free_ports();
     let data = directory.path().join("data");
-    let launch = |id: u32| {
-        let launch = Launch::by_arguments(directory.path(), id, port, &[port]);
-        launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap())
-    };
+    let launch = |id| Launch::by_arguments(directory.path(), id, port, &[port]).with_path("CAUSEWAY_DATA_DIR", &data);
     let node = launch(0).start_ready().await;
     node.api.set("key", "value").await;
     node.kill();
@@ -147,10 +92,8 @@ async fn a_directory_of_another_node_is_refused() {
     for (wrong, why) in
         [(launch(1), "not of node 1 of cluster"), (other_cluster, "not of node 0 of cluster 'elsewhere'")]
     {
-        let mut process = wrong.start();
-        let status = process.ended().await;
-        assert_eq!(status.code(), Some(1), "{}", process.log());
-        assert!(process.log().contains(why), "{}", process.log());
+        let log = wrong.failed_start().await;
+        assert!(log.contains(why), "{log}");
     }
     assert_eq!(launch(0).start_ready().await.api.read("key").await.as_deref(), Some("value"));
 }
@@ -160,21 +103,14 @@ async fn port_in_use_is_reported() {
     let directory = TempDir::new().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let mut node = Launch::by_arguments(directory.path(), 0, port, &[port]).start();
-    let status = node.ended().await;
-    assert_eq!(status.code(), Some(1));
-    assert!(node.log().contains(&format!("127.0.0.1:{port}")), "{}", node.log());
-}
-
-fn run(command: &mut Command) -> (Option<i32>, String) {
-    let output = command.output().unwrap();
-    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    let log = Launch::by_arguments(directory.path(), 0, port, &[port]).failed_start().await;
+    assert!(log.contains(&format!("127.0.0.1:{port}")), "{log}");
 }
 
 #[test]
 fn all_problems_of_a_configuration_are_listed_at_once() {
     let variables = [("CAUSEWAY_NODE_ID", "seven"), ("CAUSEWAY_LISTEN", "here"), ("CAUSEWAY_CLUSTR", "x")];
-    let (code, text) = run(causeway().envs(variables));
+    let Run { code, err: text, .. } = run_with_variables(&[], &variables);
     assert_eq!(code, Some(2));
     for part in [
         "4 problems in the configuration",
@@ -185,34 +121,31 @@ fn all_problems_of_a_configuration_are_listed_at_once() {
     ] {
         assert!(text.contains(part), "{text}");
     }
-    let (code, text) = run(causeway().args(["zero", "8000", "8000,x"]));
+    let Run { code, err: text, .. } = run(&["zero", "8000", "8000,x"]);
     assert_eq!(code, Some(2));
     assert!(text.contains("ID is 'zero'") && text.contains("PEER_PORTS is 'x'"), "{text}");
 }
 
 #[test]
 fn help_and_version() {
-    let (code, text) = run(causeway().arg("--help"));
-    assert_eq!(code, Some(0));
+    let text = run(&["--help"]).printed();
     for part in ["ID", "PORT", "PEER_PORTS", "healthcheck", "CAUSEWAY_PEERS", "CAUSEWAY_CONFIG", "Exit codes"] {
         assert!(text.contains(part), "{text}");
     }
     let revision = causeway_testkit::revision().map(|revision| format!(" ({revision})")).unwrap_or_default();
     let version = format!("causeway {}{revision}\n", env!("CARGO_PKG_VERSION"));
-    assert_eq!(run(causeway().arg("--version")), (Some(0), version));
-    assert_eq!(run(causeway().arg("0")).0, Some(2));
+    assert_eq!(run(&["--version"]).printed(), version);
+    assert_eq!(run(&["0"]).code, Some(2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_health_check_says_whether_the_node_is_ready() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let check = || run(causeway().arg("healthcheck").env("CAUSEWAY_LISTEN", format!("0.0.0.0:{port}")));
-    let (code, text) = check();
-    assert_eq!((code, text.lines().count()), (Some(1), 1), "{text}");
-    assert!(text.contains(&format!("127.0.0.1:{port}")), "{text}");
-    let _node = Launch::by_arguments(directory.path(), 0, port, &[port]).start_ready().await;
-    assert_eq!(check().0, Some(0));
+    let launch = Launch::temporary();
+    let check = || run_with_variables(&["healthcheck"], &[("CAUSEWAY_LISTEN", &format!("0.0.0.0:{}", launch.port))]);
+    let text = check().failed(1);
+    assert!(text.contains(&format!("127.0.0.1:{}", launch.port)), "{text}");
+    let _node = launch.start_ready().await;
+    assert_eq!(check().code, Some(0));
 }
 
 /// The node serves peers on a separate port, at an address that the configuration gives by name.
@@ -291,8 +224,7 @@ async fn stop_is_bounded_and_second_signal_exits_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signals_that_service_managers_send_stop_nothing() {
-    let directory = TempDir::new().unwrap();
-    let node = Launch::alone(directory.path()).start_ready().await;
+    let node = Launch::temporary().start_ready().await;
     for signal in [Signal::USR1, Signal::USR2, Signal::HUP] {
         node.signal(signal);
     }
@@ -304,8 +236,7 @@ async fn signals_that_service_managers_send_stop_nothing() {
 /// A lower limit for all bodies would make a client repeat its request for ever.
 #[tokio::test(flavor = "multi_thread")]
 async fn largest_request_fits_despite_a_low_body_limit() {
-    let directory = TempDir::new().unwrap();
-    let launch = Launch::alone(directory.path());
+    let launch = Launch::temporary();
     let node =
         launch.with("CAUSEWAY_MAX_BODIES_BYTES", "1048576").with("CAUSEWAY_MAX_ENTRIES", "20000").start_ready().await;
     let values: serde_json::Map<_, _> = (0..20_000).map(|key| (key.to_string(), json!("value"))).collect();

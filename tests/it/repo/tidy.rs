@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use causeway_testkit::tree;
+
 /// The modules of the protocol's crate. Each may import only earlier ones.
 const PROTOCOL_LAYERS: [&str; 5] = ["causality", "types", "replica", "format", "roles"];
 
@@ -84,18 +86,10 @@ fn without_comment(line: &str) -> &str {
 /// All files below `src`, `tests`, `benches` and the Rust client.
 fn sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut directories = ["src", "tests", "benches", "clients/rust"].map(|part| root.join(part)).to_vec();
+    let paths = ["src", "tests", "benches", "clients/rust"].into_iter().flat_map(|part| tree(&root.join(part)));
     let mut sources = Vec::new();
-    while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(directory).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                directories.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let text = fs::read_to_string(&path).unwrap();
-                sources.push(Source::new(path.strip_prefix(root).unwrap(), text));
-            }
-        }
+    for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "rs")) {
+        sources.push(Source::new(path.strip_prefix(root).unwrap(), fs::read_to_string(&path).unwrap()));
     }
     let tests: Vec<PathBuf> = sources.iter().flat_map(test_modules).collect();
     for source in &mut sources {

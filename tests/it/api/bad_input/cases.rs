@@ -1,8 +1,6 @@
 //! The table of invalid requests.
 
-mod cursors;
-mod draining;
-mod many;
+mod calls;
 mod values;
 
 use serde_json::{Value, json};
@@ -23,10 +21,6 @@ pub(crate) struct Case {
 }
 
 impl Case {
-    pub(crate) fn method(&self) -> String {
-        String::from_utf8_lossy(self.bytes.split(|byte| *byte == b' ').next().unwrap()).into_owned()
-    }
-
     fn member(mut self, name: &'static str, value: impl Into<Value>) -> Self {
         self.members.push((name, value.into()));
         self
@@ -60,8 +54,13 @@ fn plain(name: &'static str, line: &str, headers: &str, status: u16, problem: &'
 
 pub(super) const JSON: &str = "content-type: application/json\r\n";
 
+/// A request with a body that is said to be JSON.
+fn with_json(name: &'static str, line: &str, body: &[u8], status: u16, problem: &'static str) -> Case {
+    case(name, message(line, JSON, body), status, Some(problem))
+}
+
 fn set(name: &'static str, body: &[u8], status: u16, problem: &'static str) -> Case {
-    case(name, message("PATCH /set", JSON, body), status, Some(problem))
+    with_json(name, "PATCH /set", body, status, problem)
 }
 
 /// A valid write, with this query and these headers.
@@ -75,7 +74,6 @@ pub(crate) fn all(token: &str) -> Vec<Case> {
     cases.extend(queries());
     cases.extend(names());
     cases.extend(contexts(token));
-    cases.extend(cursors::all());
     cases.extend(write_parameters());
     cases.extend(idempotency_keys());
     cases.extend(content_types());
@@ -83,8 +81,7 @@ pub(crate) fn all(token: &str) -> Vec<Case> {
     cases.extend(json_values());
     cases.extend(limits());
     cases.extend(framing());
-    cases.extend(many::all());
-    cases.extend(draining::all());
+    cases.extend(calls::all());
     cases.extend(values::all());
     cases
 }
@@ -201,7 +198,7 @@ fn contexts(token: &str) -> Vec<Case> {
 }
 
 fn write_parameters() -> Vec<Case> {
-    let with = |extra: &str| format!("{JSON}{extra}");
+    let conditional = |name, header: &str| set_with(name, "", &format!("{JSON}{header}\r\n"), 400, "not-supported");
     vec![
         set_with("an unknown replaces", "?replaces=all", JSON, 400, "bad-parameter").member("parameter", "replaces"),
         set_with("replaces=seen without a context", "?replaces=seen", JSON, 400, "context-needed"),
@@ -214,16 +211,10 @@ fn write_parameters() -> Vec<Case> {
         set_with("more acks than nodes", "?acks=2", JSON, 422, "too-many-acks").member("limit", 1),
         set_with("acks twice", "?acks=1&acks=1", JSON, 400, "duplicate-parameter"),
         set_with("an unknown parameter of a write", "?key=kept", JSON, 400, "unknown-parameter"),
-        set_with("If-Match", "", &with("if-match: \"abc\"\r\n"), 400, "not-supported").member("header", "If-Match"),
-        set_with("If-Match with a star", "", &with("if-match: *\r\n"), 400, "not-supported"),
-        set_with("If-None-Match on a write", "", &with("if-none-match: *\r\n"), 400, "not-supported"),
-        set_with(
-            "If-Unmodified-Since",
-            "",
-            &with("if-unmodified-since: Tue, 24 Nov 2026 14:00:00 GMT\r\n"),
-            400,
-            "not-supported",
-        ),
+        conditional("If-Match", "if-match: \"abc\"").member("header", "If-Match"),
+        conditional("If-Match with a star", "if-match: *"),
+        conditional("If-None-Match on a write", "if-none-match: *"),
+        conditional("If-Unmodified-Since", "if-unmodified-since: Tue, 24 Nov 2026 14:00:00 GMT"),
     ]
 }
 
@@ -249,47 +240,27 @@ fn idempotency_keys() -> Vec<Case> {
 }
 
 fn content_types() -> Vec<Case> {
+    const WRONG_TYPE: &str = "unsupported-content-type";
     let of = |name, value: &str| {
-        set_with(name, "", &format!("content-type: {value}\r\n"), 415, "unsupported-content-type")
+        set_with(name, "", &format!("content-type: {value}\r\n"), 415, WRONG_TYPE)
             .answers("accept-patch", "application/json")
     };
+    let encoded = |name, value: &str| {
+        set_with(name, "", &format!("{JSON}content-encoding: {value}\r\n"), 415, "unsupported-content-encoding")
+    };
+    let form = message("POST /read", "content-type: application/x-www-form-urlencoded\r\n", b"keys=kept");
     vec![
-        set_with("no content type", "", "", 415, "unsupported-content-type"),
+        set_with("no content type", "", "", 415, WRONG_TYPE),
         of("plain text", "text/plain"),
         of("a form", "application/x-www-form-urlencoded"),
         of("a JSON patch", "application/json-patch+json"),
         of("JSON that is not application/json", "text/json"),
         of("JSON in Latin-1", "application/json; charset=iso-8859-1"),
         of("an empty content type", ""),
-        set_with(
-            "two content types",
-            "",
-            "content-type: application/json\r\ncontent-type: text/plain\r\n",
-            415,
-            "unsupported-content-type",
-        ),
-        set_with(
-            "a compressed body",
-            "",
-            &format!("{JSON}content-encoding: gzip\r\n"),
-            415,
-            "unsupported-content-encoding",
-        )
-        .answers("accept-encoding", "identity"),
-        set_with(
-            "a body that is compressed in a second header",
-            "",
-            &format!("{JSON}content-encoding: identity\r\ncontent-encoding: gzip\r\n"),
-            415,
-            "unsupported-content-encoding",
-        ),
-        case(
-            "a read of many keys as a form",
-            message("POST /read", "content-type: application/x-www-form-urlencoded\r\n", b"keys=kept"),
-            415,
-            Some("unsupported-content-type"),
-        )
-        .answers("accept-post", "application/json"),
+        set_with("two content types", "", &format!("{JSON}content-type: text/plain\r\n"), 415, WRONG_TYPE),
+        encoded("a compressed body", "gzip").answers("accept-encoding", "identity"),
+        encoded("a body that is compressed in a second header", "identity\r\ncontent-encoding: gzip"),
+        case("a read of many keys as a form", form, 415, Some(WRONG_TYPE)).answers("accept-post", "application/json"),
     ]
 }
 
@@ -369,7 +340,7 @@ fn json_values() -> Vec<Case> {
 fn limits() -> Vec<Case> {
     let long_key = "k".repeat(65);
     let wide_key = "ü".repeat(33);
-    let long_value = "v".repeat(1001);
+    let long_value = format!("\"other\": \"1\", \"kept\": \"{}\"", "v".repeat(1001));
     let entries = |count: usize| (0..count).map(|index| format!("\"k{index}\": \"v\"")).collect::<Vec<_>>().join(",");
     let large = " ".repeat(20_001);
     let write = |entries: &str| format!("{{\"values\": {{{entries}}}}}").into_bytes();
@@ -379,14 +350,9 @@ fn limits() -> Vec<Case> {
             .member("key", long_key.clone()),
         set("a key that is too long in bytes", &write(&format!("\"{wide_key}\": \"x\"")), 413, "key-too-long"),
         set("a key that is too long, to delete", &write(&format!("\"{long_key}\": null")), 413, "key-too-long"),
-        set(
-            "a value that is too long",
-            &write(&format!("\"other\": \"1\", \"kept\": \"{long_value}\"")),
-            413,
-            "value-too-long",
-        )
-        .member("key", "kept")
-        .member("limit", 1000),
+        set("a value that is too long", &write(&long_value), 413, "value-too-long")
+            .member("key", "kept")
+            .member("limit", 1000),
         set("too many entries", &write(&entries(51)), 413, "too-many-entries")
             .member("limit", 50)
             .member("setting", "CAUSEWAY_MAX_ENTRIES"),
@@ -409,24 +375,10 @@ pub(super) fn chunked(parts: &[&str]) -> Vec<u8> {
 
 fn framing() -> Vec<Case> {
     let head = format!("PATCH /set HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{JSON}");
+    let broken = |name, rest: &str| case(name, format!("{head}{rest}").into_bytes(), 400, Some("bad-body"));
     vec![
-        case(
-            "a body that ends early",
-            format!("{head}content-length: 100\r\n\r\n{{\"values\": {{\"kept\": \"changed\"}}}}").into_bytes(),
-            400,
-            Some("bad-body"),
-        ),
-        case(
-            "chunks that end early",
-            format!("{head}transfer-encoding: chunked\r\n\r\n5\r\n{{\"val").into_bytes(),
-            400,
-            Some("bad-body"),
-        ),
-        case(
-            "a chunk with a broken size",
-            format!("{head}transfer-encoding: chunked\r\n\r\nzz\r\n{{}}\r\n0\r\n\r\n").into_bytes(),
-            400,
-            Some("bad-body"),
-        ),
+        broken("a body that ends early", "content-length: 100\r\n\r\n{\"values\": {\"kept\": \"changed\"}}"),
+        broken("chunks that end early", "transfer-encoding: chunked\r\n\r\n5\r\n{\"val"),
+        broken("a chunk with a broken size", "transfer-encoding: chunked\r\n\r\nzz\r\n{}\r\n0\r\n\r\n"),
     ]
 }

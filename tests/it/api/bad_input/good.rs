@@ -13,6 +13,7 @@ pub(crate) fn good(token: &str) -> Vec<Case> {
         let text = format!("\u{feff}{}", std::str::from_utf8(write).unwrap());
         text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>()
     };
+    let long_read = format!("GET /read?key={}", "k".repeat(2000));
     vec![
         ok("an ampersand too many", message("GET /read?&key=kept&", "", b"")),
         ok("an encoded name", message("GET /read?%6bey=kept", "", b"")),
@@ -43,11 +44,6 @@ pub(crate) fn good(token: &str) -> Vec<Case> {
         ok("UTF-16 with its mark", message("PATCH /set", JSON, &utf16(u16::to_le_bytes))),
         ok("UTF-16 the other way round", message("PATCH /set", JSON, &utf16(u16::to_be_bytes))),
         ok("an empty value", message("PATCH /set", JSON, br#"{"values": {"kept": ""}}"#)),
-        case(
-            "a key that nobody could write",
-            message(&format!("GET /read?key={}", "k".repeat(2000)), "", b""),
-            404,
-            None,
-        ),
+        case("a key that nobody could write", message(&long_read, "", b""), 404, None),
     ]
 }

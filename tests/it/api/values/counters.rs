@@ -21,9 +21,7 @@ async fn add(node: &Node, amount: i64) -> Answer {
 async fn beside_an_add(cluster: &Cluster, body: Value) -> Answer {
     cluster.link(0, 1, false);
     let (written, added) = (patch(&cluster.nodes[0], body, &[]).await, add(&cluster.nodes[1], 1).await);
-    cluster.link(0, 1, true);
-    cluster.all_reach(&written.context()).await;
-    cluster.all_reach(&added.context()).await;
+    cluster.heal(&[written.context(), added.context()]).await;
     written
 }
 

@@ -1,6 +1,7 @@
 //! A client keeps a copy of a prefix with one read and a watch.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde_json::{Value, json};
 
@@ -49,38 +50,31 @@ impl Mirror {
 async fn read_plus_watch_mirrors_a_prefix() {
     let cluster = Cluster::of(2).await;
     let [node, other] = &cluster.nodes[..] else { panic!("two nodes") };
-    let write = async |number: u32| {
-        for (node, name) in [(node, "here"), (other, "there")] {
-            let value = (number % 5 != 4).then(|| format!("{name}{number}"));
-            let reply = node.set("", json!({ format!("k{}", number % 3): value, "other": "v" }), &[]).await;
-            assert_eq!(reply.status, 200);
+    let write = async |numbers: Range<u32>| {
+        for number in numbers {
+            cluster.link(0, 1, number % 4 < 2);
+            for (node, name) in [(node, "here"), (other, "there")] {
+                let value = (number % 5 != 4).then(|| format!("{name}{number}"));
+                node.write(json!({ format!("k{}", number % 3): value, "other": "v" })).await;
+            }
         }
     };
     let mut context = String::new();
-    for number in 0..10 {
-        cluster.link(0, 1, number % 4 < 2);
-        write(number).await;
-    }
+    write(0..10).await;
     let mut watch = open(node, "?prefix=k").await;
     let start = watch.expect("start").await;
     let began = start.json()["context"].as_str().unwrap().to_owned();
     // The read may return a later state than the start of the watch. Then the changes between them arrive again.
-    for number in 10..20 {
-        cluster.link(0, 1, number % 4 < 2);
-        write(number).await;
-    }
+    write(10..20).await;
     let mut mirror = Mirror::read(node, "k", &began).await;
-    for number in 20..30 {
-        cluster.link(0, 1, number % 4 < 2);
-        write(number).await;
-    }
+    write(20..30).await;
     cluster.link(0, 1, true);
     for node in [node, other] {
-        context = node.set("", json!({"kend": format!("{}", node.address)}), &[]).await.context();
+        context = node.put("kend", &node.port.to_string()).await;
         cluster.all_reach(&context).await;
     }
     let mut dots = BTreeSet::new();
-    while !mirror.0.get("kend").is_some_and(|end| end.values().any(|value| *value == other.address.to_string())) {
+    while !mirror.0.get("kend").is_some_and(|end| end.values().any(|value| *value == other.port.to_string())) {
         let change = watch.expect("change").await.json();
         assert!(dots.insert(change["dot"].to_string()), "twice: {change}");
         mirror.apply(&change);

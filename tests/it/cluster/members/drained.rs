@@ -14,11 +14,8 @@ async fn drained_node_refuses_only_writes() {
     assert!(printed.starts_with("node 0 is drained: ") && printed.lines().count() == 1, "{printed}");
 
     let node0 = group.api(0).clone();
-    let refused = send(node0.patch("", &json!({"key": "value"}))).await.unwrap();
-    assert_eq!((refused.status, refused.json()["type"].as_str()), (503, Some("/problems/draining")));
-    assert_eq!(refused.header("retry-after"), Some("1"));
-    let ready = node0.get("/readyz").await;
-    assert_eq!((ready.status, ready.json()["type"].as_str()), (503, Some("/problems/draining")));
+    send(node0.patch("", &json!({"key": "value"}))).await.unwrap().assert_unavailable("draining");
+    node0.get("/readyz").await.assert_problem(503, "draining");
     assert_eq!(node0.get("/livez").await.status, 200);
     assert_eq!(node0.read("own").await.as_deref(), Some("value"));
     group.api(1).set("of-another", "value").await;

@@ -7,13 +7,7 @@ use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_replication::REPORT_CALL;
 use causeway_testkit::{Answer, Api, Config, Group, ask, send, until};
 use reqwest::Method;
-use serde_json::{Value, json};
-
-/// Returns what a node reports about one of its peers.
-async fn peer(api: &Api, id: u32) -> Value {
-    let status = api.status().await;
-    status["peers"].as_array().unwrap().iter().find(|peer| peer["node"] == id).cloned().unwrap_or_default()
-}
+use serde_json::json;
 
 /// Asks a node for its node report, in the name of node `from`.
 async fn asked_by(api: &Api, from: u32) -> Answer {
@@ -43,9 +37,8 @@ async fn removed_node_is_refused_and_its_earlier_writes_survive() {
 
     let node2 = group.api(2).clone();
     let refusals = "causeway_pushes_total{outcome=\"removed\",peer=\"node0\"}";
-    until(async || node2.metric(refusals).await.filter(|count| *count >= 5.0), async || group.log(2)).await;
-    let told = async || (peer(&node2, 0).await["why"] == "node 0 names this node as removed").then_some(());
-    until(told, async || node2.status().await.to_string()).await;
+    node2.until_metric(refusals, |count| count >= 5.0).await;
+    node2.until_peer(0, |peer| peer["why"] == "node 0 names this node as removed").await;
     let log = group.log(2);
     assert_eq!(lines(&log, "it refuses this node's writes"), 1, "{log}");
     let status = ask(group.port(2), &["status"]).printed();
@@ -53,8 +46,7 @@ async fn removed_node_is_refused_and_its_earlier_writes_survive() {
 
     // If both other nodes name node2 as removed, its writes reach nobody.
     group.run(1, &Config::without(&[0, 1], &[2])).await;
-    let refused = async || (peer(&node2, 1).await["why"] == "node 1 names this node as removed").then_some(());
-    until(refused, async || node2.status().await.to_string()).await;
+    node2.until_peer(1, |peer| peer["why"] == "node 1 names this node as removed").await;
     group.api(2).set("alone", "value").await;
     let run = ask(group.port(2), &["drain", "--wait", "1"]).failed(1);
     assert!(run.contains("node 0 (") && run.contains("lacks 1 op ") && run.contains("names this node"), "{run}");
@@ -80,8 +72,7 @@ async fn unlisted_node_is_accepted_and_reported() {
     assert_eq!(run.code, Some(1), "{run:?}");
     assert!(run.out.contains("3, and nobody lists it") && run.err.contains("the nodes disagree"), "{run:?}");
     // node3 pushes repeatedly, but node0 logs that only once.
-    let received = async || group.api(3).metric("causeway_pushes_total{outcome=\"ok\",peer=\"node0\"}").await;
-    until(async || received().await.filter(|count| *count >= 5.0), async || group.log(3)).await;
+    group.api(3).until_metric("causeway_pushes_total{outcome=\"ok\",peer=\"node0\"}", |count| count >= 5.0).await;
     assert_eq!(lines(&group.log(0), "node 3 pushes to this node and is not in its CAUSEWAY_PEERS"), 1);
     assert_eq!(group.api(3).read("old").await, None, "nobody has it in his list yet");
 

@@ -31,10 +31,13 @@ fn bytes(push: &Push, ops: &[Op]) -> Vec<u8> {
 }
 
 async fn node() -> (Plan, Node) {
-    let mut plan = Plan::of(2, true).await;
-    plan.setups.truncate(1);
-    let node = plan.start().await.remove(0);
+    let plan = Plan::of(2, true).await;
+    let node = plan.start_one(0).await;
     (plan, node)
+}
+
+fn endless_body() -> reqwest::Body {
+    reqwest::Body::wrap_stream(futures_util::stream::pending::<Result<Vec<u8>, std::io::Error>>())
 }
 
 fn request(node: &Node) -> RequestBuilder {
@@ -73,15 +76,14 @@ async fn invalid_push_is_refused_and_changes_nothing() {
     let cut_short = whole[..whole.len() - 5].to_vec();
     let mut altered = whole.clone();
     altered[20] ^= 1;
-    let stream = || reqwest::Body::wrap_stream(futures_util::stream::pending::<Result<Vec<u8>, std::io::Error>>());
     let cases: Vec<(&str, RequestBuilder, u16)> = vec![
         ("nothing", request(&node), 411),
         ("garbage", request(&node).body("garbage"), 400),
         ("cut short", request(&node).body(cut_short), 400),
         ("altered", request(&node).body(altered), 400),
         ("another type", node.api.request(Method::POST, CALL).body(whole.clone()), 415),
-        ("no length", request(&node).body(stream()), 411),
-        ("too long", request(&node).header(CONTENT_LENGTH, (64 << 20) + 1).body(stream()), 413),
+        ("no length", request(&node).body(endless_body()), 411),
+        ("too long", request(&node).header(CONTENT_LENGTH, (64 << 20) + 1).body(endless_body()), 413),
         ("another method", node.api.request(Method::GET, CALL), 405),
     ];
     for (case, request, status) in cases {
@@ -93,50 +95,44 @@ async fn invalid_push_is_refused_and_changes_nothing() {
     ];
     for (push, status, expected) in rejections {
         let response = request(&node).body(bytes(&push, &ops)).send().await.unwrap();
-        assert_eq!(
-            (response.status().as_u16(), &response.headers()[CONTENT_TYPE]),
-            (status, &message::CONTENT_TYPE.parse().unwrap())
-        );
+        assert_eq!(response.status(), status);
+        assert_eq!(response.headers()[CONTENT_TYPE], message::CONTENT_TYPE);
         assert_eq!(message::decode_rejection(&response.bytes().await.unwrap()).unwrap(), expected);
     }
     assert_eq!(node.api.read("key").await, None);
     assert!(node.vector().is_empty());
 }
 
-fn a_chunk(push: &Push, after: Option<&str>, keys: &[&str], is_last: bool) -> Vec<u8> {
+fn a_chunk(push: &Push, after: Option<&str>, keys: &[&str]) -> Vec<u8> {
     let head = StateHead { vector: push.sender.vector.clone(), ancestry: Ancestry::new(), keys: 1 };
     let sibling = Sibling::new(ORIGIN.dot(1), Hlc::at(WallMs(1)), 1, "value".into());
     let siblings = siblings::encode(&Siblings::new(vec![sibling]));
     let keys: Vec<_> = keys.iter().map(|key| ((*key).into(), siblings.clone())).collect();
     let head = after.is_none().then_some(&head);
-    state_transfer::encode_chunk(push, 7, after.map(Into::into).as_ref(), head, &keys, is_last)
+    state_transfer::encode_chunk(push, 7, after.map(Into::into).as_ref(), head, &keys, true)
 }
 
 #[tokio::test]
 async fn invalid_chunk_is_refused_and_changes_nothing() {
     let (_plan, node) = node().await;
     let request = || node.api.request(Method::POST, TRANSFER_CALL).header(CONTENT_TYPE, message::CONTENT_TYPE);
-    let whole = a_chunk(&a_push(), None, &["a", "b"], true);
+    let whole = a_chunk(&a_push(), None, &["a", "b"]);
     let mut altered = whole.clone();
     altered[20] ^= 1;
-    let stream = || reqwest::Body::wrap_stream(futures_util::stream::pending::<Result<Vec<u8>, std::io::Error>>());
-    let strangers =
-        [(Push { cluster: Arc::from("other"), ..a_push() }, 403), (Push { to: Some(NodeId(2)), ..a_push() }, 421)];
-    let mut cases: Vec<(&str, RequestBuilder, u16)> = vec![
+    let of_other_cluster = Push { cluster: Arc::from("other"), ..a_push() };
+    let misdirected = Push { to: Some(NodeId(2)), ..a_push() };
+    let cases: Vec<(&str, RequestBuilder, u16)> = vec![
         ("nothing", request(), 411),
         ("a push", request().body(bytes(&a_push(), &[an_op(1, "key")])), 400),
         ("altered", request().body(altered), 400),
-        ("unordered", request().body(a_chunk(&a_push(), None, &["b", "a"], true)), 400),
-        ("not behind where it begins", request().body(a_chunk(&a_push(), Some("a"), &["a", "b"], true)), 400),
+        ("unordered", request().body(a_chunk(&a_push(), None, &["b", "a"])), 400),
+        ("not behind where it begins", request().body(a_chunk(&a_push(), Some("a"), &["a", "b"])), 400),
         ("another type", node.api.request(Method::POST, TRANSFER_CALL).body(whole), 415),
-        ("too long", request().header(CONTENT_LENGTH, (128 << 20) + 1).body(stream()), 413),
+        ("too long", request().header(CONTENT_LENGTH, (128 << 20) + 1).body(endless_body()), 413),
         ("another method", node.api.request(Method::GET, TRANSFER_CALL), 405),
+        ("of another cluster", request().body(a_chunk(&of_other_cluster, None, &["a", "b"])), 403),
+        ("for another node", request().body(a_chunk(&misdirected, None, &["a", "b"])), 421),
     ];
-    cases.extend(
-        strangers
-            .iter()
-            .map(|(push, status)| ("for another", request().body(a_chunk(push, None, &["a", "b"], true)), *status)),
-    );
     for (case, request, status) in cases {
         assert_eq!(request.send().await.unwrap().status(), status, "{case}");
     }

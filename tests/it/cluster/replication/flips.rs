@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
-use axum::body::{Body, Bytes, to_bytes};
-use axum::extract::Request;
-use axum::http::Response;
+use axum::body::Bytes;
+use axum::http::{HeaderMap, Uri};
 use causeway_replication::{CALL, REPORT_CALL, TRANSFER_CALL};
-use causeway_testkit::{client, until};
-use tokio::net::TcpListener;
+use causeway_testkit::until;
 
-use super::node::Node;
+use super::node::{Node, pass_on};
 use super::state::{plan, until_same};
+use crate::local::spawn_server;
 
 /// For each path, this many requests are damaged, then this many answers.
 const FLIPS: usize = 5;
@@ -38,39 +37,26 @@ impl Calls {
 }
 
 /// Returns the bytes with one flipped bit, whose position depends on `nth`.
-fn flip(bytes: &Bytes, nth: usize) -> Vec<u8> {
+fn flip(bytes: &Bytes, nth: usize) -> Bytes {
     let mut bytes = bytes.to_vec();
     if !bytes.is_empty() {
         let at = (nth * bytes.len() / FLIPS + nth) % bytes.len();
         bytes[at] ^= 1 << (nth % 8);
     }
-    bytes
+    bytes.into()
 }
 
 /// Starts a proxy to a node that damages the first messages; returns its port.
 async fn damaging(node: &Node, calls: Calls) -> u16 {
     let target = node.port;
-    let carry = move |request: Request| async move {
-        let (head, body) = request.into_parts();
-        let path = head.uri.path().to_owned();
-        let nth = calls.count(&path);
-        let body = to_bytes(body, usize::MAX).await.unwrap();
-        let body = if nth < FLIPS { flip(&body, nth) } else { body.to_vec() };
-        let endpoint = format!("http://127.0.0.1:{target}{path}");
-        let passed = client(&[]).build().unwrap().post(endpoint).headers(head.headers).body(body).send().await.unwrap();
-        let mut answer = Response::builder().status(passed.status());
-        for (name, value) in passed.headers() {
-            answer = answer.header(name, value);
-        }
-        let body = passed.bytes().await.unwrap();
+    let carry = move |uri: Uri, headers: HeaderMap, body: Bytes| async move {
+        let nth = calls.count(uri.path());
+        let body = if nth < FLIPS { flip(&body, nth) } else { body };
+        let (status, headers, body) = pass_on(target, uri.path(), headers, body).await;
         let damage = (FLIPS..2 * FLIPS).contains(&nth);
-        let body = if damage { flip(&body, nth - FLIPS) } else { body.to_vec() };
-        answer.body(Body::from(body)).unwrap()
+        (status, headers, if damage { flip(&body, nth - FLIPS) } else { body })
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(carry)).await });
-    port
+    spawn_server(Router::new().fallback(carry)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,15 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use axum::body::Bytes;
+use axum::http::{HeaderMap, Method, StatusCode};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{self, ListenOptions, ListenerEnd};
 use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, PushAttempt, RunningNode};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{
-    LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, Seed, View, Visible,
+    COMMON_OP_BYTES, LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, Seed, View, Visible,
 };
-use causeway_replication::{EndpointOptions, SenderOptions};
+use causeway_replication::{EndpointOptions, GuardMetrics, SenderOptions};
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
 use causeway_testkit::{Api, HANG_TIMEOUT, Link, until};
 use tempfile::TempDir;
@@ -91,33 +93,22 @@ impl Setup {
             panics_before_push: AtomicBool::default(),
             panics_after_push: AtomicBool::default(),
         });
-        let (storage, recovered) = self.open().await;
+        let identity = StoreIdentity { cluster: self.cluster.to_owned(), node: NodeId(self.id) };
+        let (storage, recovered) = until_opened(|| DiskStorage::open_with(&self.directory, &identity, self.disk)).await;
         let storage = Arc::new(storage);
         let mut running = self.start_on(storage.clone(), recovered, tries.clone());
         let handle = running.handle.clone();
         telemetry.attach(handle.clone());
         let urls = self.peers.iter().map(|(_, port)| format!("http://127.0.0.1:{port}")).collect();
-        let (orders, report_requests) =
-            (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
-        let spawn = || {
-            causeway_replication::spawn(
-                urls,
-                orders,
-                report_requests,
-                handle.clone(),
-                tries.clone(),
-                self.senders.clone(),
-            )
-        };
-        let senders = runtime.inside(spawn);
+        let orders = std::mem::take(&mut running.orders);
+        let report_requests = std::mem::take(&mut running.report_requests);
+        let senders = runtime.inside(|| {
+            let options = self.senders.clone();
+            causeway_replication::spawn(urls, orders, report_requests, handle.clone(), tries.clone(), options)
+        });
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let (keys, boot) = (self.senders.keys.clone(), getrandom::u64().unwrap());
-        let endpoint = EndpointOptions {
-            keys,
-            boot,
-            max_op_bytes: causeway_protocol::replica::COMMON_OP_BYTES,
-            metrics: causeway_replication::GuardMetrics::default(),
-        };
+        let endpoint = EndpointOptions { keys, boot, max_op_bytes: COMMON_OP_BYTES, metrics: GuardMetrics::default() };
         let router = causeway_http::router(handle.clone(), options)
             .merge(causeway_replication::router(handle.clone(), endpoint));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -131,23 +122,8 @@ impl Setup {
             }
         };
         let serving = (stop, runtime.inside(|| tokio::spawn(listen::serve(listener, router, listen, stopped))));
-        Node {
-            port,
-            api: Api::new(port),
-            handle,
-            tries,
-            storage,
-            running,
-            telemetry,
-            serving,
-            senders,
-            _runtime: runtime,
-        }
-    }
-
-    async fn open(&self) -> (DiskStorage, Recovered) {
-        let identity = StoreIdentity { cluster: self.cluster.to_owned(), node: NodeId(self.id) };
-        until_opened(|| DiskStorage::open_with(&self.directory, &identity, self.disk)).await
+        let api = Api::new(port);
+        Node { port, api, handle, tries, storage, running, telemetry, serving, senders, _runtime: runtime }
     }
 
     fn start_on(&self, storage: Arc<dyn Storage>, recovered: Recovered, observer: Arc<dyn Observer>) -> RunningNode {
@@ -359,4 +335,10 @@ pub(super) async fn until_equal(nodes: &[Node], ops: u64) {
         states.collect::<Vec<_>>().join("\n")
     })
     .await;
+}
+
+/// Passes a request of a peer on to the node at this port, and returns the answer.
+pub(super) async fn pass_on(port: u16, path: &str, headers: HeaderMap, body: Bytes) -> (StatusCode, HeaderMap, Bytes) {
+    let answer = Api::new(port).request(Method::POST, path).headers(headers).body(body).send().await.unwrap();
+    (answer.status(), answer.headers().clone(), answer.bytes().await.unwrap())
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskStorage, Storage};
-use causeway_testkit::otlp::{Collector, Span};
-use causeway_testkit::{Events, HANG_TIMEOUT, until};
+use causeway_testkit::otlp::Collector;
+use causeway_testkit::{HANG_TIMEOUT, until};
 use reqwest::Method;
 use serde_json::Value;
 
@@ -178,7 +178,7 @@ async fn declined_state_transfer_does_not_block_trimming() {
     plan.setups[1].min_free_bytes = 1 << 44;
     let nodes = plan.start().await;
     // The status shows such a transfer only for a moment.
-    assert_eq!(until_transfer_ended(&collector).await.attributes["causeway.keys"], "0");
+    assert_eq!(collector.until_named("state-transfer node1").await.attributes["causeway.keys"], "0");
     trim_new_ops_and_catch_up(plan, nodes).await;
 }
 
@@ -199,12 +199,6 @@ async fn trim_new_ops_and_catch_up(mut plan: Plan, nodes: Vec<Node>) {
     until_same(&plan.start().await, MORE).await;
 }
 
-/// Waits for the span of a state transfer to the second node.
-async fn until_transfer_ended(collector: &Collector) -> Span {
-    let transfer = |spans: &[Span]| spans.iter().find(|span| span.name == "state-transfer node1").cloned();
-    collector.until(HANG_TIMEOUT, transfer).await
-}
-
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,14 +217,9 @@ async fn write_trace_records_state_transfer() {
     let span = trace.iter().find(|span| span.name == "replicate node1").unwrap();
     let last = span.events.iter().max_by_key(|event| event.at).unwrap();
     assert_eq!((&*last.name, last.at), ("state-transfer", span.end), "{span:#?}");
-    let transfer = until_transfer_ended(&collector).await;
+    let transfer = collector.until_named("state-transfer node1").await;
     assert_ne!(transfer.attributes["causeway.keys"], "0");
     assert!(!transfer.is_error, "{transfer:#?}");
-}
-
-async fn watch(node: &Node, query: &str) -> Events {
-    let request = node.api.request(Method::GET, &format!("/watch{query}")).timeout(3 * HANG_TIMEOUT);
-    Events::open(request).await.unwrap().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -240,7 +229,7 @@ async fn state_transfer_resets_receiver_watches() {
     let (giver, filled) = (&nodes[0], &nodes[1]);
     until_filling(filled, 1).await;
     filled.api.set("own", "1").await;
-    let mut events = watch(filled, "").await;
+    let mut events = filled.api.events("/watch").await;
     let old = events.expect("start").await;
     let reset = events.expect("reset").await;
     assert_eq!((reset.id.as_deref(), &*reset.data), (None, "{}"));
@@ -252,13 +241,13 @@ async fn state_transfer_resets_receiver_watches() {
         assert_eq!((refused.status, &refused.json()["type"]), (410, &"/problems/cursor-gone".into()), "{cursor}");
     }
     // A new watch begins at the installed state, even if no op followed it yet, and can be resumed from there.
-    let mut events = watch(filled, "").await;
+    let mut events = filled.api.events("/watch").await;
     let start = events.expect("start").await;
     let context = start.json()["context"].as_str().unwrap().to_owned();
     let read = filled.api.request(Method::GET, "/read?key=key100").header("causal-context", context);
     assert_eq!(read.send().await.unwrap().status(), 200);
     giver.api.set("after", "it").await;
-    for events in [&mut events, &mut watch(filled, &format!("?after={}", start.cursor())).await] {
+    for events in [&mut events, &mut filled.api.events(&format!("/watch?after={}", start.cursor())).await] {
         let mut change = events.next().await.unwrap().unwrap();
         while change.name == "start" || change.json()["entries"][0]["key"] == "own" {
             change = events.next().await.unwrap().unwrap();
@@ -272,18 +261,14 @@ async fn state_transfer_resets_receiver_watches() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cursor_after_state_transfer_is_valid_until_restart() {
     let plan = plan().await;
-    let nodes = plan.start().await;
+    let mut nodes = plan.start().await;
     until_same(&nodes, 0).await;
-    let start = watch(&nodes[1], "").await.expect("start").await;
-    let query = format!("?after={}", start.cursor());
-    watch(&nodes[1], &query).await.expect("start").await;
-    for (index, node) in nodes.into_iter().enumerate() {
-        if index == 1 {
-            node.stop().await;
-        }
-    }
+    let start = nodes[1].api.events("/watch").await.expect("start").await;
+    let resume = format!("/watch?after={}", start.cursor());
+    nodes[1].api.events(&resume).await.expect("start").await;
+    nodes.remove(1).stop().await;
     let again = plan.start_one(1).await;
-    assert_eq!(again.api.get(&format!("/watch{query}")).await.status, 410);
+    assert_eq!(again.api.get(&resume).await.status, 410);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -291,7 +276,7 @@ async fn cursor_of_trimmed_ops_is_gone() {
     let mut plan = Plan::of(1, true).await;
     plan.setups[0].disk.segment_bytes = 1;
     let node = plan.start_one(0).await;
-    let mut events = watch(&node, "").await;
+    let mut events = node.api.events("/watch").await;
     let mut cursors = vec![events.expect("start").await];
     for key in ["a", "b", "c", "d"] {
         node.api.set(key, "1").await;

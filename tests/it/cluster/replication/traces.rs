@@ -3,21 +3,23 @@
 use std::time::{Duration, Instant};
 
 use causeway_testkit::otlp::{Collector, Span, WHOLE};
-use causeway_testkit::{HANG_TIMEOUT, Launch, Link, free_ports, until};
+use causeway_testkit::{HANG_TIMEOUT, Launch, Link, free_ports};
 use tempfile::TempDir;
 
 use super::node::{Node, Plan, until_equal};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
-async fn plan(collector: &Collector) -> Plan {
+/// Prepares three nodes that send their spans to a new collector.
+async fn plan() -> (Plan, Collector) {
+    let collector = Collector::bind("127.0.0.1:0").await;
     let mut plan = Plan::of(3, true).await;
     for setup in &mut plan.setups {
         setup.collector = Some(collector.endpoint());
         // Pushes time out sooner, so that the traces contain failed ones.
         setup.senders.progress_timeout = Duration::from_millis(500);
     }
-    plan
+    (plan, collector)
 }
 
 fn one<'a>(trace: &'a [Span], service: &str, name: &str) -> &'a Span {
@@ -52,8 +54,7 @@ async fn stop(nodes: Vec<Node>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_during_a_cut_is_one_trace() {
-    let collector = Collector::bind("127.0.0.1:0").await;
-    let plan = plan(&collector).await;
+    let (plan, collector) = plan().await;
     let nodes = plan.start_linked().await;
     plan.cut_off(0);
     nodes[0].until_away(0).await;
@@ -109,8 +110,7 @@ async fn push_span_links_to_all_its_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trace_survives_writer_restart() {
-    let collector = Collector::bind("127.0.0.1:0").await;
-    let plan = plan(&collector).await;
+    let (plan, collector) = plan().await;
     let mut nodes = plan.start().await;
     until_equal(&nodes, 0).await;
     plan.cut_off(0);
@@ -162,18 +162,14 @@ async fn trace_survives_writer_crash() {
     for (service, name) in whole {
         assert_eq!(one(&trace, service, name).parent_id, write.span_id);
     }
-    let logged = async || {
-        let log = process.log();
-        (log.contains("peer node1 is away") && log.contains("peer node1 is back after")).then_some(())
-    };
-    until(logged, async || format!("not logged as away and back:\n{}", process.log())).await;
+    process.until_logged("peer node1 is away").await;
+    process.until_logged("peer node1 is back after").await;
 }
 
 /// node0 and node2 can't reach each other, so node1 forwards the op.
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_op_stays_in_its_trace() {
-    let collector = Collector::bind("127.0.0.1:0").await;
-    let plan = plan(&collector).await;
+    let (plan, collector) = plan().await;
     let nodes = plan.start_linked().await;
     plan.way(0, 2).cut();
     plan.way(2, 0).cut();
@@ -188,8 +184,7 @@ async fn forwarded_op_stays_in_its_trace() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsampled_client_trace_has_no_spans() {
-    let collector = Collector::bind("127.0.0.1:0").await;
-    let plan = plan(&collector).await;
+    let (plan, collector) = plan().await;
     let nodes = plan.start().await;
     let parent = format!("00-{TRACE}-00000000000000c1-00");
     let request = nodes[0].api.patch("", &serde_json::json!({"key": "value"})).header("traceparent", parent);
@@ -202,8 +197,7 @@ async fn unsampled_client_trace_has_no_spans() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_its_collector_a_node_works_and_ends() {
-    let collector = Collector::bind("127.0.0.1:0").await;
-    let mut plan = plan(&collector).await;
+    let (mut plan, collector) = plan().await;
     drop(collector);
     // The spans of the write must still be queued when a node stops.
     plan.setups.iter_mut().for_each(|setup| setup.spans_delay = Duration::from_secs(60));

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::extract::Request;
+use axum::body::Bytes;
+use axum::http::HeaderMap;
 use axum::routing::post;
 use causeway_protocol::causality::NodeId;
 use causeway_replication::CALL;
 use causeway_storage::BatchLimit;
-use causeway_testkit::{client, until};
-use tokio::net::TcpListener;
+use causeway_testkit::until;
 
-use super::node::{Node, Plan, until_equal};
+use super::node::{Node, Plan, pass_on, until_equal};
+use crate::local::spawn_server;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_replicate_to_every_node() {
@@ -110,9 +110,9 @@ fn swap(plan: &Plan, first: &Node, second: &Node) {
     plan.way(0, 2).lead_to(second.port);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn swapped_addresses_get_no_misdirected_ops_and_recover() {
-    let mut plan = Plan::of(3, true).await;
+/// Starts three nodes, swaps the two addresses that node0 knows, and writes the key `second` there.
+async fn write_after_swap(by_id: bool) -> (Plan, Vec<Node>) {
+    let mut plan = Plan::of(3, by_id).await;
     // node1 and node2 can't forward ops.
     plan.setups[1].peers.clear();
     plan.setups[2].peers.clear();
@@ -121,6 +121,12 @@ async fn swapped_addresses_get_no_misdirected_ops_and_recover() {
     until_equal(&nodes, 1).await;
     swap(&plan, &nodes[2], &nodes[1]);
     nodes[0].api.set("second", "2").await;
+    (plan, nodes)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swapped_addresses_get_no_misdirected_ops_and_recover() {
+    let (plan, nodes) = write_after_swap(true).await;
     nodes[0].until_failed("misdirected").await;
     nodes[0].until_away(0).await;
     nodes[0].until_away(1).await;
@@ -132,14 +138,7 @@ async fn swapped_addresses_get_no_misdirected_ops_and_recover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn swapped_bare_ports_are_identified_again() {
-    let mut plan = Plan::of(3, false).await;
-    plan.setups[1].peers.clear();
-    plan.setups[2].peers.clear();
-    let nodes = plan.start().await;
-    nodes[0].api.set("first", "1").await;
-    until_equal(&nodes, 1).await;
-    swap(&plan, &nodes[2], &nodes[1]);
-    nodes[0].api.set("second", "2").await;
+    let (_plan, nodes) = write_after_swap(false).await;
     until_equal(&nodes, 2).await;
     assert_eq!([nodes[0].link(0).node, nodes[0].link(1).node], [Some(NodeId(2)), Some(NodeId(1))]);
 }
@@ -147,9 +146,7 @@ async fn swapped_bare_ports_are_identified_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connection_is_dropped() {
     let plan = Plan::of(2, true).await;
-    let nodes = plan.start().await;
-    nodes[0].api.set("first", "1").await;
-    until_equal(&nodes, 1).await;
+    let nodes = plan.start_linked().await;
     plan.way(0, 1).break_connections();
     nodes[0].api.set("second", "2").await;
     nodes[1].api.until_reads("second", "2").await;
@@ -166,26 +163,14 @@ async fn pushes_shrink_until_they_get_through() {
     plan.setups[1].peers.clear();
     plan.way(0, 1).cut();
     let nodes = plan.start().await;
-    let endpoint = format!("http://127.0.0.1:{}{CALL}", nodes[1].port);
-    let narrow = Router::new().route(
-        CALL,
-        post(move |request: Request| async move {
-            let (head, body) = request.into_parts();
-            let body = to_bytes(body, usize::MAX).await.unwrap();
-            if body.len() > WIDTH_BYTES {
-                std::future::pending::<()>().await;
-            }
-            let passed =
-                client(&[]).build().unwrap().post(endpoint).headers(head.headers).body(body).send().await.unwrap();
-            let answer = axum::http::Response::builder()
-                .status(passed.status())
-                .header("content-type", passed.headers()["content-type"].clone());
-            answer.body(Body::from(passed.bytes().await.unwrap())).unwrap()
-        }),
-    );
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    plan.way(0, 1).lead_to(listener.local_addr().unwrap().port());
-    tokio::spawn(async move { axum::serve(listener, narrow).await });
+    let target = nodes[1].port;
+    let narrow = move |headers: HeaderMap, body: Bytes| async move {
+        if body.len() > WIDTH_BYTES {
+            std::future::pending::<()>().await;
+        }
+        pass_on(target, CALL, headers, body).await
+    };
+    plan.way(0, 1).lead_to(spawn_server(Router::new().route(CALL, post(narrow))).await);
     let value = "v".repeat(1_000);
     for index in 0..200 {
         nodes[0].api.set(&format!("key{index}"), &value).await;

@@ -4,19 +4,18 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use causeway_node::Views;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::message;
 use causeway_replication::CALL;
-use causeway_testkit::{HANG_TIMEOUT, client, until};
-use tokio::net::TcpListener;
+use causeway_testkit::{HANG_TIMEOUT, until};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::node::{Node, Plan, until_equal};
+use super::node::{Node, Plan, pass_on, until_equal};
+use crate::local::spawn_server;
 
 const DELAY: Duration = Duration::from_millis(20);
 
@@ -44,8 +43,7 @@ async fn plan_without_digests(nodes: usize) -> Plan {
 
 /// Starts a relay to the port `target`, and returns its own port.
 async fn relay(target: u16, held: mpsc::UnboundedSender<HeldPush>) -> u16 {
-    let client = client(&[]).build().unwrap();
-    let pass_on = move |headers: HeaderMap, body: Bytes| async move {
+    let carry = move |headers: HeaderMap, body: Bytes| async move {
         sleep(DELAY).await;
         let counters: Vec<u64> = message::decode_push(&body).unwrap().ops.iter().map(|op| op.dot.counter).collect();
         if !counters.is_empty() {
@@ -54,14 +52,9 @@ async fn relay(target: u16, held: mpsc::UnboundedSender<HeldPush>) -> u16 {
                 return Err(StatusCode::BAD_GATEWAY);
             }
         }
-        let request = client.post(format!("http://127.0.0.1:{target}{CALL}")).headers(headers).body(body);
-        let answer = request.send().await.unwrap();
-        Ok((answer.status(), [(CONTENT_TYPE, message::CONTENT_TYPE)], answer.bytes().await.unwrap()))
+        Ok(pass_on(target, CALL, headers, body).await)
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    tokio::spawn(axum::serve(listener, Router::new().route(CALL, post(pass_on))).into_future());
-    port
+    spawn_server(Router::new().route(CALL, post(carry))).await
 }
 
 impl DistantPair {

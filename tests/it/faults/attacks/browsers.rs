@@ -2,10 +2,9 @@
 
 use causeway_protocol::format::message;
 use causeway_replication::CALL;
-use causeway_testkit::{Answer, Launch, Process, free_ports, send};
+use causeway_testkit::{Answer, Launch, Process, send};
 use reqwest::Method;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::local;
 
@@ -87,8 +86,7 @@ async fn run(node: &Process, attack: &Attack) -> Answer {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_pages_cannot_read_or_write() {
-    let directory = TempDir::new().unwrap();
-    let node = Launch::alone(directory.path()).start_ready().await;
+    let node = Launch::temporary().start_ready().await;
     node.api.set("kept", "as it is").await;
     let document = local::document().await;
     for attack in attacks() {
@@ -99,8 +97,7 @@ async fn foreign_pages_cannot_read_or_write() {
         assert_eq!(answer.json()["type"], format!("/problems/{kind}"), "{name}");
         assert!(!answer.body.contains("as it is"), "{name}");
         assert!(!answer.headers.keys().any(|header| header.as_str().starts_with("access-control-")), "{name}");
-        let path = attack.call.1.split('?').next().unwrap();
-        document.check(attack.call.0, path, status, |name| answer.header(name).map(str::to_owned), &answer.body);
+        document.check_answer(attack.call.0, attack.call.1, &answer);
     }
     assert_eq!(node.api.read("kept").await.as_deref(), Some("as it is"));
     assert_eq!(node.api.read("new").await, None);
@@ -114,8 +111,7 @@ async fn foreign_pages_cannot_read_or_write() {
 /// A page can load an answer as a script, and the browser sends no `Origin`. Keys and values may be the attacker's.
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_cannot_be_loaded_as_scripts() {
-    let directory = TempDir::new().unwrap();
-    let node = Launch::alone(directory.path()).start_ready().await;
+    let node = Launch::temporary().start_ready().await;
     node.api.set("script", "stolen = 1").await;
     for path in
         ["/read?key=script", "/read?key=none", "/read", "/keys", "/keys/script", "/status", "/metrics", "/nothing", "/"]
@@ -129,11 +125,8 @@ async fn answers_cannot_be_loaded_as_scripts() {
 /// A node answers to every name that is meant for it, and accepts writes from its own page.
 #[tokio::test(flavor = "multi_thread")]
 async fn allowed_host_names_are_served() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch =
-        Launch::by_arguments(directory.path(), 0, port, &[port]).with("CAUSEWAY_HOSTS", "kv.example.com,.edge");
-    let node = launch.start_ready().await;
+    let node = Launch::temporary().with("CAUSEWAY_HOSTS", "kv.example.com,.edge").start_ready().await;
+    let port = node.port;
     for (host, origin) in [
         (format!("127.0.0.1:{port}"), format!("http://127.0.0.1:{port}")),
         (format!("localhost:{port}"), format!("http://localhost:{port}")),

@@ -1,10 +1,9 @@
 //! Damaged files with secrets: no log, trace, answer or error message may contain a part of a secret.
 
 use std::fs;
-use std::time::Duration;
 
 use causeway_testkit::otlp::Collector;
-use causeway_testkit::{Authority, Launch, Run, TlsFiles, causeway, free_ports, reading, send, tokens, until};
+use causeway_testkit::{Authority, Launch, TlsFiles, reading, run_with_variables, send, tokens, until};
 use reqwest::Method;
 use tempfile::TempDir;
 
@@ -52,10 +51,9 @@ async fn running_node_leaks_no_secret_from_broken_files() {
         (tls.key.clone(), issued.key.clone()),
     ];
     whole.iter().for_each(|(path, text)| fs::write(path, text).unwrap());
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(&path("0"), 0, port, &[port])
-        .with("CAUSEWAY_SECRET_FILE", path("secrets").to_str().unwrap())
-        .with("CAUSEWAY_TOKENS_FILE", path("tokens").to_str().unwrap())
+    let launch = Launch::alone(&path("0"))
+        .with_path("CAUSEWAY_SECRET_FILE", &path("secrets"))
+        .with_path("CAUSEWAY_TOKENS_FILE", &path("tokens"))
         .with("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.endpoint())
         .with("OTEL_BSP_SCHEDULE_DELAY", "50");
     let node = tls.of(launch, &[authority.pem()]).start_ready().await;
@@ -79,9 +77,7 @@ async fn running_node_leaks_no_secret_from_broken_files() {
         whole.iter().for_each(|(path, text)| fs::write(path, text).unwrap());
         until_bad(0.0).await;
     }
-    let of_the_read =
-        |spans: &[causeway_testkit::otlp::Span]| spans.iter().any(|span| span.name == "GET /read").then_some(());
-    collector.until(Duration::from_secs(20), of_the_read).await;
+    collector.until_named("GET /read").await;
     let key = inside(&issued.key);
     let secrets = [SECRET, OTHER, &admin.token, &key];
     check(&secrets, &node.log(), "the log");
@@ -111,16 +107,13 @@ fn start_and_commands_leak_no_secret() {
             "CAUSEWAY_TLS_CA_FILE",
         ] {
             for value in [broken, SECRET, &admin.token, &issued.key] {
-                let mut start = causeway();
                 // Without peers, the start fails whatever the file contains.
-                start.env("CAUSEWAY_NODE_ID", "0").env(name, value);
-                let run = Run::of(start, b"");
+                let run = run_with_variables(&[], &[("CAUSEWAY_NODE_ID", "0"), (name, value)]);
                 assert_eq!(run.code, Some(2), "{run:?}");
                 check(&secrets, &run.err, name);
             }
         }
-        let mut command = causeway();
-        command.args(["status", "--node", "1"]).env("CAUSEWAY_TOKEN_FILE", broken);
-        check(&secrets, &Run::of(command, b"").err, "a command");
+        let run = run_with_variables(&["status", "--node", "1"], &[("CAUSEWAY_TOKEN_FILE", broken)]);
+        check(&secrets, &run.err, "a command");
     }
 }

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use causeway_net::listen::raise_open_files;
-use causeway_testkit::{Api, HANG_TIMEOUT, Launch, Process, free_ports, send_ok, until};
+use causeway_testkit::raw::{self, SET};
+use causeway_testkit::{Answer, Api, HANG_TIMEOUT, Launch, Process, free_ports, send_ok, until_answers};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -48,11 +49,10 @@ const SENDING: [Way; 3] = [Way::Head, Way::Body, Way::Chunks];
 
 impl Way {
     fn begin(self) -> String {
-        let write = "PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n";
         match self {
             Self::Head => "GET /read?key=kept HTTP/1.1\r\nhost: x\r\nslow: ".to_owned(),
-            Self::Body => format!("{write}content-length: 30000\r\n\r\n{{\"values\": {{\"slow\": \""),
-            Self::Chunks => format!("{write}transfer-encoding: chunked\r\n\r\n"),
+            Self::Body => format!("{SET}content-length: 30000\r\n\r\n{{\"values\": {{\"slow\": \""),
+            Self::Chunks => format!("{SET}transfer-encoding: chunked\r\n\r\n"),
             Self::Answer => "GET /read?key=large HTTP/1.1\r\nhost: x\r\n\r\n".repeat(64),
         }
     }
@@ -112,9 +112,7 @@ async fn behave(api: &Api) {
             }
         });
     }
-    while let Some(ended) = clients.join_next().await {
-        ended.unwrap();
-    }
+    clients.join_all().await;
 }
 
 async fn until_connections(node: &Process, least: usize) {
@@ -125,10 +123,8 @@ async fn until_connections(node: &Process, least: usize) {
 #[ignore = "a flood"]
 async fn slow_connections_do_not_affect_other_clients() {
     assert!(raise_open_files() >= FILES, "this test needs {FILES} open files");
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
-    let node = launch.start_ready().await;
+    let node = Launch::temporary().start_ready().await;
+    let port = node.port;
     node.api.set("kept", "as it is").await;
     node.api.set("large", &"v".repeat(60 << 10)).await;
     behave(&node.api).await;
@@ -163,7 +159,7 @@ async fn trickling_requests_time_out() {
     (setup.listen.idle_timeout, setup.http.body_timeout) = (LIMIT, LIMIT);
     let node = Node::alone(setup).await;
     for way in SENDING {
-        let ended = until_ended(slow(node.address.port(), way).await, way, LIMIT / 10);
+        let ended = until_ended(slow(node.port, way).await, way, LIMIT / 10);
         let answer = timeout(HANG_TIMEOUT, ended).await.expect("the node ends the connection");
         match way {
             Way::Head => assert_eq!(answer, ""),
@@ -173,8 +169,8 @@ async fn trickling_requests_time_out() {
     assert_eq!(node.handle.view().totals.keys, 0);
 }
 
-/// Two nodes with separate peer ports, and node 0's client port.
-async fn pair(directory: &TempDir, max_connections: usize) -> ([Process; 2], u16) {
+/// Two nodes with separate peer ports.
+async fn pair(directory: &TempDir, max_connections: usize) -> [Process; 2] {
     let [client0, client1, peer0, peer1] = free_ports();
     let launch = |id: u32, port: u16, peer_port: u16| {
         let own = directory.path().join(id.to_string());
@@ -182,22 +178,21 @@ async fn pair(directory: &TempDir, max_connections: usize) -> ([Process; 2], u16
             .with("CAUSEWAY_PEER_LISTEN", &format!("127.0.0.1:{peer_port}"))
             .with("CAUSEWAY_MAX_CONNECTIONS", &max_connections.to_string())
     };
-    ([launch(0, client0, peer0).start_ready().await, launch(1, client1, peer1).start_ready().await], client0)
+    [launch(0, client0, peer0).start_ready().await, launch(1, client1, peer1).start_ready().await]
 }
 
-async fn one_more(port: u16) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-    stream.write_all(b"GET /read?key=kept HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    timeout(HANG_TIMEOUT, stream.read_to_string(&mut answer)).await.expect("an answer").unwrap();
-    answer
+/// Reads a key on a new connection.
+async fn one_more(port: u16) -> Answer {
+    let request = "GET /read?key=kept HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+    raw::answer(&mut raw::begin(port, request).await).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_connection_limit_does_not_block_peers() {
     const MOST: usize = 50;
     let directory = TempDir::new().unwrap();
-    let ([node0, node1], port) = pair(&directory, MOST).await;
+    let [node0, node1] = pair(&directory, MOST).await;
+    let port = node0.port;
     node0.api.set("kept", "as it is").await;
     node1.api.until_reads("kept", "as it is").await;
     let mut slow_ones = JoinSet::new();
@@ -205,14 +200,11 @@ async fn client_connection_limit_does_not_block_peers() {
         let way = SENDING[index % SENDING.len()];
         slow_ones.spawn(stay_slow(slow(port, way).await, port, way));
     }
-    let refused = one_more(port).await;
-    assert!(refused.starts_with("HTTP/1.1 503 ") && refused.contains("\r\nretry-after: 1\r\n"), "{refused}");
-    assert!(refused.ends_with('}') && refused.contains("/problems/overloaded"), "{refused}");
+    one_more(port).await.assert_unavailable("overloaded");
     let everywhere = node1.api.patch("?acks=all", &json!({"from": "a peer"})).header("prefer", "wait=10");
     send_ok(everywhere).await;
 
     slow_ones.abort_all();
-    let served = async || one_more(port).await.ends_with("as it is").then_some(());
-    until(served, async || "they are gone, and others are still refused".to_owned()).await;
+    assert_eq!(until_answers(200, async || one_more(port).await).await.body, "as it is");
     assert_eq!(node0.api.read("from").await.as_deref(), Some("a peer"));
 }

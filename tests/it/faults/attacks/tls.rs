@@ -4,56 +4,41 @@
 mod exchange;
 
 use std::fs;
-use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use causeway_testkit::{
-    Api, Authority, Cluster, Events, Launch, Process, Run, TlsFiles, causeway, client, free_ports, send, until,
+    Api, Authority, Cluster, Launch, Process, TlsFiles, ask, client, raw, run, run_with_variables, send, until,
 };
 use reqwest::Method;
 use reqwest::tls::Version;
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncReadExt;
 
 use super::{file, spread};
 
 /// A single node that speaks TLS.
 struct Alone {
     node: Process,
-    port: u16,
     authority: Authority,
     files: TlsFiles,
-    directory: TempDir,
 }
 
 impl Alone {
     async fn start() -> Self {
-        let directory = TempDir::new().unwrap();
+        let launch = Launch::temporary();
         let authority = Authority::new("one");
-        let files = TlsFiles::new(directory.path(), "node", &authority.issue(), &[&authority]);
-        let [port] = free_ports();
-        let launch = Launch::by_arguments(&directory.path().join("0"), 0, port, &[port]);
+        let files = TlsFiles::new(&launch.directory, "node", &authority.issue(), &[&authority]);
         let node = files.of(launch, &[authority.pem()]).start_ready().await;
-        Self { node, port, authority, files, directory }
+        Self { node, authority, files }
     }
 
     /// Sends these bytes, and returns everything that the node answers.
     async fn raw(&self, bytes: &[u8]) -> Vec<u8> {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
         let mut answer = Vec::new();
-        stream.write_all(bytes).await.unwrap();
-        // A reset ends the answer, too.
-        let _ = stream.read_to_end(&mut answer).await;
+        // A reset ends the answer, too. `raw::rest` would give up before an unfinished handshake times out.
+        let _ = raw::begin(self.node.port, bytes).await.read_to_end(&mut answer).await;
         answer
-    }
-
-    /// Runs a command with these variables.
-    async fn command(&self, arguments: &[&str], variables: &[(&str, &str)]) -> Run {
-        let mut command: Command = causeway();
-        command.args(arguments).envs(variables.iter().copied());
-        tokio::task::spawn_blocking(move || Run::of(command, b"")).await.unwrap()
     }
 }
 
@@ -63,11 +48,11 @@ async fn clients_are_served_only_over_tls() {
     let api = &world.node.api;
     api.set("key", "value").await;
     assert_eq!(api.read("key").await.as_deref(), Some("value"));
-    let mut events = Events::open(api.request(Method::GET, "/watch?prefix=ke")).await.unwrap().unwrap();
+    let mut events = api.events("/watch?prefix=ke").await;
     api.set("key", "later").await;
     while events.next().await.unwrap().unwrap().name != "change" {}
 
-    let url = format!("https://127.0.0.1:{}", world.port);
+    let url = format!("https://127.0.0.1:{}", world.node.port);
     let old = client(&[world.authority.pem()]).max_tls_version(Version::TLS_1_2);
     assert_eq!(Api::at(url.clone(), old).read("key").await.as_deref(), Some("later"));
     for stranger in [vec![], vec![Authority::new("one").pem()]] {
@@ -75,7 +60,7 @@ async fn clients_are_served_only_over_tls() {
         assert!(refused.unwrap_err().is_connect());
     }
 
-    let plain = send(Api::new(world.port).patch("", &json!({"key": "plain"}))).await.unwrap();
+    let plain = send(Api::new(world.node.port).patch("", &json!({"key": "plain"}))).await.unwrap();
     assert_eq!((plain.status, plain.json()["type"].as_str()), (400, Some("/problems/tls-needed")), "{plain:?}");
     assert!(plain.body.contains("https://"), "{plain:?}");
     let long = format!("GET / HTTP/1.1\r\nx: {}\r\n\r\n", "x".repeat(100_000));
@@ -87,9 +72,8 @@ async fn clients_are_served_only_over_tls() {
 #[ignore = "takes long"]
 async fn invalid_handshakes_do_not_affect_other_clients() {
     let world = Alone::start().await;
-    let open = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
-    let mut half = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
-    half.write_all(b"\x16\x03\x01\x02\x00\x01").await.unwrap();
+    let open = raw::connect(world.node.port).await;
+    let half = raw::begin(world.node.port, b"\x16\x03\x01\x02\x00\x01").await;
     let large = [b"\x16\x03\x01\xff\xff\x01\xff\xff\xff".as_slice(), &[0; 200_000]].concat();
     let greeting = [b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x03".as_slice(), &[0xaa; 38]].concat();
     for garbage in
@@ -100,12 +84,10 @@ async fn invalid_handshakes_do_not_affect_other_clients() {
         assert!(answer.is_empty() || answer[0] == 0x15 || answer.starts_with(b"HTTP/1.1 400 "), "{answer:?}");
     }
     world.node.api.set("key", "value").await;
-    let failures = async || world.node.api.metric(r#"causeway_tls_failures_total{listener="clients"}"#).await.unwrap();
-    until(async || (failures().await >= 5.0).then_some(()), async || failures().await.to_string()).await;
+    world.node.api.until_metric(r#"causeway_tls_failures_total{listener="clients"}"#, |count| count >= 5.0).await;
     drop((open, half));
     // An unfinished handshake does not delay the shutdown.
-    let mut half = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
-    half.write_all(b"\x16\x03\x01\x02\x00\x01").await.unwrap();
+    let _half = raw::begin(world.node.port, b"\x16\x03\x01\x02\x00\x01").await;
     assert_eq!(world.node.terminate().await.code(), Some(0));
 }
 
@@ -113,38 +95,35 @@ async fn invalid_handshakes_do_not_affect_other_clients() {
 async fn commands_verify_nodes_by_authority_or_own_certificate() {
     let world = Alone::start().await;
     world.node.api.set("key", "value").await;
-    let url = format!("https://127.0.0.1:{}", world.port);
+    let url = format!("https://127.0.0.1:{}", world.node.port);
     let get = ["get", "key", "--node", &url];
     let trusted = world.files.authorities.to_str().unwrap();
-    let stranger = file(world.directory.path(), "other.pem", &[&Authority::new("other").pem()]);
+    let stranger = file(world.files.key.parent().unwrap(), "other.pem", &[&Authority::new("other").pem()]);
     let with_option = [&get[..], &["--ca-file", trusted]].concat();
-    assert_eq!(world.command(&with_option, &[]).await.printed(), "value");
-    assert_eq!(world.command(&get, &[("CAUSEWAY_TLS_CA_FILE", trusted)]).await.printed(), "value");
-    let refused = world.command(&get, &[("CAUSEWAY_TLS_CA_FILE", stranger.to_str().unwrap())]).await.failed(3);
+    assert_eq!(run(&with_option).printed(), "value");
+    assert_eq!(run_with_variables(&get, &[("CAUSEWAY_TLS_CA_FILE", trusted)]).printed(), "value");
+    let refused = run_with_variables(&get, &[("CAUSEWAY_TLS_CA_FILE", stranger.to_str().unwrap())]).failed(3);
     assert!(refused.contains("its certificate is not from a trusted authority"), "{refused}");
     for none in
         [&[][..], &[("CAUSEWAY_TLS_CA_FILE", "")], &[("CAUSEWAY_TLS_CA_FILE", world.files.key.to_str().unwrap())]]
     {
-        let why = world.command(&get, none).await.failed(2);
+        let why = run_with_variables(&get, none).failed(2);
         assert!(why.contains("CAUSEWAY_TLS_CA_FILE") || why.contains("has no certificate in PEM"), "{why}");
     }
-    let plain = world.command(&["get", "key", "--node", &world.port.to_string()], &[]).await.failed(3);
+    let plain = ask(world.node.port, &["get", "key"]).failed(3);
     assert!(plain.contains("This port speaks TLS"), "{plain}");
 
     // As in the node's container: commands trust the node's own certificate, whatever its names and dates.
-    let listen = format!("localhost:{}", world.port).replace("localhost", "127.0.0.1");
-    let own =
-        |certificate: &str| [("CAUSEWAY_LISTEN", listen.clone()), ("CAUSEWAY_TLS_CERT_FILE", certificate.to_owned())];
+    let listen = format!("127.0.0.1:{}", world.node.port);
+    let own = |certificate| [("CAUSEWAY_LISTEN", &*listen), ("CAUSEWAY_TLS_CERT_FILE", certificate)];
     let own_files = own(world.files.certificate.to_str().unwrap());
-    let own_files = own_files.each_ref().map(|(name, value)| (*name, value.as_str()));
-    assert_eq!(world.command(&["get", "key"], &own_files).await.printed(), "value");
-    world.command(&["healthcheck"], &own_files).await.printed();
+    assert_eq!(run_with_variables(&["get", "key"], &own_files).printed(), "value");
+    run_with_variables(&["healthcheck"], &own_files).printed();
     let another = own(stranger.to_str().unwrap());
-    let another = another.each_ref().map(|(name, value)| (*name, value.as_str()));
-    assert_eq!(world.command(&["get", "key"], &another).await.code, Some(3));
+    assert_eq!(run_with_variables(&["get", "key"], &another).code, Some(3));
     // A health check sends no secrets, so it trusts any certificate, also while the file is being replaced.
-    world.command(&["healthcheck"], &another).await.printed();
-    assert!(world.command(&["healthcheck"], &[("CAUSEWAY_LISTEN", &listen)]).await.failed(1).contains("400"));
+    run_with_variables(&["healthcheck"], &another).printed();
+    assert!(run_with_variables(&["healthcheck"], &[("CAUSEWAY_LISTEN", &listen)]).failed(1).contains("400"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,7 +138,7 @@ async fn invalid_tls_files_are_ignored_and_reported() {
     let said = "has a key that does not match the certificate: the node keeps the previous content";
     node.until_logged(said).await;
     assert_eq!(bad().await, 1.0);
-    let fresh = || Api::over_tls(world.port, &[world.authority.pem()]);
+    let fresh = || Api::over_tls(world.node.port, &[world.authority.pem()]);
     fresh().set("key", "value").await;
     fs::write(&world.files.key, key).unwrap();
     until(async || (bad().await == 0.0).then_some(()), async || node.log()).await;
@@ -179,9 +158,8 @@ async fn first_expiry_of_chain_and_authorities_is_named() {
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
     let world = Alone::start().await;
     let (api, node) = (&world.node.api, &world.node);
-    let until_logged = async |text: &str| until(async || node.log().find(text), async || node.log()).await;
     let expect_first = async |name: &str, lasts: Duration| {
-        until_logged(&format!("{name} expires at")).await;
+        node.until_logged(&format!("{name} expires at")).await;
         let expires = api.metric("causeway_tls_certificate_expires_timestamp_seconds").await.unwrap();
         let latest = UNIX_EPOCH.elapsed().unwrap() + lasts;
         assert!(((latest - DAY / 2).as_secs_f64()..=latest.as_secs_f64()).contains(&expires), "{expires}");
@@ -201,7 +179,7 @@ async fn first_expiry_of_chain_and_authorities_is_named() {
 
     // The node reads the file within two seconds, and must notice the expiry without another change.
     world.files.trust(&[&world.authority, &world.authority.intermediate("brief", Duration::from_secs(4))]);
-    until_logged("the authority 'brief' in CAUSEWAY_TLS_CA_FILE has EXPIRED").await;
+    node.until_logged("the authority 'brief' in CAUSEWAY_TLS_CA_FILE has EXPIRED").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,7 +190,7 @@ async fn shared_port_with_a_secret_replicates_over_tls() {
     let files =
         [0, 1, 2].map(|id: u32| TlsFiles::new(directory.path(), &id.to_string(), &authority.issue(), &[&authority]));
     let cluster = Cluster::mesh_with(|id, launch| {
-        let launch = launch.with("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap());
+        let launch = launch.with_path("CAUSEWAY_SECRET_FILE", &secret);
         files[id as usize].of(launch, &[authority.pem()])
     });
     let cluster = cluster.await;

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use causeway_testkit::tokens::{Issued, issue, write};
-use causeway_testkit::{Answer, Api, Event, Events, HANG_TIMEOUT, Launch, Process, causeway, free_ports, send, until};
-use reqwest::Method;
+use causeway_testkit::{
+    Answer, Api, Event, Events, HANG_TIMEOUT, Launch, Process, run_with_variables, send, send_ok, until,
+};
+use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::time::timeout;
 
 use crate::local;
@@ -22,45 +23,42 @@ struct World {
     ops: Issued,
     root: Issued,
     path: PathBuf,
-    port: u16,
-    _directory: TempDir,
 }
 
 impl World {
     async fn start() -> Self {
-        let directory = TempDir::new().unwrap();
-        let path = directory.path().join("tokens");
+        let launch = Launch::temporary();
+        let path = launch.directory.join("tokens");
         let shop = issue(&["shop", "--scope", "read,write", "--prefix", "cart/", "--prefix", "user/"]);
         let reader = issue(&["reader", "--scope", "read"]);
         let ops = issue(&["ops", "--scope", "status"]);
         let root = issue(&["root", "--scope", "read,write,status,admin"]);
         write(&path, &[&shop, &reader, &ops, &root]);
-        let [port] = free_ports();
-        let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
-        let node = launch.with("CAUSEWAY_TOKENS_FILE", path.to_str().unwrap()).start_ready().await;
-        let world = Self { node, shop, reader, ops, root, path, port, _directory: directory };
+        let node = launch.with_path("CAUSEWAY_TOKENS_FILE", &path).start_ready().await;
+        let world = Self { node, shop, reader, ops, root, path };
         let kept = json!({"cart/1": "in reach", "private": "out of reach"});
-        assert_eq!(set(&world.node.api, Some(&world.root.token), &kept).await.status, 200);
+        set(&world.node.api, &world.root.token, &kept).await;
         world
     }
 
     async fn ask(&self, token: Option<&str>, method: &str, path: &str, body: Option<&str>) -> Answer {
-        ask(&self.node.api, token, method, path, body).await
+        send(request(&self.node.api, token, method, path, body)).await.unwrap()
     }
 }
 
-async fn ask(api: &Api, token: Option<&str>, method: &str, path: &str, body: Option<&str>) -> Answer {
-    let mut request = api.request(Method::from_bytes(method.as_bytes()).unwrap(), path);
-    request =
-        token.into_iter().fold(request, |request, token| request.header("authorization", format!("Bearer {token}")));
+fn request(api: &Api, token: Option<&str>, method: &str, path: &str, body: Option<&str>) -> RequestBuilder {
+    let mut request = api.request(method.parse().unwrap(), path);
+    if let Some(token) = token {
+        request = request.bearer_auth(token);
+    }
     if let Some(body) = body {
         request = request.header("content-type", "application/json").body(body.to_owned());
     }
-    send(request).await.unwrap()
+    request
 }
 
-async fn set(api: &Api, token: Option<&str>, values: &Value) -> Answer {
-    ask(api, token, "PATCH", "/set", Some(&json!({ "values": values }).to_string())).await
+async fn set(api: &Api, token: &str, values: &Value) {
+    send_ok(api.patch("", values).bearer_auth(token)).await;
 }
 
 const ONE_OUTSIDE: &str = r#"{"values": {"cart/2": "x", "private": "x"}}"#;
@@ -169,13 +167,7 @@ async fn wrong_token_cannot_read_or_write() {
         assert_eq!(answer.status, status, "{shown}");
         assert_eq!(answer.header("www-authenticate"), (status == 401).then_some("Bearer"), "{shown}");
         assert!(!answer.body.contains(shop) && !answer.body.contains("reach"), "{shown}");
-        document.check(
-            method,
-            path.split('?').next().unwrap(),
-            status,
-            |name| answer.header(name).map(str::to_owned),
-            &answer.body,
-        );
+        document.check_answer(method, path, &answer);
         if method != "HEAD" {
             let kind = if status == 401 { "not-authenticated" } else { "not-allowed" };
             assert_eq!(answer.json()["type"], format!("/problems/{kind}"), "{shown}");
@@ -199,7 +191,7 @@ async fn valid_token_allows_normal_use() {
     let world = World::start().await;
     let (shop, ops) = (Some(&*world.shop.token), Some(&*world.ops.token));
     let root = Some(&*world.root.token);
-    assert_eq!(set(&world.node.api, shop, &json!({"cart/2": "x", "user/1": "y"})).await.status, 200);
+    set(&world.node.api, &world.shop.token, &json!({"cart/2": "x", "user/1": "y"})).await;
     for (token, method, path, body) in [
         (None, "GET", "/livez", None),
         (None, "GET", "/readyz", None),
@@ -221,11 +213,7 @@ async fn valid_token_allows_normal_use() {
         (root, "GET", "/backup", None),
         (root, "PUT", "/draining", Some(r#"{"draining": false}"#)),
     ] {
-        let request = world.node.api.request(Method::from_bytes(method.as_bytes()).unwrap(), path);
-        let request = token.into_iter().fold(request, |request, token| request.bearer_auth(token));
-        let request = body
-            .into_iter()
-            .fold(request.header("content-type", "application/json"), |request, body| request.body(body));
+        let request = request(&world.node.api, token, method, path, body);
         assert_eq!(request.send().await.unwrap().status(), 200, "{method} {path}");
     }
     // Commands read the token from a variable, or from a file that a variable names.
@@ -237,11 +225,9 @@ async fn valid_token_allows_normal_use() {
         ("CAUSEWAY_TOKEN", "causeway_wrong", 3),
         ("CAUSEWAY_TOKEN", "", 3),
     ] {
-        let mut command = causeway();
-        command.args(["get", "cart/1", "--node", &world.port.to_string()]).env(name, value);
-        let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
-        assert_eq!(output.status.code(), Some(code), "{name}: {output:?}");
-        assert!(!String::from_utf8_lossy(&output.stderr).contains("causeway_wrong"), "{output:?}");
+        let run = run_with_variables(&["get", "cart/1", "--node", &world.node.port.to_string()], &[(name, value)]);
+        assert_eq!(run.code, Some(code), "{name}: {run:?}");
+        assert!(!run.err.contains("causeway_wrong"), "{run:?}");
     }
 }
 
@@ -258,8 +244,7 @@ async fn token_rotation_fails_no_write() {
             loop {
                 let Some(token) = token.lock().unwrap().clone() else { return };
                 let number = written.load(Ordering::SeqCst);
-                let answer = set(&api, Some(&token), &json!({"cart/load": number.to_string()})).await;
-                assert_eq!(answer.status, 200, "{answer:?}");
+                set(&api, &token, &json!({"cart/load": number.to_string()})).await;
                 written.store(number + 1, Ordering::SeqCst);
             }
         })
@@ -318,15 +303,13 @@ async fn streams_end_when_their_token_is_revoked() {
     assert_ne!(less.line, world.shop.line);
     write(&world.path, &[&less, &world.root]);
     world.node.until_logged("tokens of clients were reloaded").await;
-    assert_eq!(set(&world.node.api, Some(&world.root.token), &json!({"cart/2": "secret"})).await.status, 200);
+    set(&world.node.api, &world.root.token, &json!({"cart/2": "secret"})).await;
     let withdrawn = ("closed".to_owned(), r#"{"reason":"token-withdrawn"}"#.to_owned());
     for (events, first) in [(of_shop, "start"), (of_reader, "start"), (of_ops, "cluster")] {
         let all = all_of(events).await;
         assert_eq!((&*all[0].0, all.last()), (first, Some(&withdrawn)), "{all:?}");
         assert!(all.iter().all(|(_, data)| !data.contains("secret")), "{all:?}");
     }
-    for name in ["start", "change"] {
-        let event = timeout(HANG_TIMEOUT, of_root.next()).await.expect("an event").unwrap().unwrap();
-        assert_eq!(event.name, name);
-    }
+    of_root.expect("start").await;
+    of_root.expect("change").await;
 }

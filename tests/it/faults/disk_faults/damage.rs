@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use causeway_testkit::{Api, Cluster, Launch, Process, free_ports, until};
+use causeway_testkit::{Api, Cluster, Launch, Process, free_ports, tree, until};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -39,12 +39,8 @@ async fn write(api: &Api, numbers: std::ops::Range<usize>) {
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    // The node may delete tables meanwhile.
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
-    }
+    let mut found = tree(directory);
+    found.retain(|path| path.is_file());
     found.sort();
     found
 }
@@ -115,11 +111,7 @@ async fn until_repaired(node: &Process) {
 /// `causeway verify` finds the nodes equal, and each node can read everything written.
 async fn check_equal(cluster: &Cluster, written: usize) {
     for node in &cluster.nodes {
-        let all = async || {
-            let state = node.api.get("/fingerprint").await.json();
-            (state["keys"] == written).then_some(())
-        };
-        until(all, async || format!("{}\n{}", node.api.status().await, node.log())).await;
+        node.api.until_shows("/fingerprint", |state| state["keys"] == written).await;
     }
     cluster.verify(&["--wait", "20"]);
     for node in &cluster.nodes {
@@ -154,11 +146,9 @@ async fn damaged_key_is_reported_and_repaired_without_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_value_in_newest_log_file_is_repaired() {
     let mut cluster = cluster().await;
-    cluster.nodes.remove(0).kill();
     // With a longer log, the file stays the newest; and the node does not keep so many ops in memory.
-    cluster
-        .nodes
-        .insert(0, cluster.launches[0].clone().with("CAUSEWAY_LOG_MAX_BYTES", "1073741824").start_ready().await);
+    cluster.launches[0] = cluster.launches[0].clone().with("CAUSEWAY_LOG_MAX_BYTES", "1073741824");
+    cluster.restart(0).await;
     write(cluster.api(0), 0..40).await;
     cluster.until_acknowledged().await;
     flip(&store(&cluster.launches[0], 0).join("log"), 2);
@@ -197,18 +187,13 @@ async fn lost_value_blocks_replication_until_rewritten() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_node_reports_damage_and_keeps_serving() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = settings(Launch::by_environment(directory.path(), 0, port, &[(0, port)]));
+    let launch = settings(Launch::temporary());
     let node = launch.start_ready().await;
     write(&node.api, 0..WRITES).await;
     flip_in_keys(&node, &store(&launch, 0).join("keys"), 2).await;
     node.api.until_status(|status| status["damage"]["keys"] == true).await;
-    let told = async || {
-        let cluster = node.api.get("/cluster").await.json();
-        (cluster["nodes"][0]["facts"]["damage"] == json!({"keys": true, "log": false})).then_some(())
-    };
-    until(told, async || node.api.get("/cluster").await.body).await;
+    let damage = json!({"keys": true, "log": false});
+    node.api.until_shows("/cluster", |cluster| cluster["nodes"][0]["facts"]["damage"] == damage).await;
     // The node creates and merges tables all the time.
     write(&node.api, WRITES..3 * WRITES).await;
     for number in (0..3 * WRITES).filter(|number| *number != 2) {
@@ -230,11 +215,10 @@ async fn damaged_log_is_dropped_and_peers_get_state_transfer() {
         cluster.nodes.drain(1..).for_each(Process::kill);
         write(cluster.api(0), 0..10).await;
         // After a restart, the node reads its ops from the disk, not from memory.
-        cluster.nodes.remove(0).kill();
-        cluster.nodes.push(cluster.launches[0].start_ready().await);
+        cluster.restart(0).await;
         flip(&store(&cluster.launches[0], 0).join("log"), damaged);
         for node in [1, 2] {
-            cluster.nodes.push(cluster.launches[node].start_ready().await);
+            cluster.put_back(node).await;
         }
         until_repaired(&cluster.nodes[0]).await;
         write(cluster.api(0), 10..11).await;
@@ -265,6 +249,12 @@ async fn damage_at_start_prints_a_working_remedy() {
         let (path, at) = places(&store(&launch, 2).join("log"), &format!("<value of {number:03}>")).pop().unwrap();
         (path, at as u64)
     };
+    let end_of_table = || {
+        let tables = files(&store(&launch, 2)).into_iter().filter(|path| path.to_str().unwrap().contains("/tables/"));
+        let table = tables.max_by_key(whole).unwrap();
+        let end = whole(&table);
+        (table, end - 20)
+    };
     let damaged: [Place<'_>; 6] = [
         ("a summary", None, Box::new(|| (logs("index").remove(0), 40))),
         ("its identity", Some("identity"), Box::new(|| (data.join("identity"), 12))),
@@ -272,17 +262,7 @@ async fn damage_at_start_prints_a_working_remedy() {
         ("an op that another came behind", Some(".ops"), Box::new(|| op(WRITES - 2))),
         // This looks like an interrupted write, so the node gets the op again from a peer.
         ("the last op", None, Box::new(|| op(WRITES - 1))),
-        (
-            "the end of a table",
-            Some("keys"),
-            Box::new(|| {
-                let tables =
-                    files(&store(&launch, 2)).into_iter().filter(|path| path.to_str().unwrap().contains("/tables/"));
-                let table = tables.max_by_key(whole).unwrap();
-                let end = whole(&table);
-                (table, end - 20)
-            }),
-        ),
+        ("the end of a table", Some("keys"), Box::new(end_of_table)),
     ];
     for (what, named, place) in &damaged {
         for number in [WRITES - 2, WRITES - 1] {

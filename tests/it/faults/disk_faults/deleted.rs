@@ -5,29 +5,27 @@ use std::path::Path;
 use std::process::Command;
 
 use causeway_testkit::redis::RedisNode;
-use causeway_testkit::{Launch, Process, back_up, send, until};
+use causeway_testkit::{Launch, Process, back_up, send, succeed, until};
 use serde_json::json;
-use tempfile::TempDir;
 
 const CAUSE: &str = "was deleted, moved or replaced under the running node";
 
 /// Starts a node with one key.
-async fn start(directory: &Path) -> (Launch, Process) {
-    let launch = Launch::alone(directory);
+async fn start() -> (Launch, Process) {
+    let launch = Launch::temporary();
     let node = launch.start_ready().await;
     node.api.set("kept", "value").await;
     (launch, node)
 }
 
 fn run_in(directory: &Path, script: &str) {
-    assert!(Command::new("sh").args(["-ec", script]).current_dir(directory).status().unwrap().success());
+    succeed(Command::new("sh").args(["-ec", script]).current_dir(directory));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_is_acknowledged_without_the_directory() {
     for script in ["rm -r 0", "mv 0 old", "cp -a 0 copy; rm -r 0; mv copy 0", "rm 0/store/log/*"] {
-        let directory = TempDir::new().unwrap();
-        let (launch, node) = start(directory.path()).await;
+        let (launch, node) = start().await;
         run_in(launch.data_dir(0).parent().unwrap(), script);
         let answer = send(node.api.patch("?acks=all", &json!({"lost": "value"}))).await.unwrap();
         assert!(answer.status >= 500, "{script}: {}", answer.body);
@@ -40,8 +38,7 @@ async fn no_write_is_acknowledged_without_the_directory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_node_notices_each_missing_part() {
     let notices = async |part: &str| {
-        let directory = TempDir::new().unwrap();
-        let (launch, node) = start(directory.path()).await;
+        let (launch, node) = start().await;
         run_in(&launch.data_dir(0), &format!("rm -r {part}"));
         until(async || (!node.api.is_ready().await).then_some(()), async || node.log()).await;
         assert!(node.log().lines().any(|line| line.contains(part) && line.contains(CAUSE)), "{part}");
@@ -51,13 +48,12 @@ async fn idle_node_notices_each_missing_part() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_its_directory_gives_a_backup() {
-    let directory = TempDir::new().unwrap();
-    let (launch, node) = start(directory.path()).await;
+    let (launch, node) = start().await;
     let large = "v".repeat(100_000);
     node.api.set("large", &large).await;
     fs::remove_dir_all(launch.data_dir(0)).unwrap();
     until(async || (!node.api.is_ready().await).then_some(()), async || node.log()).await;
-    let backup = directory.path().join("backup");
+    let backup = launch.directory.join("backup");
     back_up(launch.port, &backup);
     let restored = RedisNode::restored_from(&backup).await;
     restored.client().expect("GET kept; GET large", json!(["value", large]));

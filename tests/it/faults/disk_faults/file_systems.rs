@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use causeway_testkit::namespace::enter_mounts;
-use causeway_testkit::{Disk, Launch, back_up, restore, until};
+use causeway_testkit::{Disk, back_up, restore, succeed, until};
 
 const NOBODY: u32 = 65_534;
 
@@ -16,16 +16,7 @@ fn large(number: usize) -> String {
 }
 
 fn run(program: &str, arguments: &[&dyn AsRef<OsStr>]) {
-    let output = Command::new(program).args(arguments).output();
-    let output = output.unwrap_or_else(|error| panic!("this test needs {program}: {error}"));
-    assert!(output.status.success(), "{output:?}");
-}
-
-/// Returns the log of a start that must fail.
-async fn refusal(launch: &Launch) -> String {
-    let mut node = launch.start();
-    assert_eq!(node.until_ready_or_ended().await.and_then(|status| status.code()), Some(1));
-    node.log_of_this_start()
+    succeed(Command::new(program).args(arguments));
 }
 
 /// Puts other programs' files and folders into a directory, and returns the files.
@@ -59,7 +50,7 @@ async fn a_new_directory_may_have_stray_files() {
     let disk = Disk::empty();
     let strays = litter(disk.data(), &HIDDEN);
     let letter = litter(disk.data(), &["letter.txt"]).remove(0);
-    assert!(refusal(&disk.launch).await.contains("move letter.txt out of it"));
+    assert!(disk.launch.failed_start().await.contains("move letter.txt out of it"));
     fs::remove_file(letter).unwrap();
     disk.launch.start_ready().await.api.set("a", "1").await;
     assert!(strays.iter().all(|stray| stray.exists()));
@@ -99,7 +90,7 @@ async fn a_file_of_another_user_is_named_with_the_remedy() {
     let is_value_file = |path: &Path| path.parent().unwrap().ends_with("large");
     for path in paths.iter().filter(|path| is_own(&disk, path) && !is_value_file(path) && path.exists()) {
         give(path, NOBODY);
-        let log = refusal(&launch).await;
+        let log = launch.failed_start().await;
         let line = log.lines().last().filter(|line| line.contains(path.to_str().unwrap()));
         assert!(line.is_some_and(|line| line.contains("let user 0") && !line.contains("damaged")), "{path:?}: {log}");
         give(path, 0);
@@ -130,7 +121,7 @@ async fn a_read_only_file_system_is_named_with_the_remedy() {
         let disk = Disk::empty();
         disk.launch.start_ready().await.kill();
         let _mount = Mount::new("mount", &[&"--bind", &"--read-only", &disk.data(), &disk.data()], disk.data());
-        let log = refusal(&disk.launch).await;
+        let log = disk.launch.failed_start().await;
         assert!(
             log.contains(disk.data().to_str().unwrap()) && log.contains("mount its file system for writing"),
             "{log}"

@@ -3,8 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use causeway_testkit::{Answer, until};
+use causeway_testkit::raw::{self, SET};
+use causeway_testkit::{until, until_answers};
 use causeway_util::budget::Budget;
+use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,34 +18,12 @@ use crate::local::{DEADLINE, Node, Setup, checked};
 
 /// Sends the head of a write whose body has `bytes` bytes.
 async fn begin(node: &Node, bytes: usize, expects: bool) -> TcpStream {
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
     let expect = if expects { "expect: 100-continue\r\n" } else { "" };
-    let head = format!(
-        "PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n{expect}content-length: {bytes}\r\n\r\n"
-    );
-    stream.write_all(head.as_bytes()).await.unwrap();
-    stream
-}
-
-/// Reads all that the node answers until the connection ends.
-async fn answer(stream: &mut TcpStream) -> String {
-    let mut answer = String::new();
-    timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("an answer, and then the end").unwrap();
-    answer
+    raw::begin(node.port, format!("{SET}{expect}content-length: {bytes}\r\n\r\n")).await
 }
 
 /// One more than may always wait.
 const MANY: usize = 65;
-
-async fn many_writes(node: &Node) -> Vec<Answer> {
-    futures_util::future::join_all((0..MANY).map(|_| node.set("", json!({"key": "value"}), &[]))).await
-}
-
-/// Waits until so many writes wait. Held commits keep them waiting.
-async fn until_waiting(node: &Node, writes: usize) {
-    let waits = async || (node.get("/status").await.json()["waiting_requests"] == writes).then_some(());
-    until(waits, async || format!("{writes} writes never waited")).await;
-}
 
 #[tokio::test]
 async fn overloaded_node_refuses_writes_before_their_body() {
@@ -51,16 +31,15 @@ async fn overloaded_node_refuses_writes_before_their_body() {
     storage.hold_commits.store(true, Ordering::SeqCst);
     let first = node.set("", json!({"first": "1"}), &[]);
     let others = async {
-        until_waiting(&node, 1).await;
+        node.until_waiting(1).await;
         for expects in [true, false] {
-            let refused = answer(&mut begin(&node, 1 << 20, expects).await).await;
-            assert!(refused.starts_with("HTTP/1.1 503 "), "{refused}");
-            assert!(refused.contains("retry-after: 1\r\n") && refused.contains("connection: close\r\n"), "{refused}");
-            assert!(refused.contains("/problems/overloaded"), "{refused}");
+            let refused = raw::answer(&mut begin(&node, 1 << 20, expects).await).await;
+            refused.assert_unavailable("overloaded");
+            assert_eq!(refused.header("connection"), Some("close"));
         }
         // A retry would not help.
-        let refused = answer(&mut begin(&node, (16 << 20) + 1, true).await).await;
-        assert!(refused.starts_with("HTTP/1.1 413 "), "{refused}");
+        let refused = raw::answer(&mut begin(&node, (16 << 20) + 1, true).await).await;
+        assert_eq!(refused.status, 413, "{refused:?}");
         storage.hold_commits.store(false, Ordering::SeqCst);
     };
     let (first, ()) = tokio::join!(first, others);
@@ -96,13 +75,13 @@ async fn unsent_large_bodies_do_not_block_writes() {
 async fn large_write_is_admitted_among_many_small_ones() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     storage.hold_commits.store(true, Ordering::SeqCst);
-    let many = many_writes(&node);
+    let many = join_all((0..MANY).map(|_| node.set("", json!({"key": "value"}), &[])));
     let large = async {
-        until_waiting(&node, MANY).await;
+        node.until_waiting(MANY).await;
         let values: serde_json::Map<_, _> = (0..7).map(|key| (key.to_string(), "v".repeat(1 << 20).into())).collect();
         let write = node.set("", json!(values), &[]);
         let release = async {
-            until_waiting(&node, MANY + 1).await;
+            node.until_waiting(MANY + 1).await;
             storage.hold_commits.store(false, Ordering::SeqCst);
         };
         tokio::join!(write, release).0
@@ -116,8 +95,8 @@ async fn read_only_node_does_not_wait_for_bodies() {
     let (node, storage) = Node::with_faults(Setup::default()).await;
     storage.fail_commits.store(true, Ordering::SeqCst);
     assert_eq!(node.set("", json!({"key": "unknown"}), &[]).await.problem(), "outcome-unknown");
-    let refused = answer(&mut begin(&node, 1 << 20, true).await).await;
-    assert!(refused.contains("/problems/read-only"), "{refused}");
+    let refused = raw::answer(&mut begin(&node, 1 << 20, true).await).await;
+    assert_eq!(refused.problem(), "read-only");
 }
 
 /// A write that waits for its context takes as much memory as one that is still arriving.
@@ -144,12 +123,10 @@ async fn writes_that_wait_for_their_context_count_as_bodies() {
         waited = waiting => panic!("it did not wait: {waited:?}"),
         refused = until(refused_other, async || "what waits is not counted".to_owned()) => refused,
     };
-    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
-    assert_eq!(refused.header("retry-after"), Some("1"));
+    refused.assert_unavailable("overloaded");
     // A small write still fits. The large one fits when the waiting write is gone.
     node.put("small", "value").await;
-    let taken = async || (other().await.status == 200).then_some(());
-    until(taken, async || "it is counted for ever".to_owned()).await;
+    until_answers(200, &other).await;
 }
 
 /// Many small entries take much more memory than their bytes.
@@ -210,10 +187,9 @@ async fn with_large_values(answers_bytes: usize) -> Node {
 }
 
 async fn ask_for_all(node: &Node) -> TcpStream {
-    let mut stream = TcpStream::connect(node.address).await.unwrap();
     let body = json!({"keys": (0..8).map(|key| key.to_string()).collect::<Vec<_>>()}).to_string();
     let head = "POST /read HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n";
-    stream.write_all(format!("{head}content-length: {}\r\n\r\n{body}", body.len()).as_bytes()).await.unwrap();
+    let stream = raw::begin(node.port, format!("{head}content-length: {}\r\n\r\n{body}", body.len())).await;
     stream.readable().await.unwrap();
     stream
 }
@@ -224,17 +200,14 @@ async fn unread_answers_are_bounded_and_spare_small_reads() {
     // Two answers fit. The third is refused, however long the others take.
     let mut slow = vec![ask_for_all(&node).await, ask_for_all(&node).await];
     let keys = json!((0..8).map(|key| key.to_string()).collect::<Vec<_>>());
-    let refused = node.read_many("", keys.clone()).await;
-    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
-    assert_eq!(refused.header("retry-after"), Some("1"));
+    node.read_many("", keys.clone()).await.assert_unavailable("overloaded");
     for round in 0..20 {
         node.put("small", &round.to_string()).await;
         assert_eq!(node.get("/read?key=small").await.body, round.to_string());
     }
     // When a slow client disconnects, there is room again.
     slow.pop();
-    let taken = async || (node.read_many("", keys.clone()).await.status == 200).then_some(());
-    until(taken, async || "what was not taken is held for ever".to_owned()).await;
+    until_answers(200, async || node.read_many("", keys.clone()).await).await;
 }
 
 /// The fingerprints of one bucket can be as large as other answers.
@@ -246,12 +219,10 @@ async fn fingerprints_count_toward_the_answer_limit() {
     let values = keys.take(100).map(|key| (key, json!("")));
     assert_eq!(node.set("", values.collect(), &[]).await.status, 200);
     let slow = ask_for_all(&node).await;
-    let refused = node.get("/fingerprint?bucket=0").await;
-    assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
+    node.get("/fingerprint?bucket=0").await.assert_problem(503, "overloaded");
     assert_eq!(node.get("/fingerprint").await.status, 200, "of all keys it is short");
     drop(slow);
-    let taken = async || (node.get("/fingerprint?bucket=0").await.status == 200).then_some(());
-    until(taken, async || "what was not taken is held for ever".to_owned()).await;
+    until_answers(200, async || node.get("/fingerprint?bucket=0").await).await;
 }
 
 /// The node makes only a few answers for many keys at a time, and refuses more than may wait. Other requests don't
@@ -279,7 +250,7 @@ async fn multi_key_reads_queue_without_blocking_other_requests() {
         match reply.status {
             200 => counts[0] += 1,
             _ => {
-                assert_eq!((&*reply.problem(), reply.header("retry-after")), ("overloaded", Some("1")));
+                reply.assert_unavailable("overloaded");
                 counts[1] += 1;
             }
         }

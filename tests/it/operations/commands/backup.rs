@@ -9,46 +9,33 @@ use std::process::Stdio;
 use causeway_protocol::causality::NodeId;
 use causeway_storage::backup::{BackupError, BackupFile};
 use causeway_storage::{DiskStorage, OpenError, Storage, StoreIdentity};
-use causeway_testkit::{Api, Launch, Process, ask, causeway, free_ports, restore, run, run_with, send_ok};
+use causeway_testkit::{Api, ask, back_up, causeway, free_ports, restore, run, run_with, send_ok};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::alone;
+use super::{alone, on};
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
-}
-
-/// A node without peers on this data directory.
-pub(super) async fn on(directory: &TempDir, data: &Path, node: u32) -> (Process, u16) {
-    let [port] = free_ports();
-    let launch = Launch::by_environment(directory.path(), node, port, &[(node, port)]);
-    (launch.with("CAUSEWAY_DATA_DIR", text(data)).start_ready().await, port)
-}
-
-async fn set(api: &Api, values: Value, context: Option<&str>) {
-    let request =
-        context.into_iter().fold(api.patch("", &values), |request, context| request.header("causal-context", context));
-    send_ok(request).await;
 }
 
 /// Writes conflicts, deletes, unusual keys and large values.
 async fn fill(api: &Api) {
     let before = api.get("/read?key=none").await.context();
     let odd = ["ü", "\u{0}", "\u{10ffff}", "a/b c?d=é&f", "\n", "\u{7f}\u{80}", " "];
-    set(api, odd.iter().map(|key| ((*key).to_owned(), json!(format!("of {key:?}")))).collect(), None).await;
-    set(api, json!({"empty": "", "gone": "1", "conflict": "one", "k".repeat(1_000): "v"}), None).await;
-    set(api, json!({"gone": null}), None).await;
+    send_ok(api.patch("", &odd.iter().map(|key| ((*key).to_owned(), json!(format!("of {key:?}")))).collect())).await;
+    send_ok(api.patch("", &json!({"empty": "", "gone": "1", "conflict": "one", "k".repeat(1_000): "v"}))).await;
+    api.delete("gone").await;
     for value in ["two", "three"] {
-        set(api, json!({"conflict": value}), Some(&before)).await;
+        send_ok(api.patch("", &json!({"conflict": value})).header("causal-context", &before)).await;
     }
     for number in 0..3 {
-        set(api, json!({format!("large {number}"): "0123456789abcdé\u{0}".repeat(60_000)}), None).await;
+        api.set(&format!("large {number}"), &"0123456789abcdé\u{0}".repeat(60_000)).await;
     }
     for page in 0..5 {
         let keys = (0..1_000).map(|key| (format!("many/{page}/{key:03}"), json!(format!("value {key}"))));
-        set(api, keys.collect(), None).await;
+        send_ok(api.patch("", &keys.collect())).await;
     }
 }
 
@@ -68,38 +55,37 @@ async fn restore_reproduces_the_backed_up_data() {
     assert_eq!((&told["keys"], &told["node"], &told["vector"]), (&json!(5013), &json!(0), &status["vector"]));
     assert_eq!(told["bytes"], fs::metadata(&file).unwrap().len());
     // The backup does not have later writes.
-    set(&node.api, json!({"later": "1", "conflict": "four"}), None).await;
+    send_ok(node.api.patch("", &json!({"later": "1", "conflict": "four"}))).await;
 
     let printed = restore(&file, &data, 7).printed();
     assert!(printed.contains("is the data of node 7 of cluster 'causeway' now"), "{printed}");
-    let (restored, restored_port) = on(&directory, &data, 7).await;
+    let restored = on(&data, 7).start_ready().await;
     assert_eq!(restored.api.read("later").await, None);
     assert_eq!(restored.api.read("gone").await, None);
     assert_eq!(restored.api.read("conflict").await.as_deref(), Some("three"), "as it was there");
-    let values: Vec<_> = restored.api.siblings("conflict").await.into_iter().map(|(value, _)| value).collect();
-    assert_eq!(values, ["one", "three", "two"]);
+    assert_eq!(restored.api.values("conflict").await, ["one", "three", "two"]);
     let conflicts = restored.api.get("/conflicts").await.json();
     assert_eq!(conflicts["keys"].as_array().unwrap().len(), 1, "{conflicts}");
 
     // A backup of the restored node, restored again, gives a node with the same data, to the byte.
     let again = directory.path().join("again");
-    ask(restored_port, &["backup", text(&again)]).printed();
+    back_up(restored.port, &again);
     let second = directory.path().join("second");
-    run(&["restore", text(&again), "--data-dir", text(&second), "--node-id", "8"]).printed();
-    let (_second, second_port) = on(&directory, &second, 8).await;
-    let ports = format!("{restored_port},{second_port}");
+    restore(&again, &second, 8).printed();
+    let second = on(&second, 8).start_ready().await;
+    let ports = format!("{},{}", restored.port, second.port);
     assert!(run(&["verify", "--node", &ports]).printed().starts_with("equal: 2 nodes, 5013 keys"));
     let large = "large 1";
     assert_eq!(restored.api.read(large).await, node.api.read(large).await);
     // The restored node takes writes, too.
-    set(&restored.api, json!({"conflict": "settled"}), None).await;
+    restored.api.set("conflict", "settled").await;
     assert_eq!(restored.api.siblings("conflict").await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_goes_to_stdout_and_restore_detects_gzip() {
     let (node, port, directory) = alone().await;
-    set(&node.api, json!({"key": "value"}), None).await;
+    node.api.set("key", "value").await;
     let file = directory.path().join("piped");
     for name in ["-", "/dev/stdout"] {
         let mut command = causeway();
@@ -117,9 +103,9 @@ async fn backup_goes_to_stdout_and_restore_detects_gzip() {
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_are_copied_through_pipes_and_listed() {
     let (node, port, directory) = alone().await;
-    set(&node.api, json!({"key": "value"}), None).await;
+    node.api.set("key", "value").await;
     let (original, folder) = (directory.path().join("original"), directory.path().join("folder"));
-    ask(port, &["backup", text(&original)]).printed();
+    back_up(port, &original);
     let bytes = fs::read(&original).unwrap();
     assert_eq!(causeway().args(["backup", "--from", text(&original), "-"]).output().unwrap().stdout, bytes);
 
@@ -141,7 +127,7 @@ async fn backups_are_copied_through_pipes_and_listed() {
 async fn empty_store_is_backed_up_and_restored() {
     let (_node, port, directory) = alone().await;
     let (file, data) = (directory.path().join("file"), directory.path().join("data"));
-    ask(port, &["backup", text(&file)]).printed();
+    back_up(port, &file);
     fs::create_dir(&data).unwrap();
     run(&["restore", text(&file), "--data-dir", text(&data), "--node-id", "0", "--cluster", "another"]).printed();
     let identity = StoreIdentity { cluster: "another".to_owned(), node: NodeId(0) };
@@ -152,7 +138,7 @@ async fn empty_store_is_backed_up_and_restored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn existing_files_and_directories_are_not_overwritten() {
     let (node, port, directory) = alone().await;
-    set(&node.api, json!({"key": "value"}), None).await;
+    node.api.set("key", "value").await;
     let file = directory.path().join("file");
     fs::write(&file, "precious").unwrap();
     let message = ask(port, &["backup", text(&file)]).failed(2);
@@ -175,7 +161,7 @@ async fn existing_files_and_directories_are_not_overwritten() {
     assert!(message.contains("holds data already"), "{message}");
     let message = restore(&file, directory.path(), 0).failed(2);
     assert!(message.contains("is not empty and holds no causeway data"), "{message}");
-    let (_node, _) = on(&directory, &data, 0).await;
+    let _node = on(&data, 0).start_ready().await;
     let message = restore(&file, &data, 0).failed(2);
     assert!(message.contains("holds data already"), "{message}");
 }
@@ -184,9 +170,9 @@ async fn existing_files_and_directories_are_not_overwritten() {
 #[tokio::test(flavor = "multi_thread")]
 async fn later_forced_backup_supersedes_the_earlier() {
     let (node, port, directory) = alone().await;
-    set(&node.api, json!({"key": "value"}), None).await;
+    node.api.set("key", "value").await;
     let (file, other) = (directory.path().join("file"), directory.path().join("other"));
-    ask(port, &["backup", text(&other)]).printed();
+    back_up(port, &other);
     let whole = fs::read(other).unwrap();
     let begin = || BackupFile::create(&file, true).unwrap();
     let (mut before, mut last) = (begin(), begin());
@@ -253,7 +239,7 @@ async fn damaged_backup_is_refused_without_writing() {
     let (node, port, directory) = alone().await;
     fill(&node.api).await;
     let file = directory.path().join("file");
-    ask(port, &["backup", text(&file)]).printed();
+    back_up(port, &file);
     let whole = fs::read(&file).unwrap();
     let starts = parts(&whole);
     assert!(starts.len() > 6, "it has several parts of keys: {starts:?}");
@@ -299,22 +285,12 @@ fn found(data: &Path) -> Result<Option<u64>, OpenError> {
     DiskStorage::open(data, &identity).map(|(_, recovered)| Some(recovered.checkpoint.totals.keys))
 }
 
-/// A node does not start on this directory, says why, and changes nothing.
-async fn is_refused(directory: &TempDir, data: &Path) {
-    let [port] = free_ports();
-    let launch = Launch::by_environment(directory.path(), 0, port, &[(0, port)]);
-    let mut node = launch.with("CAUSEWAY_DATA_DIR", text(data)).start();
-    let status = node.until_ready_or_ended().await;
-    assert_eq!(status.and_then(|status| status.code()), Some(1));
-    assert!(node.log().contains("holds an unfinished restore"), "{}", node.log());
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_restore_blocks_start_and_can_be_repeated() {
     let (node, port, directory) = alone().await;
     fill(&node.api).await;
     let (file, data) = (directory.path().join("file"), directory.path().join("data"));
-    ask(port, &["backup", text(&file)]).printed();
+    back_up(port, &file);
     let mut refused = 0;
     // Kills each restore later, until one finishes first. Begins again if no kill has met a restore by then.
     let mut wait = 0;
@@ -348,13 +324,14 @@ async fn killed_restore_blocks_start_and_can_be_repeated() {
             Err(OpenError::Restoring { .. }) => {
                 refused += 1;
                 if refused == 1 {
-                    is_refused(&directory, &data).await;
+                    let log = on(&data, 0).failed_start().await;
+                    assert!(log.contains("holds an unfinished restore"), "{log}");
                 }
             }
             Err(other) => panic!("{other}"),
         }
     }
     assert!(refused > 0);
-    let (restored, _) = on(&directory, &data, 0).await;
+    let restored = on(&data, 0).start_ready().await;
     assert_eq!(restored.api.siblings("conflict").await.len(), 3);
 }

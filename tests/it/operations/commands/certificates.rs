@@ -7,7 +7,6 @@ use tempfile::TempDir;
 /// Node 0 with a good certificate, and node 1 with the given one, or without TLS.
 struct Pair {
     nodes: [Process; 2],
-    ports: [u16; 2],
     files: TlsFiles,
     _directory: TempDir,
 }
@@ -26,23 +25,22 @@ impl Pair {
             Some(issued) => {
                 TlsFiles::new(directory.path(), "1", &issued, &[authority]).of(launch(1), &[authority.pem()])
             }
-            None => launch(1).with("CAUSEWAY_TLS_CA_FILE", files.authorities.to_str().unwrap()),
+            None => launch(1).with_path("CAUSEWAY_TLS_CA_FILE", &files.authorities),
         };
         let second = second.start();
         let first = files.of(launch(0), &[authority.pem()]).start_ready().await;
-        let pair = Self { nodes: [first, second], ports, files, _directory: directory };
+        let pair = Self { nodes: [first, second], files, _directory: directory };
         pair.nodes[1].until_logged("causeway runs").await;
         pair
     }
 
     fn command(&self, node: usize, name: &str) -> Run {
-        let url = format!("https://127.0.0.1:{}", self.ports[node]);
+        let url = format!("https://127.0.0.1:{}", self.nodes[node].port);
         run(&[name, "--node", &url, "--ca-file", self.files.authorities.to_str().unwrap()])
     }
 
     async fn until_link_shows(&self, from: usize, text: &str) {
-        let why = async || self.nodes[from].api.status().await["peers"][0]["why"].to_string();
-        until(async || why().await.contains(text).then_some(()), async || why().await).await;
+        self.nodes[from].api.until_status(|status| status["peers"][0]["why"].to_string().contains(text)).await;
     }
 
     fn assert_command_says(&self, text: &str) {

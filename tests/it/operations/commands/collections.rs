@@ -1,14 +1,14 @@
 //! Commands with collections.
 
-use causeway_testkit::redis::{Client, cluster};
+use causeway_testkit::redis::RedisNode;
 use causeway_testkit::{ask, causeway};
 
 use super::follow::{Following, rows};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_print_elements() {
-    let (cluster, ports) = cluster(&[]).await;
-    let (port, mut client) = (cluster.launches[0].port, Client::connect(ports[0]));
+    let node = RedisNode::start(&[]).await;
+    let (port, mut client) = (node.process.port, node.client());
     client.call(&format!("HSET h a x\ty b {}; SADD s m n", r#""\xff\x00\r\n""#));
     assert_eq!(ask(port, &["get", "h", "--elements"]).printed(), "a\tx\\ty\nb\t\\xff\\x00\\r\\n\n");
     assert_eq!(ask(port, &["get", "s", "--elements"]).printed(), "m\nn\n");
@@ -23,8 +23,8 @@ async fn commands_print_elements() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_print_sorted_sets_and_lists_in_order() {
-    let (cluster, ports) = cluster(&[]).await;
-    let (port, mut client) = (cluster.launches[0].port, Client::connect(ports[0]));
+    let node = RedisNode::start(&[]).await;
+    let (port, mut client) = (node.process.port, node.client());
     client.call(r#"ZADD z 1e300 a 100 b 0.1 c -inf d; RPUSH q y "\xff\x00\r\n" "" y"#);
     assert_eq!(ask(port, &["get", "z", "--elements"]).printed(), "d\t-inf\nc\t0.1\nb\t100\na\t1e300\n");
     assert_eq!(ask(port, &["get", "q", "--elements"]).printed(), "y\n\\xff\\x00\\r\\n\n\ny\n");
@@ -45,9 +45,8 @@ async fn commands_print_sorted_sets_and_lists_in_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn get_prints_a_collection_of_any_size() {
-    let (cluster, ports) = cluster(&[]).await;
-    let (port, mut client) = (cluster.launches[0].port, Client::connect(ports[0]));
-    cluster.cut_off(0);
+    let node = RedisNode::start(&[]).await;
+    let (port, mut client) = (node.process.port, node.client());
     let value = "v".repeat(1_000_000);
     for field in 0..9 {
         client.call(&format!("HSET large {field} {value}"));
@@ -60,9 +59,9 @@ async fn get_prints_a_collection_of_any_size() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_print_the_entries_of_a_stream() {
-    let (cluster, ports) = cluster(&[]).await;
-    let port = cluster.launches[0].port;
-    Client::connect(ports[0]).call(r#"XADD s 1 a x b y; XADD s 2 a "\xff\x00\r\n"; XGROUP CREATE s g 0"#);
+    let node = RedisNode::start(&[]).await;
+    let port = node.process.port;
+    node.client().call(r#"XADD s 1 a x b y; XADD s 2 a "\xff\x00\r\n"; XGROUP CREATE s g 0"#);
     assert_eq!(ask(port, &["get", "s", "--elements"]).printed(), "1-0\ta\tx\tb\ty\n2-0\ta\t\\xff\\x00\\r\\n\n");
     let preview = r"1-0 a x b y, 2-0 a \xff\x00\r\n";
     assert_eq!(rows(&ask(port, &["keys", "--values"]).printed(), "KEY"), [["s", "1", "never", "stream", preview]]);

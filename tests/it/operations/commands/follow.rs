@@ -1,20 +1,19 @@
 //! Commands that don't end: `status --watch` and `watch`.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::thread;
 
-use causeway_testkit::{Cluster, Launch, ask, causeway, free_ports, until};
+use causeway_testkit::{Cluster, KillOnDrop, Launch, ask, causeway, until};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::alone;
 
 /// A running command, which is killed when dropped.
 pub(super) struct Following {
-    child: Child,
+    _child: KillOnDrop,
     lines: Arc<Mutex<Vec<String>>>,
 }
 
@@ -31,7 +30,7 @@ impl Following {
                 read.lock().push(line.unwrap());
             }
         });
-        Self { child, lines }
+        Self { _child: KillOnDrop(child), lines }
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
@@ -42,13 +41,6 @@ impl Following {
     pub(super) async fn until(&self, wanted: impl Fn(&[String]) -> bool) {
         let holds = async || wanted(&self.lines()).then_some(());
         until(holds, async || format!("not what was wanted:\n{}", self.lines().join("\n"))).await;
-    }
-}
-
-impl Drop for Following {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -114,7 +106,7 @@ async fn status_watch_shows_cut_and_heal() {
         links.as_array().unwrap().iter().any(|link| link["to"] == 2 && !link["away_since"].is_null())
     };
     json.until(|lines| lines.len() > 1 && !is_away(&lines[lines.len() - 1])).await;
-    cluster.links.iter().filter(|((from, to), _)| *from == 2 || *to == 2).for_each(|(_, link)| link.cut());
+    cluster.cut_off(2);
     json.until(|lines| is_away(&lines[lines.len() - 1])).await;
     text.until(|lines| lines.iter().any(|line| line.contains("away "))).await;
     cluster.heal();
@@ -124,9 +116,8 @@ async fn status_watch_shows_cut_and_heal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_resumes_after_a_node_crash() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port]);
+    let launch = Launch::temporary();
+    let port = launch.port;
     let node = launch.start_ready().await;
     let text = Following::start(port, &["watch", "user/", "--after", "0"]);
     let all = Following::start(port, &["watch", "--json", "--after", "0"]);

@@ -1,16 +1,12 @@
 //! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
 use causeway_net::security::tls::{self, CertifiedIdentity};
 use causeway_testkit::free_ports;
 use causeway_testkit::init::InitDirectory;
 
-fn mode(path: &Path) -> u32 {
-    fs::metadata(path).unwrap().permissions().mode() & 0o777
-}
+use super::mode;
 
 #[test]
 fn secrets_are_private_and_hosts_get_only_their_own() {

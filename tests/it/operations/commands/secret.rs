@@ -1,11 +1,12 @@
 //! `causeway secret`: creates one secret for all nodes, once, and never shows it.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, thread};
 
 use causeway_testkit::{Run, run};
 use tempfile::TempDir;
+
+use super::mode;
 
 const OLD: &str = "1111111111111111111111111111111111111111\n";
 const NEW: &str = "2222222222222222222222222222222222222222\n";
@@ -16,10 +17,6 @@ fn secret(arguments: &[&str], file: &Path) -> Run {
 
 fn files(directory: &TempDir) -> (PathBuf, PathBuf) {
     (directory.path().join("secret"), directory.path().join("source"))
-}
-
-fn mode(file: &Path) -> u32 {
-    fs::metadata(file).unwrap().permissions().mode() & 0o777
 }
 
 #[test]

@@ -4,9 +4,8 @@ use causeway_testkit::{Launch, ask, back_up, causeway, free_ports, restore, run,
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::alone;
-use super::backup::on;
 use super::follow::{Following, rows};
+use super::{alone, on};
 
 const BYTES: &[u8] = b"\xff\x00\x1bA";
 const BYTES_SHOWN: &str = r"\xff\x00\x1bA";
@@ -84,10 +83,8 @@ async fn output_labels_counters_bytes_and_expiries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prefix_is_deleted_in_several_writes() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let _node =
-        Launch::by_arguments(directory.path(), 0, port, &[port]).with("CAUSEWAY_MAX_ENTRIES", "2").start_ready().await;
+    let node = Launch::temporary().with("CAUSEWAY_MAX_ENTRIES", "2").start_ready().await;
+    let port = node.port;
     printed(port, "set cart/1=a cart/2=b");
     printed(port, "set cart/3=c carts=stays");
     assert!(ask(port, &["delete", "--prefix", ""]).failed(2).contains("empty prefix"));
@@ -110,7 +107,8 @@ async fn a_backup_restores_every_kind_of_value() {
     let (file, data) = (directory.path().join("backup"), directory.path().join("restored"));
     back_up(port, &file);
     restore(&file, &data, 7).printed();
-    let (_restored, restored) = on(&directory, &data, 7).await;
+    let launch = on(&data, 7);
+    let (_restored, restored) = (launch.start_ready().await, launch.port);
     assert!(run(&["verify", "--node", &format!("{port},{restored}")]).printed().starts_with("equal: 2 nodes"));
     let listed = printed(restored, "keys --values --json");
     assert_eq!((listed.lines().count(), &listed), (4, &printed(port, "keys --values --json")));

@@ -7,11 +7,11 @@ use causeway_protocol::causality::{Hlc, Incarnation, NodeId, Origin};
 use causeway_protocol::replica::{Append, Checkpoint, KeyUpdate, Op, Totals};
 use causeway_protocol::types::{Entry, Sibling, Siblings};
 use causeway_storage::{DiskStorage, Storage, StoreIdentity};
-use causeway_testkit::{Cluster, Launch, Process, Run, free_ports, run};
+use causeway_testkit::{Cluster, Run, free_ports, run};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::alone;
+use super::{alone, on};
 
 fn verify(ports: &[u16], arguments: &[&str]) -> Run {
     let ports = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
@@ -83,15 +83,6 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
     storage.commit(&[append].into(), &checkpoint).unwrap();
 }
 
-/// A node without peers, on a data directory with these values.
-async fn on(directory: &TempDir, node: u32, values: &[(String, String)]) -> (Process, u16) {
-    let [port] = free_ports();
-    let data = directory.path().join(node.to_string());
-    store(&data, node, values);
-    let launch = Launch::by_environment(directory.path(), node, port, &[(node, port)]);
-    (launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap()).start_ready().await, port)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn verify_names_diverged_keys() {
     let directory = TempDir::new().unwrap();
@@ -99,9 +90,13 @@ async fn verify_names_diverged_keys() {
     let mut damaged = whole.clone();
     damaged[7].1 = "valve".to_owned();
     damaged.remove(200);
-    let (_first, first) = on(&directory, 0, &whole).await;
-    let (_second, second) = on(&directory, 1, &damaged).await;
-    let (_third, third) = on(&directory, 2, &whole).await;
+    let start = async |node: u32, values: &[(String, String)]| {
+        let data = directory.path().join(node.to_string());
+        store(&data, node, values);
+        on(&data, node).start_ready().await
+    };
+    let nodes = [start(0, &whole).await, start(1, &damaged).await, start(2, &whole).await];
+    let [first, second, third] = nodes.each_ref().map(|node| node.port);
 
     let run = verify(&[first, second, third], &[]);
     assert_eq!(run.code, Some(1), "{run:?}");

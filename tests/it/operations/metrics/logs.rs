@@ -32,10 +32,7 @@ async fn until_logged(node: &Process, part: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn overload_start_and_end_are_logged() {
-    let directory = TempDir::new().unwrap();
-    let [port] = free_ports();
-    let launch = Launch::by_environment(directory.path(), 0, port, &[(0, port)]).with("CAUSEWAY_MAX_WAITING", "1");
-    let node = launch.start_ready().await;
+    let node = Launch::temporary().with("CAUSEWAY_MAX_WAITING", "1").start_ready().await;
     let mut refused = 0;
     while refused < 20 {
         let values = json!({"key": "value"});
@@ -56,22 +53,15 @@ async fn overload_start_and_end_are_logged() {
 
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: Incarnation(7) };
 
-/// A statement of node 1, which does not exist.
-fn statement(counters: &[u64], number: u64) -> Statement {
-    let vector = VersionVector::from_iter(counters.iter().map(|counter| ORIGIN.dot(*counter)));
-    Statement::new(NodeId(1), 1, number, vector)
+/// A push from node 1, which does not exist and claims to have five ops.
+fn push(number: u64) -> Push {
+    let sender = Statement::new(NodeId(1), 1, number, VersionVector::from_iter([ORIGIN.dot(5)]));
+    Push { cluster: Arc::from("causeway"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None }
 }
 
-/// A push of these ops from node 1, which does not exist.
-fn push(counters: &[u64]) -> Vec<u8> {
-    let ops = counters.iter().map(|counter| {
-        let entries = vec![Entry::new(format!("k{counter}").into(), Some("v".into()), Vec::new())];
-        let (dot, hlc) = (ORIGIN.dot(*counter), Hlc::at(WallMs(1)));
-        op::encode(&Op::new(dot, hlc, entries))
-    });
-    let sender = statement(&[5], counters[0]);
-    let push = Push { cluster: Arc::from("causeway"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None };
-    message::encode_push(&push, &ops.collect::<Vec<_>>())
+fn encoded_op(counter: &u64) -> Vec<u8> {
+    let entries = vec![Entry::new(format!("k{counter}").into(), Some("v".into()), Vec::new())];
+    op::encode(&Op::new(ORIGIN.dot(*counter), Hlc::at(WallMs(1)), entries))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +72,9 @@ async fn full_delivery_buffer_and_recovery_are_logged_once() {
     let node = launch.with("CAUSEWAY_MAX_DELIVERY_BUFFER_OPS", "2").start_ready().await;
     let send_push = async |counters: &[u64]| {
         let request = node.api.request(Method::POST, CALL).header(CONTENT_TYPE, message::CONTENT_TYPE);
-        assert_eq!(request.body(push(counters)).send().await.unwrap().status(), 200);
+        let ops: Vec<_> = counters.iter().map(encoded_op).collect();
+        let body = message::encode_push(&push(counters[0]), &ops);
+        assert_eq!(request.body(body).send().await.unwrap().status(), 200);
     };
     send_push(&[2, 3]).await;
     assert_eq!(scrape(&node.api).await.sum("causeway_delivery_buffer_ops"), 2.0);
@@ -109,10 +101,8 @@ async fn low_disk_space_is_logged_before_commits_fail() {
     let directory = TempDir::new().unwrap();
     let mounted_at = directory.path().join("mounted");
     let _small = SmallDisk::mount(&mounted_at, SIZE);
-    let [port] = free_ports();
-    let launch = Launch::by_environment(directory.path(), 0, port, &[(0, port)]);
-    let launch = launch.with("CAUSEWAY_MIN_FREE_BYTES", "0");
-    let node = launch.with("CAUSEWAY_DATA_DIR", mounted_at.join("data").to_str().unwrap()).start_ready().await;
+    let launch = Launch::alone(directory.path()).with("CAUSEWAY_MIN_FREE_BYTES", "0");
+    let node = launch.with_path("CAUSEWAY_DATA_DIR", &mounted_at.join("data")).start_ready().await;
     let ballast = mounted_at.join("ballast");
     let free = scrape(&node.api).await.sum("causeway_disk_free_bytes") as usize;
     File::create(&ballast).unwrap().write_all(&vec![1; free - (10 << 20)]).unwrap();
@@ -142,8 +132,8 @@ async fn incompatible_peer_is_refused_and_logged_once() {
     for _ in 0..3 {
         let newer_frame = frame::seal(9, |bytes| bytes.extend_from_slice(b"who knows"));
         assert_eq!(refused(newer_frame).await, "push has version 9, the newest known here is 1");
-        let sender = Statement { protocol: Protocol { oldest: 7, newest: 8 }, ..statement(&[5], 1) };
-        let push = Push { cluster: Arc::from("causeway"), to: Some(NodeId(0)), sender, ops: Vec::new(), echo: None };
+        let mut push = push(1);
+        push.sender.protocol = Protocol { oldest: 7, newest: 8 };
         let why = refused(message::encode_push(&push, &[] as &[Vec<u8>])).await;
         assert!(why.starts_with("node 1 speaks versions 7 to 8 of the protocol, this node versions 1 to 5"), "{why}");
     }

@@ -14,15 +14,14 @@ struct World {
     files: [TlsFiles; 3],
     ports: [u16; 3],
     peer_ports: [u16; 3],
-    _directory: TempDir,
 }
 
 impl World {
     /// The nodes trust `trusted`; the clients of the tests trust `callers_trust`.
     async fn start(issued: [Issued; 3], trusted: &Authority, callers_trust: &[String]) -> Self {
-        let (own, directory) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+        let directory = TempDir::new().unwrap();
         let (ports, peer_ports) = (free_ports::<3>(), free_ports::<3>());
-        let files = [0, 1, 2].map(|id| TlsFiles::new(own.path(), &id.to_string(), &issued[id], &[trusted]));
+        let files = [0, 1, 2].map(|id| TlsFiles::new(directory.path(), &id.to_string(), &issued[id], &[trusted]));
         let peers = [0, 1, 2].map(|id| (id as u32, peer_ports[id]));
         let launch = |id: usize| {
             let launch = Launch::by_urls(&directory.path().join(id.to_string()), id as u32, ports[id], &peers, "https");
@@ -31,7 +30,7 @@ impl World {
         };
         let launches = [0, 1, 2].map(launch).to_vec();
         let cluster = Cluster::start(directory, launches, BTreeMap::new()).await;
-        Self { cluster, files, ports, peer_ports, _directory: own }
+        Self { cluster, files, ports, peer_ports }
     }
 
     /// Sends a request with this client certificate to node 0's peer port. Returns the status, or the connection's
@@ -51,13 +50,6 @@ impl World {
             let read = async || (node.times_logged("files for TLS were reloaded") >= times).then_some(());
             until(read, async || format!("not {times} times: {}", node.log())).await;
         }
-    }
-
-    /// The reason that node `from` gives for not reaching node `to`.
-    async fn why(&self, from: usize, to: u32) -> String {
-        let status = self.cluster.api(from).status().await;
-        let peers = status["peers"].as_array().unwrap().iter();
-        peers.filter(|peer| peer["node"] == to).map(|peer| peer["why"].to_string()).collect()
     }
 }
 
@@ -85,12 +77,9 @@ async fn expired_peer_certificate_is_refused_until_replaced() {
     // This client uses a connection that exists already.
     let node2 = world.cluster.api(2);
     world.files[2].show(&ours.issue_until(2020));
-    let said = "this node's certificate has EXPIRED";
-    let log = || world.cluster.nodes[2].log();
-    until(async || log().contains(said).then_some(()), async || log()).await;
+    world.cluster.nodes[2].until_logged("this node's certificate has EXPIRED").await;
     node2.set("late", "value").await;
-    let expired = async || world.why(2, 0).await.to_lowercase().contains("expired").then_some(());
-    until(expired, async || world.why(2, 0).await).await;
+    node2.until_peer(0, |peer| peer["why"].to_string().to_lowercase().contains("expired")).await;
     assert_eq!(world.cluster.api(0).read("late").await, None);
 
     world.files[2].show(&ours.issue());
