@@ -3,10 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use causeway_testkit::{
-    Answer, Api, Clocks, Cluster, Events, HANG_TIMEOUT, Process, cluster_time, until_cluster_time, until_removal_ran,
-};
-use reqwest::Method;
+use causeway_testkit::{Answer, Api, Clocks, Cluster, Process, cluster_time, until_cluster_time, until_removal_ran};
 use serde_json::json;
 
 const HOUR: i64 = 3_600;
@@ -84,8 +81,7 @@ async fn expired_value_is_hidden_then_removed_by_restarted_writer() {
     cluster.api(1).set("kept", "for good").await;
     let end = log_in(cluster.api(1), "session").await;
     cluster.until_converged().await;
-    let watch = cluster.api(2).request(Method::GET, "/watch?key=session").timeout(4 * HANG_TIMEOUT);
-    let mut events = Events::open(watch).await.unwrap().unwrap();
+    let mut events = cluster.api(2).events("/watch?key=session").await;
 
     clocks.set_all(HOUR);
     for node in &cluster.nodes {

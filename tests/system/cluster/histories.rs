@@ -128,8 +128,7 @@ impl Chaos {
         self.recorder.node(node as NodeId, What::Down);
         self.cluster.nodes.remove(node).kill();
         self.moment(500).await;
-        let started = self.cluster.launches[node].start_ready().await;
-        self.cluster.nodes.insert(node, started);
+        self.cluster.put_back(node).await;
         self.recorder.node(node as NodeId, What::Up(Volume::Kept));
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use causeway_testkit::namespace::{block, enter, heal};
-use causeway_testkit::{Launch, Process, until};
+use causeway_testkit::{Launch, Process, until_equal};
 use tempfile::TempDir;
 
 /// Starts node0 on port 8000 and node1 on port 8001, and waits until they know each other.
@@ -88,11 +88,7 @@ async fn partition_equal_keys() {
         block(8001);
         node0.api.set(&key, "value1").await;
         heal();
-        let equal = async || {
-            let vectors = (node0.api.status().await["vector"].clone(), node1.api.status().await["vector"].clone());
-            (vectors.0 == vectors.1).then_some(())
-        };
-        until(equal, async || "the nodes stay different".to_owned()).await;
+        until_equal(&[&node0.api, &node1.api], 0).await;
         let shown = (node0.api.read(&key).await.unwrap(), node1.api.read(&key).await.unwrap());
         match (shown.0.as_str(), shown.1.as_str()) {
             ("value0", "value1") => {

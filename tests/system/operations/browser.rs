@@ -3,12 +3,10 @@
 //! `tests/run console` installs Debian's chromium and chromium-driver, and runs the tests. Screenshots, and questions
 //! for a reader with their answers, are kept in `target/console`.
 
+mod cluster;
 mod driver;
 mod feed;
-mod links;
-mod lost;
 mod merging;
-mod ordering;
 mod reader;
 mod scripts;
 mod settle;

@@ -198,43 +198,34 @@ struct Faults {
 impl Faults {
     async fn first_half(&mut self) {
         self.requests(200).await;
-        self.cut(|from, to| from == WATCHED || to == WATCHED);
+        self.cluster.cut_off(WATCHED);
         self.requests(250).await;
-        self.heal();
+        self.cluster.heal();
         self.requests(150).await;
-        self.kill(WATCHED, 100).await;
+        self.kill(WATCHED).await;
         self.requests(200).await;
         // Kill the node again while it receives the ops that it missed.
-        self.cut(|from, to| from == WATCHED || to == WATCHED);
+        self.cluster.cut_off(WATCHED);
         self.requests(200).await;
-        self.heal();
-        self.kill(WATCHED, 100).await;
+        self.cluster.heal();
+        self.kill(WATCHED).await;
         self.requests(200).await;
     }
 
     async fn second_half(&mut self) {
-        self.cut(|from, to| (from, to) == (1, WATCHED));
-        self.kill(1, 100).await;
+        self.cluster.links[&(1, WATCHED)].cut();
+        self.kill(1).await;
         self.requests(200).await;
-        self.heal();
-        self.terminate(WATCHED, 100).await;
+        self.cluster.heal();
+        self.terminate(WATCHED).await;
         self.requests(200).await;
         self.cluster.links.values().for_each(|link| link.break_connections());
-        self.cut(|_, _| true);
+        self.cluster.cut_all();
         self.requests(150).await;
-        self.kill(WATCHED, 100).await;
+        self.kill(WATCHED).await;
         self.requests(150).await;
-        self.heal();
-        self.requests(150).await;
-    }
-
-    fn cut(&self, which: impl Fn(usize, usize) -> bool) {
-        let links = self.cluster.links.iter().filter(|((from, to), _)| which(*from, *to));
-        links.for_each(|(_, link)| link.cut());
-    }
-
-    fn heal(&self) {
         self.cluster.heal();
+        self.requests(150).await;
     }
 
     /// Waits until `count` more requests have ended.
@@ -244,27 +235,27 @@ impl Faults {
         until(enough, async || format!("{} of {wanted} requests", self.recorder.event_count())).await;
     }
 
-    async fn kill(&mut self, node: usize, requests_meanwhile: usize) {
+    async fn kill(&mut self, node: usize) {
         self.recorder.node(node as u32, What::Down);
         self.cluster.nodes.remove(node).kill();
-        self.start(node, requests_meanwhile).await;
+        self.start(node).await;
     }
 
     /// Stops the node with SIGTERM. Its watches must not delay that.
-    async fn terminate(&mut self, node: usize, requests_meanwhile: usize) {
+    async fn terminate(&mut self, node: usize) {
         self.recorder.node(node as u32, What::Down);
         let process = self.cluster.nodes.remove(node);
         let log = process.log_path();
         let status = process.terminate().await;
         let log = std::fs::read_to_string(log).unwrap();
         assert!(status.success() && !log.contains("connections were cut"), "{status}\n{log}");
-        self.start(node, requests_meanwhile).await;
+        self.start(node).await;
     }
 
-    async fn start(&mut self, node: usize, requests_meanwhile: usize) {
-        self.requests(requests_meanwhile).await;
-        let started = self.cluster.launches[node].start_ready().await;
-        self.cluster.nodes.insert(node, started);
+    /// Starts a node again after some requests without it.
+    async fn start(&mut self, node: usize) {
+        self.requests(100).await;
+        self.cluster.put_back(node).await;
         self.recorder.node(node as u32, What::Up(Volume::Kept));
     }
 

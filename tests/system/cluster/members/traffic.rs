@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use causeway_testkit::{Api, Doors, Random, until};
+use causeway_testkit::{Api, Doors, Random};
 use tokio::task::JoinHandle;
 
 const WRITERS: u64 = 6;
@@ -44,7 +44,8 @@ async fn write(doors: Doors, seed: u64, writer: u64, stop: Arc<AtomicBool>) -> B
             && let Some(api) = &*api
         {
             let key = format!("of-{writer}-{}", written.len());
-            write_one(api, &key).await;
+            api.set(&key, &key).await;
+            assert_eq!(api.read(&key).await.as_ref(), Some(&key));
             written.insert(key);
         }
         tokio::time::sleep(PAUSE).await;
@@ -52,14 +53,8 @@ async fn write(doors: Doors, seed: u64, writer: u64, stop: Arc<AtomicBool>) -> B
     written
 }
 
-async fn write_one(api: &Api, key: &str) {
-    api.set(key, key).await;
-    assert_eq!(api.read(key).await.as_deref(), Some(key));
-}
-
 /// Waits until a node has `more` additional keys.
 pub(super) async fn until_more(api: &Api, more: u64) {
-    let keys = async || api.status().await["keys"].as_u64().unwrap();
-    let before = keys().await;
-    until(async || (keys().await >= before + more).then_some(()), async || "nothing is written".to_owned()).await;
+    let before = api.status().await["keys"].as_u64().unwrap();
+    api.until_status(|status| status["keys"].as_u64() >= Some(before + more)).await;
 }

@@ -2,11 +2,11 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use causeway_testkit::namespace::enter;
 use causeway_testkit::otlp::WHOLE;
-use causeway_testkit::{Api, Cluster, send, until};
+use causeway_testkit::{Api, Cluster, KillOnDrop, send, succeed, until};
 use reqwest::Method;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -16,28 +16,15 @@ const PACKED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../shared/bin/jaeger-
 /// The traces of the test's only write.
 const TRACES: &str = "/api/traces?service=node0&operation=PATCH%20%2Fset";
 
-/// A running Jaeger, killed on drop.
-struct Jaeger(Child);
-
-impl Jaeger {
-    /// Starts Jaeger on its default ports, which are free in this namespace.
-    fn start(directory: &Path) -> Self {
-        let program = directory.join("jaeger");
-        let unpacked = Command::new("xz").args(["-dc", PACKED]).stdout(File::create(&program).unwrap()).status();
-        assert!(unpacked.unwrap().success());
-        assert!(Command::new("chmod").arg("+x").arg(&program).status().unwrap().success());
-        let log = File::create(directory.join("log")).unwrap();
-        let mut command = Command::new(program);
-        command.env("JAEGER_LISTEN_HOST", "127.0.0.1").stdout(Stdio::null()).stderr(log);
-        Self(command.spawn().unwrap())
-    }
-}
-
-impl Drop for Jaeger {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts Jaeger on its default ports, which are free in this namespace.
+fn start_jaeger(directory: &Path) -> KillOnDrop {
+    let program = directory.join("jaeger");
+    succeed(Command::new("xz").args(["-dc", PACKED]).stdout(File::create(&program).unwrap()));
+    succeed(Command::new("chmod").arg("+x").arg(&program));
+    let log = File::create(directory.join("log")).unwrap();
+    let mut command = Command::new(program);
+    command.env("JAEGER_LISTEN_HOST", "127.0.0.1").stdout(Stdio::null()).stderr(log);
+    KillOnDrop(command.spawn().unwrap())
 }
 
 /// Returns (service, span, Jaeger's warnings) for each span that the trace has so far.
@@ -62,7 +49,7 @@ async fn jaeger_shows_a_whole_trace_without_writer_warnings() {
         return;
     }
     let directory = TempDir::new().unwrap();
-    let _process = Jaeger::start(directory.path());
+    let _process = start_jaeger(directory.path());
     let (health, jaeger) = (Api::new(13133), Api::new(16686));
     let ready = async || send(health.request(Method::GET, "/status")).await.ok().filter(|answer| answer.status == 200);
     until(ready, async || fs::read_to_string(directory.path().join("log")).unwrap()).await;
@@ -76,7 +63,7 @@ async fn jaeger_shows_a_whole_trace_without_writer_warnings() {
     cluster.until_equal(0).await;
     cluster.nodes.remove(2).kill();
     cluster.api(0).set("key", "value").await;
-    cluster.nodes.push(cluster.launches[2].start_ready().await);
+    cluster.put_back(2).await;
     let is_there = |spans: &[(String, String, Value)], (service, name): &(&str, &str)| {
         spans.iter().any(|span| (&*span.0, &*span.1) == (*service, *name))
     };

@@ -6,13 +6,11 @@ use std::fs;
 use std::process::Command;
 
 use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
-use causeway_testkit::{HANG_TIMEOUT, Launch, Process, free_ports};
+use causeway_testkit::{Answer, Launch, Process, free_ports, raw};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 const MIB: usize = 1 << 20;
 
@@ -39,7 +37,6 @@ struct Bomb {
 
 #[derive(Clone)]
 enum Body {
-    Of(String),
     Bytes(Vec<u8>),
     /// Repeats this text for ever.
     Endless(String),
@@ -61,7 +58,7 @@ fn line(line: &str) -> String {
 /// Heads that every path of every port refuses.
 fn heads(path: &str) -> Vec<Bomb> {
     let post = line(&format!("POST {path}"));
-    let none = Body::Of(String::new());
+    let none = Body::Bytes(Vec::new());
     let many: String = (0..10_000).map(|number| format!("x{number}: y\r\n")).collect();
     vec![
         bomb("10,000 headers", &format!("{post}{many}\r\n"), none.clone(), 431, ""),
@@ -75,47 +72,27 @@ fn heads(path: &str) -> Vec<Bomb> {
 
 /// Bodies that are refused for their length, framing or encoding.
 fn framing() -> Vec<Bomb> {
-    let none = Body::Of(String::new());
+    let none = Body::Bytes(Vec::new());
     let of = |header: &str| format!("{SET}{header}\r\n");
+    let chunked = |start: &str| format!("{SET}{CHUNKED}{start}");
+    let endless = |piece: &str, times| Body::Endless(piece.repeat(times));
     let large = "request-too-large";
+    let encoding = "unsupported-content-encoding";
     let zip = zipped();
     let zip_length = format!("content-length: {}\r\n", zip.len());
+    let zip_headers = format!("content-encoding: gzip\r\n{zip_length}");
     let zipped = Body::Bytes(zip);
     let chunks = |text: &str| Body::Endless(format!("{:x}\r\n{text}\r\n", text.len()));
     vec![
-        bomb("a body without an end", &format!("{SET}{CHUNKED}"), chunks(&" ".repeat(10_000)), 413, large),
+        bomb("a body without an end", &chunked(""), chunks(&" ".repeat(10_000)), 413, large),
         bomb("keys without an end", &format!("{READ}{CHUNKED}"), chunks(&"\"key\",".repeat(1000)), 413, large),
         bomb("a length of 16 EiB", &of("content-length: 18446744073709551615\r\n"), none.clone(), 431, ""),
         bomb("a length of 8 EiB", &of("content-length: 9223372036854775807\r\n"), none.clone(), 413, large),
         bomb("a length of 17 MiB", &of("content-length: 17825792\r\n"), none, 413, large),
-        bomb(
-            "a chunk with an extension without an end",
-            &format!("{SET}{CHUNKED}1;x="),
-            Body::Endless("y".repeat(1000)),
-            400,
-            "bad-body",
-        ),
-        bomb(
-            "trailers without an end",
-            &format!("{SET}{CHUNKED}2\r\n{{}}\r\n0\r\n"),
-            Body::Endless("x: y\r\n".repeat(100)),
-            400,
-            "bad-body",
-        ),
-        bomb(
-            "zeros, compressed",
-            &of(&format!("content-encoding: gzip\r\n{zip_length}")),
-            zipped.clone(),
-            415,
-            "unsupported-content-encoding",
-        ),
-        bomb(
-            "the same on its way",
-            &of("transfer-encoding: gzip, chunked\r\n"),
-            Body::Endless("2\r\n{}\r\n".into()),
-            415,
-            "unsupported-content-encoding",
-        ),
+        bomb("a chunk with an extension without an end", &chunked("1;x="), endless("y", 1000), 400, "bad-body"),
+        bomb("trailers without an end", &chunked("2\r\n{}\r\n0\r\n"), endless("x: y\r\n", 100), 400, "bad-body"),
+        bomb("zeros, compressed", &of(&zip_headers), zipped.clone(), 415, encoding),
+        bomb("the same on its way", &of("transfer-encoding: gzip, chunked\r\n"), chunks("{}"), 415, encoding),
         bomb("the same without saying so", &of(&zip_length), zipped, 422, "bad-utf8"),
     ]
 }
@@ -130,7 +107,7 @@ fn zipped() -> Vec<u8> {
 /// Large JSON bodies that the API refuses.
 fn json() -> Vec<Bomb> {
     let set = |name, body: String, status, problem| {
-        bomb(name, &format!("{SET}content-length: {}\r\n\r\n", body.len()), Body::Of(body), status, problem)
+        bomb(name, &format!("{SET}content-length: {}\r\n\r\n", body.len()), Body::Bytes(body.into()), status, problem)
     };
     let value = |value: String| format!("{{\"values\": {{\"key\": {value}}}}}");
     let values = |entries: String| format!("{{\"values\": {{\"first\": null{entries}}}}}");
@@ -140,6 +117,7 @@ fn json() -> Vec<Bomb> {
     let deep = value(format!("{}{}", "[".repeat(half), "]".repeat(half)));
     let keys: String = (0..1_000_000).map(|number| format!(",\"{number}\"")).collect();
     let read = format!("{{\"keys\": [\"first\"{keys}]}}");
+    let read_head = format!("{READ}content-length: {}\r\n\r\n", read.len());
     vec![
         set("arrays in arrays", deep, 422, "wrong-type"),
         set("arrays that are not closed", value(fill("[")), 400, "not-json"),
@@ -155,19 +133,13 @@ fn json() -> Vec<Bomb> {
         set("a key of escapes", format!("{{\"values\": {{\"{}\": null}}}}", fill("\\u0000")), 413, "key-too-long"),
         set("a value of escapes", value(format!("\"{}\"", fill("\\n"))), 413, "value-too-long"),
         set("blanks", fill(" "), 400, "not-json"),
-        bomb(
-            "a read of a million keys",
-            &format!("{READ}content-length: {}\r\n\r\n", read.len()),
-            Body::Of(read),
-            413,
-            "too-many-entries",
-        ),
+        bomb("a read of a million keys", &read_head, Body::Bytes(read.into()), 413, "too-many-entries"),
     ]
 }
 
 /// Requests to the peer port by an attacker who does not know the secret.
 fn to_peers() -> Vec<Bomb> {
-    let none = Body::Of(String::new());
+    let none = Body::Bytes(Vec::new());
     let mut bombs = heads(CALL);
     for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, HELLO_CALL] {
         let post = format!("{}content-type: application/vnd.causeway.replication\r\n", line(&format!("POST {path}")));
@@ -185,13 +157,12 @@ fn to_peers() -> Vec<Bomb> {
     bombs
 }
 
-/// Sends a request, and reads at the same time. Returns the status and the body of the answer.
-async fn throw(port: u16, head: String, body: Body) -> (u16, String) {
-    let (mut reader, mut writer) = TcpStream::connect(("127.0.0.1", port)).await.unwrap().into_split();
+/// Sends a request, and reads at the same time.
+async fn throw(port: u16, head: String, body: Body) -> Answer {
+    let (mut reader, mut writer) = raw::connect(port).await.into_split();
     let sending = tokio::spawn(async move {
         writer.write_all(head.as_bytes()).await?;
         match body {
-            Body::Of(text) => writer.write_all(text.as_bytes()).await?,
             Body::Bytes(bytes) => writer.write_all(&bytes).await?,
             Body::Endless(piece) => {
                 let piece = piece.repeat(100_000 / piece.len() + 1);
@@ -202,19 +173,14 @@ async fn throw(port: u16, head: String, body: Body) -> (u16, String) {
         }
         std::io::Result::Ok(writer)
     });
-    let mut answer = Vec::new();
-    // If the connection is reset after the answer, the bytes read so far remain.
-    let _ = timeout(HANG_TIMEOUT, reader.read_to_end(&mut answer)).await.expect("an answer, and the end");
+    let answer = raw::rest(&mut reader).await;
     // The node may have closed the connection early.
     let _ = sending.await.unwrap();
-    let answer = String::from_utf8(answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no answer: {answer:?}"));
-    (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+    raw::parse(&answer)
 }
 
 struct Target {
     node: Process,
-    clients: u16,
     peers: u16,
     _directory: TempDir,
 }
@@ -227,13 +193,13 @@ impl Target {
         let [clients, peers] = free_ports();
         let launch = Launch::by_environment(directory.path(), 0, clients, &[(0, peers)])
             .with("CAUSEWAY_PEER_LISTEN", &format!("127.0.0.1:{peers}"))
-            .with("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap())
+            .with_path("CAUSEWAY_SECRET_FILE", &secret)
             .with("CAUSEWAY_MAX_REQUEST_BYTES", &BODY_BYTES.to_string())
             .with("CAUSEWAY_MAX_VALUE_BYTES", &MIB.to_string())
             .with("CAUSEWAY_MAX_BODIES_BYTES", &BODIES_BYTES.to_string());
         let node = launch.start_ready().await;
         node.api.set("kept", "as it is").await;
-        Self { node, clients, peers, _directory: directory }
+        Self { node, peers, _directory: directory }
     }
 
     /// The node's data, and the length of its log.
@@ -248,12 +214,9 @@ impl Target {
         let (before, memory) = (self.state().await, self.node.most_memory());
         for Bomb { name, head, body, status, problem } in &bombs {
             let answer = throw(port, head.clone(), body.clone()).await;
-            assert_eq!(answer.0, *status, "{name}: {}", answer.1);
-            assert!(answer.1.len() < 16 << 10, "{name}: {}", answer.1);
-            if !problem.is_empty() {
-                let found: Value = serde_json::from_str(&answer.1).unwrap();
-                assert_eq!(found["type"], format!("/problems/{problem}"), "{name}: {}", answer.1);
-            }
+            assert_eq!(answer.status, *status, "{name}: {}", answer.body);
+            assert!(answer.body.len() < 16 << 10, "{name}: {}", answer.body);
+            assert!(problem.is_empty() || answer.problem() == *problem, "{name}: {}", answer.body);
         }
         let mut thrown = JoinSet::new();
         for Bomb { name, head, body, status, .. } in bombs.iter().flat_map(|bomb| std::iter::repeat_n(bomb, TIMES)) {
@@ -261,7 +224,7 @@ impl Target {
             thrown.spawn(async move { (name, status, thrown_one.await) });
         }
         while let Some(answer) = thrown.join_next().await {
-            let (name, status, (found, body)) = answer.unwrap();
+            let (name, status, Answer { status: found, body, .. }) = answer.unwrap();
             let overloaded = body.contains("/problems/overloaded") || body.contains("/problems/body-too-slow");
             assert!(found == status || overloaded, "{name}: {found} {body}");
         }
@@ -277,9 +240,9 @@ impl Target {
 #[ignore = "a flood"]
 async fn client_port_refuses_bombs_in_bounded_memory() {
     let target = Target::start().await;
-    target.withstands(target.clients, heads("/read?key=kept")).await;
-    target.withstands(target.clients, framing()).await;
-    target.withstands(target.clients, json()).await;
+    target.withstands(target.node.port, heads("/read?key=kept")).await;
+    target.withstands(target.node.port, framing()).await;
+    target.withstands(target.node.port, json()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
 use causeway_testkit::{Api, Clocks, back_up, until_within};
-use tempfile::TempDir;
 
 const MIB: u64 = 1 << 20;
 /// What a value counts besides its size, with a key of 8 bytes.
@@ -54,11 +53,9 @@ async fn space_comes_back_however_the_values_came() {
     let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
     // Node 0 writes them while it is cut off, and the others get them by state transfer.
     cluster.cut_off(0);
-    let is_cut_off = async || {
-        let status = cluster.api(0).status().await;
-        status["peers"].as_array()?.iter().all(|peer| !peer["away_since"].is_null()).then_some(())
-    };
-    until_within(Duration::from_secs(30), is_cut_off, async || "a peer is not away".to_owned()).await;
+    for peer in [1, 2] {
+        cluster.api(0).until_peer(peer, |peer| !peer["away_since"].is_null()).await;
+    }
     write(&mut Client::connect(ports[0]), KEYS, MIB);
     cluster.api(0).until_trimmed(SHORT_LOG_BYTES).await;
     cluster.heal();
@@ -66,8 +63,7 @@ async fn space_comes_back_however_the_values_came() {
         cluster.api(node).until_metric("causeway_keys", |keys| keys == KEYS as f64).await;
     }
 
-    let directory = TempDir::new().unwrap();
-    let file = directory.path().join("all.backup");
+    let file = cluster.directory.path().join("all.backup");
     back_up(cluster.launches[0].port, &file);
     let restored = RedisNode::restored_from(&file).await;
     // Replaced values leave no tombstones.

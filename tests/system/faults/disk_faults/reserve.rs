@@ -34,7 +34,7 @@ impl SmallCluster {
         let disks = [0, 1, 2].map(|node| SmallDisk::mount(&mounted_at(node), (usable_mib[node] + reserve_mib) * MIB));
         let on_small_disk = |id: u32, launch: Launch| {
             change(id, launch)
-                .with("CAUSEWAY_DATA_DIR", mounted_at(id as usize).join("data").to_str().unwrap())
+                .with_path("CAUSEWAY_DATA_DIR", &mounted_at(id as usize).join("data"))
                 .with("CAUSEWAY_MIN_FREE_BYTES", &(reserve_mib * MIB).to_string())
         };
         let (cluster, ports) = cluster_with(on_small_disk).await;

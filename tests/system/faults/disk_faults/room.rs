@@ -23,9 +23,7 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     let (data, ballast) = (mounted_at.join("data"), mounted_at.join("ballast"));
     let small = SmallDisk::mount(&mounted_at, SIZE);
     let cluster = Cluster::mesh_with(|id, launch| match id {
-        0 => launch
-            .with("CAUSEWAY_DATA_DIR", data.to_str().unwrap())
-            .with("CAUSEWAY_MIN_FREE_BYTES", &MIN_FREE.to_string()),
+        0 => launch.with_path("CAUSEWAY_DATA_DIR", &data).with("CAUSEWAY_MIN_FREE_BYTES", &MIN_FREE.to_string()),
         _ => launch,
     });
     let cluster = cluster.await;
@@ -39,11 +37,11 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     let written = write_until_refused(full).await;
     // Now there is no room for a smaller write, either. Once the log is trimmed, there is none for one from a peer.
     small.leave(&ballast, MIN_FREE * 7 / 8);
-    until(async || (full.metric("causeway_log_bytes").await? < 2e6).then_some(()), async || "no trim".to_owned()).await;
+    full.until_metric("causeway_log_bytes", |bytes| bytes < 2e6).await;
     small.leave(&ballast, MIN_FREE * 3 / 8);
     until_not_ready(full).await;
     refused(&try_write(full, "small", "value").await);
-    until(async || said(&cluster, "no room for writes").then_some(()), async || cluster.nodes[0].log()).await;
+    cluster.nodes[0].until_logged("no room for writes").await;
 
     // Nothing failed: the node answers reads, and its own writes have reached the others.
     assert_eq!(full.status().await["read_only"], false);
@@ -58,13 +56,12 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     third.until_reads("meanwhile", "value").await;
     until(async || peer_refused_a_push(other).await.then_some(()), async || other.get("/metrics").await.body).await;
     assert_eq!(full.read("meanwhile").await, None);
-    let status = other.status().await;
-    let peer = status["peers"].as_array().unwrap().iter().find(|peer| peer["node"] == 0).unwrap();
-    assert_eq!((&peer["up_to_date"], &peer["ops_to_ship"]), (&false.into(), &1.into()), "{status}");
+    let peer = other.peer(0).await;
+    assert_eq!((&peer["up_to_date"], &peer["ops_to_ship"]), (&false.into(), &1.into()), "{peer}");
     assert!(!cluster.nodes[1].log()[before..].contains("is away"), "{}", cluster.nodes[1].log());
 
     fs::remove_file(&ballast).unwrap();
-    until(async || full.is_ready().await.then_some(()), async || full.get("/readyz").await.body).await;
+    full.until_ready().await;
     full.set("after", "value").await;
     full.until_reads("meanwhile", "value").await;
     cluster.until_equal(written + 3).await;
@@ -73,8 +70,7 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
         assert!(third.read(&format!("large-{number}")).await.is_some(), "write {number} is lost");
     }
     assert_eq!(third.read("small").await, None, "what was refused was not written");
-    until(async || said(&cluster, "there is room for writes again").then_some(()), async || cluster.nodes[0].log())
-        .await;
+    cluster.nodes[0].until_logged("there is room for writes again").await;
     let log = cluster.nodes[0].log();
     assert_eq!(log.matches("room for writes").count(), 2, "one line a change:\n{log}");
 }
@@ -100,7 +96,7 @@ async fn write_until_refused(api: &Api) -> u64 {
 /// Checks that a write was refused for lack of room, as documented.
 fn refused(answer: &Answer) {
     let problem = answer.json();
-    assert_eq!((answer.status, &problem["type"]), (507, &"/problems/insufficient-storage".into()), "{problem}");
+    answer.assert_problem(507, "insufficient-storage");
     assert_eq!(problem["limit"], MIN_FREE);
     assert!(problem["free"].as_u64().unwrap() < SIZE, "{problem}");
     assert_eq!(answer.header("retry-after"), Some("10"));
@@ -113,11 +109,6 @@ async fn until_not_ready(api: &Api) {
         (answer.status != 200 && answer.json()["free"].as_u64()? < MIN_FREE / 2).then(|| refused(&answer))
     };
     until(not_ready, async || "it is ready".to_owned()).await;
-}
-
-/// Whether node 0 has logged this text.
-fn said(cluster: &Cluster, part: &str) -> bool {
-    cluster.nodes[0].log().contains(part)
 }
 
 /// Whether a peer has refused a push from this node as unavailable.

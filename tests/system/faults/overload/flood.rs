@@ -1,9 +1,9 @@
 //! Floods of requests to a real process: its memory stays bounded, and others are served.
 
-use causeway_testkit::{HANG_TIMEOUT, Launch, Process, free_ports, send, until};
+use causeway_testkit::raw::{self, SET};
+use causeway_testkit::{HANG_TIMEOUT, Launch, Process, send, until};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -18,28 +18,24 @@ const LIMIT: usize = 32 * MIB;
 /// disk, the end of the log, read buffers of the connections, pieces in transit, and the process itself.
 const BESIDES: usize = 352 * MIB;
 
-async fn start(directory: &TempDir) -> (Process, u16) {
-    let [port] = free_ports();
-    let launch = Launch::by_arguments(directory.path(), 0, port, &[port])
+async fn start() -> Process {
+    let launch = Launch::temporary()
         .with("CAUSEWAY_MAX_BODIES_BYTES", &LIMIT.to_string())
         .with("CAUSEWAY_MAX_ANSWERS_BYTES", &LIMIT.to_string())
         .with("CAUSEWAY_CACHE_BYTES", "16777216");
-    (launch.start_ready().await, port)
+    launch.start_ready().await
 }
 
-async fn connect(port: u16) -> TcpStream {
-    TcpStream::connect(("127.0.0.1", port)).await.unwrap()
-}
-
-fn head(bytes: usize) -> String {
-    format!("PATCH /set HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: {bytes}\r\n\r\n")
+#[track_caller]
+fn assert_bounded_memory(process: &Process) {
+    let memory = process.most_memory();
+    assert!(memory < LIMIT + BESIDES, "{} MiB", memory / MIB);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a flood"]
 async fn unread_answers_cost_bounded_memory() {
-    let directory = TempDir::new().unwrap();
-    let (process, port) = start(&directory).await;
+    let process = start().await;
     for key in 0..7 {
         process.api.set(&key.to_string(), &"v".repeat(MIB - 1)).await;
     }
@@ -49,8 +45,7 @@ async fn unread_answers_cost_bounded_memory() {
     let (mut slow, mut statuses) = (Vec::new(), Vec::new());
     // All answers together would have 560 MiB.
     for _ in 0..80 {
-        let mut stream = connect(port).await;
-        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut stream = raw::begin(process.port, &request).await;
         let mut status = [0; 12];
         stream.read_exact(&mut status).await.unwrap();
         statuses.push(status[9]);
@@ -58,8 +53,7 @@ async fn unread_answers_cost_bounded_memory() {
     }
     let refused = statuses.iter().filter(|status| **status == b'5').count();
     assert!(refused > 40 && refused < 80, "{refused} of 80 were refused");
-    let memory = process.most_memory();
-    assert!(memory < LIMIT + BESIDES, "{} MiB", memory / MIB);
+    assert_bounded_memory(&process);
     // Other clients are served.
     for key in 10..20 {
         process.api.set(&key.to_string(), "value").await;
@@ -72,13 +66,12 @@ async fn unread_answers_cost_bounded_memory() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a flood"]
 async fn bodies_that_do_not_end_cost_bounded_memory() {
-    let directory = TempDir::new().unwrap();
-    let (process, port) = start(&directory).await;
+    let process = start().await;
     let mut sending = JoinSet::new();
     for _ in 0..60 {
+        let port = process.port;
         sending.spawn(async move {
-            let mut stream = connect(port).await;
-            stream.write_all(head(8 * MIB).as_bytes()).await.unwrap();
+            let mut stream = raw::begin(port, format!("{SET}content-length: {}\r\n\r\n", 8 * MIB)).await;
             // A refused client can't send all of it.
             let _ = stream.write_all(&vec![b' '; 7 * MIB]).await;
             stream
@@ -96,8 +89,7 @@ async fn bodies_that_do_not_end_cost_bounded_memory() {
     let answers: Vec<String> = stuck.iter().filter_map(status_of).collect();
     assert!(answers.iter().all(|status| status == "503" || status == "408"), "{answers:?}");
     assert!(answers.iter().any(|status| status == "503"), "{answers:?}");
-    let memory = process.most_memory();
-    assert!(memory < LIMIT + BESIDES, "{} MiB", memory / MIB);
+    assert_bounded_memory(&process);
 }
 
 /// A body whose last byte waits for the signal. So bodies pile up however fast the node is.
@@ -111,8 +103,7 @@ fn held_back(mut body: String, mut signal: watch::Receiver<bool>) -> reqwest::Bo
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a flood"]
 async fn large_write_flood_is_bounded_and_loses_nothing() {
-    let directory = TempDir::new().unwrap();
-    let (process, _) = start(&directory).await;
+    let process = start().await;
     let (mut writing, is_full) = (JoinSet::new(), watch::Sender::new(false));
     for client in 0..100 {
         let (api, is_full) = (process.api.clone(), is_full.clone());
@@ -135,13 +126,9 @@ async fn large_write_flood_is_bounded_and_loses_nothing() {
             done
         });
     }
-    let mut done = Vec::new();
-    while let Some(keys) = writing.join_next().await {
-        done.extend(keys.unwrap());
-    }
+    let done = writing.join_all().await.concat();
     assert!(!done.is_empty() && done.len() < 300, "{} of 300", done.len());
-    let memory = process.most_memory();
-    assert!(memory < LIMIT + BESIDES, "{} MiB", memory / MIB);
+    assert_bounded_memory(&process);
     for key in &done {
         assert_eq!(process.api.read(key).await.map(|value| value.len()), Some(MIB / 2), "{key}");
     }

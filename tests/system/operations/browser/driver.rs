@@ -4,10 +4,10 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{Process, client, free_ports, until};
+use causeway_testkit::{KillOnDrop, Process, client, free_ports, until};
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -120,6 +120,12 @@ impl Browser {
         self.command(&format!("element/{element}/value"), json!({ "text": text })).await;
     }
 
+    /// Types over the text in the field for a key's value.
+    pub(super) async fn type_value(&self, text: &str) {
+        self.run("const field = document.querySelector('#key-value'); field.focus(); field.select()", &[]).await;
+        self.keys(text).await;
+    }
+
     pub(super) async fn press(&self, key: Key) {
         self.keys(&char::from_u32(key as u32).unwrap().to_string()).await;
     }
@@ -147,16 +153,10 @@ impl Browser {
         let (width, height) = if matches!(look, Look::Phone) { PHONE } else { DESK };
         let scheme = if matches!(look, Look::Dark) { "dark" } else { "light" };
         let phone = matches!(look, Look::Phone);
-        self.devtools(
-            "Emulation.setDeviceMetricsOverride",
-            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": phone }),
-        )
-        .await;
-        self.devtools(
-            "Emulation.setEmulatedMedia",
-            json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] }),
-        )
-        .await;
+        let metrics = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": phone });
+        self.devtools("Emulation.setDeviceMetricsOverride", metrics).await;
+        let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
+        self.devtools("Emulation.setEmulatedMedia", media).await;
     }
 
     /// Saves a screenshot of the whole page under this name.
@@ -247,7 +247,7 @@ impl Drop for Browser {
 }
 
 struct Driver {
-    child: Child,
+    _child: KillOnDrop,
     port: u16,
     /// Takes the temporary files that Chromium leaves behind.
     _scratch: TempDir,
@@ -263,19 +263,11 @@ impl Driver {
         let scratch = TempDir::new().unwrap();
         command.env("TMPDIR", scratch.path());
         let child = command.spawn().expect("chromedriver can be started: Debian's package chromium-driver has it");
-        let driver = Self { child, port, _scratch: scratch };
+        let driver = Self { _child: KillOnDrop(child), port, _scratch: scratch };
         let began = Instant::now();
         let ready = async || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok().map(drop);
         until(ready, async || format!("no chromedriver after {:?}", began.elapsed())).await;
         driver
-    }
-}
-
-impl Drop for Driver {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

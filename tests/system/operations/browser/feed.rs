@@ -3,7 +3,6 @@
 use std::fs;
 
 use causeway_testkit::{Cluster, Launch};
-use tempfile::TempDir;
 
 use super::driver::Browser;
 
@@ -47,8 +46,7 @@ async fn feed_shows_new_writes() {
 #[ignore = "needs Chromium"]
 async fn feed_resumes_after_a_restart() {
     let browser = Browser::start().await;
-    let directory = TempDir::new().unwrap();
-    let launch = Launch::alone(directory.path());
+    let launch = Launch::temporary();
     let node = launch.start_ready().await;
     browser.open(&node, "/#/feed").await;
     browser.until(".view", "Nothing yet.").await;

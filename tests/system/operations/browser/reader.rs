@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use causeway_testkit::{Cluster, until};
+use causeway_testkit::Cluster;
 use serde_json::Value;
 
 use super::driver::{Browser, kept};
@@ -40,12 +40,7 @@ async fn console_explains_a_partition() {
     for number in 0..128 {
         cluster.api(0).set(&format!("order/{}", 5_000 + number), "paid, to be sent").await;
     }
-    let to_node1 = async || {
-        let status = cluster.api(0).status().await;
-        let peer = status["peers"].as_array()?.iter().find(|peer| peer["node"] == 1)?.clone();
-        (peer["away_since"].is_string() && peer["ops_to_ship"] == 128).then_some(peer)
-    };
-    let peer = until(to_node1, async || cluster.api(0).status().await.to_string()).await;
+    let peer = cluster.api(0).until_peer(1, |peer| peer["away_since"].is_string() && peer["ops_to_ship"] == 128).await;
 
     browser.until("#verdict", "node1 can't be reached from here. 2 keys have conflicting values.").await;
     browser.until(".statement.bad", "128 writes (").await;

@@ -1,6 +1,6 @@
 //! Keys and values that try to run as scripts in the reader's browser: every view shows them only as text.
 
-use causeway_testkit::{Cluster, send, until};
+use causeway_testkit::{Cluster, until};
 use serde_json::{Value, json};
 
 use super::driver::Browser;
@@ -181,8 +181,7 @@ async fn pending_writes_are_shown_as_text() {
     cluster.cut_off(2);
     let mut dots = Vec::new();
     for Stored { key, values } in &all {
-        let written = send(node.api.patch("", &json!({ key: &values[0] }))).await.unwrap();
-        dots.push(written.json()["dot"].as_str().unwrap().to_owned());
+        dots.push(node.api.set(key, &values[0]).await.dot());
     }
     let fed = "return [...document.querySelectorAll('.feed .entry')].flatMap((entry) => \
                [entry.querySelector('a.key').textContent, entry.querySelector('a.key ~ bdi, a.key ~ details bdi').textContent])";

@@ -88,9 +88,7 @@ async fn form_replaces_only_the_values_it_showed() {
     browser.click(".card button[type=submit]", "Settle").await;
     browser.until("#announcement", "Settled ").await;
     cluster.until_equal(4).await;
-    let left = cluster.api(2).siblings("cart").await;
-    let left: Vec<&str> = left.iter().map(|(value, _)| value.as_str()).collect();
-    assert_eq!(left, ["apples", "plums"], "plums were not seen, so they stay");
+    assert_eq!(cluster.api(2).values("cart").await, ["apples", "plums"], "plums were not seen, so they stay");
     browser.until(".card", "plums").await;
     browser.assert_no_errors().await;
 }

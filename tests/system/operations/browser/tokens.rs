@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use causeway_testkit::tokens::{Issued, issue, write};
 use causeway_testkit::{Launch, Process, send, send_ok, until};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::driver::{Browser, Key};
 
@@ -19,25 +18,22 @@ struct Locked {
     node: Process,
     root: Issued,
     path: PathBuf,
-    _directory: TempDir,
 }
 
 impl Locked {
     /// Starts the node with root's token and `others`.
     async fn start(others: &[&Issued]) -> Self {
-        let directory = TempDir::new().unwrap();
-        let path = directory.path().join("tokens");
+        let launch = Launch::temporary();
+        let path = launch.directory.join("tokens");
         let root = issue(&["root", "--scope", ALL_SCOPES]);
         write(&path, &[&[&root], others].concat());
-        let launch = Launch::alone(directory.path());
-        let node = launch.with("CAUSEWAY_TOKENS_FILE", path.to_str().unwrap()).start_ready().await;
-        Self { node, root, path, _directory: directory }
+        let node = launch.with_path("CAUSEWAY_TOKENS_FILE", &path).start_ready().await;
+        Self { node, root, path }
     }
 
     /// Writes a key, and returns the write's dot.
     async fn set(&self, key: &str, value: &str) -> String {
-        let answer = send_ok(self.node.api.patch("", &json!({ key: value })).bearer_auth(&self.root.token)).await;
-        answer.json()["dot"].as_str().unwrap().to_owned()
+        send_ok(self.node.api.patch("", &json!({ key: value })).bearer_auth(&self.root.token)).await.dot()
     }
 
     async fn read(&self, key: &str) -> String {
@@ -188,8 +184,7 @@ async fn missing_permission_is_shown_in_its_view() {
     browser.run("location.hash = '#/keys?prefix=cart/&key=cart/1'", &[]).await;
     browser.until("ul.keys", "cart/1").await;
     browser.until(".held", "pears").await;
-    browser.run("const field = document.querySelector('#key-value'); field.focus(); field.select()", &[]).await;
-    browser.keys("plums").await;
+    browser.type_value("plums").await;
     browser.click(".one button", "Save").await;
     browser.until("#announcement", "Saved cart/1").await;
     assert_eq!(locked.read("cart/1").await, "plums");
@@ -213,8 +208,8 @@ async fn token_is_rotated_without_a_reload() {
     browser.until(".feed li", "cart = pears").await;
     browser.click(".feed a.key", "cart").await;
     browser.until(".held", "pears").await;
-    browser.run("window.loaded = 'once'; document.querySelector('#key-value').focus(); document.querySelector('#key-value').select()", &[]).await;
-    browser.keys("plums").await;
+    browser.run("window.loaded = 'once'", &[]).await;
+    browser.type_value("plums").await;
 
     locked.exchange(&[&next]).await;
     browser.click(".one button", "Save").await;

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use causeway_testkit::{Cluster, Launch, free_ports, send, until};
-use reqwest::Method;
-use serde_json::json;
-use tempfile::TempDir;
+use causeway_testkit::{Cluster, Launch, free_ports, send_ok, until};
 
 use super::driver::{Browser, Key};
 
@@ -29,10 +26,7 @@ async fn keys_are_found_written_and_deleted() {
 
     browser.click("ul.keys a", "fruit/apple").await;
     browser.until(".held", "green").await;
-    browser
-        .run("document.querySelector('#key-value').focus(); document.querySelector('#key-value').select()", &[])
-        .await;
-    browser.keys("red").await;
+    browser.type_value("red").await;
     browser.click(".one button", "Save").await;
     browser.until("#announcement", "Saved fruit/apple").await;
     browser.until(".held", "red").await;
@@ -71,7 +65,7 @@ async fn a_write_is_followed_to_every_node() {
     cluster.api(0).set("before", "the cut").await;
     cluster.until_equal(1).await;
     cluster.cut_off(2);
-    let dot = cluster.api(0).set("parcel", "<b>fragile</b>").await.json()["dot"].as_str().unwrap().to_owned();
+    let dot = cluster.api(0).set("parcel", "<b>fragile</b>").await.dot();
     cluster.api(1).until_reads("parcel", "<b>fragile</b>").await;
     browser.open(&cluster.nodes[1], "/#/keys?key=parcel").await;
     browser.until(".held", "<b>fragile</b>").await;
@@ -114,19 +108,11 @@ async fn any_key_can_be_found_and_written() {
                        document.querySelector('.held bdi')?.textContent";
         let open = async || (browser.run(is_open, &[key]).await == "old").then_some(());
         until(open, async || format!("{key:?} does not open:\n{}", browser.text().await)).await;
-        browser.run("const field = document.querySelector('#key-value'); field.focus(); field.select()", &[]).await;
-        browser.keys("new").await;
+        browser.type_value("new").await;
         browser.click(".one button", "Save").await;
         browser.until(".held", "new").await;
     }
-    let read = send(
-        cluster
-            .api(0)
-            .request(Method::POST, "/read")
-            .header("content-type", "application/json")
-            .body(json!({ "keys": strange }).to_string()),
-    );
-    let values = read.await.unwrap().json()["values"].clone();
+    let values = send_ok(cluster.api(0).read_many("", strange)).await.json()["values"].take();
     assert!(strange.iter().all(|key| values[*key] == "new"), "{values}");
     browser.assert_no_errors().await;
 }
@@ -135,15 +121,14 @@ async fn any_key_can_be_found_and_written() {
 #[ignore = "needs Chromium"]
 async fn a_write_leads_to_its_trace() {
     let browser = Browser::start().await;
-    let directory = TempDir::new().unwrap();
-    let [port, collector] = free_ports::<2>();
+    let [collector] = free_ports();
     // Nothing listens there. The node traces writes all the same.
-    let node = Launch::by_environment(directory.path(), 0, port, &[(0, port)])
+    let node = Launch::temporary()
         .with("OTEL_EXPORTER_OTLP_ENDPOINT", &format!("http://127.0.0.1:{collector}"))
         .with("CAUSEWAY_TRACES_URL", "http://traces.example/trace/{trace_id}")
         .start_ready()
         .await;
-    let dot = node.api.set("traced", "write").await.json()["dot"].as_str().unwrap().to_owned();
+    let dot = node.api.set("traced", "write").await.dot();
     browser.open(&node, &format!("/#/write/{dot}")).await;
     browser.until(".facts a", "see its trace").await;
     let href = browser.run("return document.querySelector('.facts a[target]').href", &[]).await;

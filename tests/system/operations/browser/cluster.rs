@@ -1,0 +1,103 @@
+//! The view of the cluster: links that are cut, the loss of the page's own node, and the primary.
+
+use causeway_testkit::Cluster;
+use causeway_testkit::namespace::{block, enter, heal};
+use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
+use causeway_testkit::redis::{Client, cluster};
+use rustix::process::Signal;
+
+use super::driver::Browser;
+
+/// `iptables` cuts the link as a broken network would: packets are not even acknowledged.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn a_cut_link_shows_without_a_reload() {
+    if !enter() {
+        return;
+    }
+    let browser = Browser::start().await;
+    let cluster = Cluster::mesh().await;
+    browser.open(&cluster.nodes[0], "/").await;
+    browser.until("#verdict", "All is well. 3 nodes, every link up, nothing waits.").await;
+    browser.until("#liveness", "live").await;
+    assert_eq!(browser.texts("svg.graph .node").await.len(), 3);
+    assert_eq!(browser.texts("[aria-labelledby=links-title] tbody tr").await.len(), 6);
+    browser.pictures("healthy").await;
+
+    browser.run("window.loaded = 'once'", &[]).await;
+    let port = cluster.launches[2].port;
+    block(port);
+    browser.until("tr[data-key='0>2'] .state.cut", "").await;
+
+    // Only the port of node2 is blocked: messages from node2 still arrive.
+    browser.until("#verdict", "node2 can't be reached from here").await;
+    browser.until("tr[data-key='0>2']", "one way only").await;
+    browser.until("tr[data-key='2>0'] .state", "up").await;
+    cluster.api(0).set("waiting", "for node2").await;
+    browser.until(".statement.bad", "1 write (").await;
+    browser.until("tr[data-key='0>2']", "1 write").await;
+    browser.pictures("one-way").await;
+
+    heal();
+    browser.until("#verdict", "All is well. 3 nodes, every link up, nothing waits.").await;
+    assert_eq!(browser.run("return window.loaded", &[]).await, "once", "it was loaded anew");
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn page_reports_lost_node_and_reconnects() {
+    let browser = Browser::start().await;
+    let mut cluster = Cluster::mesh().await;
+    browser.open(&cluster.nodes[0], "/").await;
+    browser.until("#verdict", "All is well").await;
+    // The stopped node accepts connections and does not answer.
+    cluster.nodes[0].signal(Signal::STOP);
+    browser.until("#lost", "This page has lost node0.").await;
+    cluster.nodes[0].signal(Signal::CONT);
+    browser.until("#announcement", "node0 answers again.").await;
+    browser.click("#announcement button", "OK").await;
+    browser.until("#verdict", "All is well").await;
+
+    cluster.nodes.remove(0).kill();
+    let told = browser.until("#lost", "This page has lost node0.").await;
+    assert!(told.contains("It has not answered since ") && told.contains("Trying again"), "{told}");
+    browser.until("#liveness", "no connection").await;
+    browser.until("#verdict", "Last known: All is well.").await;
+    browser.picture("lost").await;
+
+    cluster.put_back(0).await;
+    browser.until("#liveness", "live").await;
+    browser.until("#announcement", "node0 answers again.").await;
+    browser.until("#verdict", "All is well").await;
+    assert_eq!(browser.texts("#lost").await, [""], "it is not shown");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn page_shows_the_primary_concurrent_writes_and_different_settings() {
+    let browser = Browser::start().await;
+    let (mut cluster, ports) = cluster(&[ORDERED]).await;
+    browser.open(&cluster.nodes[0], "/").await;
+    let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
+    browser.until("#ordered", &format!("0, 2 (writes need no majority). The primary is node{primary}.")).await;
+    browser.until("[aria-labelledby=nodes-title] th", "is the primary").await;
+    browser.until("#verdict", "All is well.").await;
+
+    split(&cluster).await;
+    for node in [0, 2] {
+        assert_eq!(Client::connect(ports[node]).call("INCR id"), 1);
+    }
+    // Node 2 still reaches no peer, so it keeps the role.
+    cluster.links[&(0, 2)].heal();
+    browser.until("#verdict", "and node2 each act as the primary.").await;
+    cluster.heal();
+    browser.until("#verdict", "Two primaries have written.").await;
+    browser.until(".statement.warn", "node0 got 1 concurrent write,").await;
+
+    cluster.nodes[2].crash();
+    cluster.nodes[2] = cluster.launches[2].clone().with(ORDERED.0, "none").start_ready().await;
+    browser.until(".statement.warn", "node0 and node1: 0, 2 (writes need no majority). node2: none.").await;
+    browser.pictures("ordered").await;
+    browser.assert_no_errors().await;
+}
