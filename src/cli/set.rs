@@ -12,7 +12,7 @@ use super::failure::CliError;
 use super::output;
 use super::write::{ReplacesArg, WriteArgs, check_keys, set_request, ttl};
 
-/// The highest limit that a node can have for a request.
+/// The highest limit that a node can have for a value.
 const MAX_STDIN_BYTES: usize = 32 << 20;
 
 #[derive(Clone, Debug, Args)]

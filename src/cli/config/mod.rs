@@ -88,8 +88,7 @@ pub struct Config {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take on disk.
     pub max_log_bytes: u64,
-    /// Memory for caches, in bytes: three eighths for frequently read keys, three eighths for the versions of keys,
-    /// and the rest for blocks of the storage engine.
+    /// The memory for all caches.
     pub cache_bytes: u64,
     /// The file with the cluster's secrets, and its content at the start.
     pub secrets: Option<(PathBuf, Secrets)>,

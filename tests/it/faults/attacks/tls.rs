@@ -35,10 +35,7 @@ impl Alone {
 
     /// Sends these bytes, and returns everything that the node answers.
     async fn raw(&self, bytes: &[u8]) -> Vec<u8> {
-        let mut answer = Vec::new();
-        // A reset ends the answer, too. `raw::rest` would give up before an unfinished handshake times out.
-        let _ = raw::begin(self.node.port, bytes).await.read_to_end(&mut answer).await;
-        answer
+        raw::rest(&mut raw::begin(self.node.port, bytes).await).await
     }
 }
 
@@ -75,7 +72,7 @@ async fn invalid_handshakes_do_not_affect_other_clients() {
     let open = raw::connect(world.node.port).await;
     let half = raw::begin(world.node.port, b"\x16\x03\x01\x02\x00\x01").await;
     let large = [b"\x16\x03\x01\xff\xff\x01\xff\xff\xff".as_slice(), &[0; 200_000]].concat();
-    let greeting = [b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x03".as_slice(), &[0xaa; 38]].concat();
+    let greeting = [b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x03".as_slice(), &[0xaa; 42]].concat();
     for garbage in
         [&b"\x16\x03\x01\x00\x04abcd"[..], b"\x16\x00\x00\x00\x00", &large, &greeting, b"\x15\x03\x03\0\x02\x01\0"]
     {
