@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
+use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{AcceptedWrite, Input, LinkId, Push, PushAnswer, Rejection, View, Write, WriteError};
 use causeway_storage::{DiskStorage, Snapshot, Storage, StorageError};
 use tokio::sync::oneshot;
@@ -24,6 +25,9 @@ use super::{
     Contacts, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet,
     NodeHealth, OlderPeer, OrderedWrites, Overloaded, Permit, Roles, Transfers, Views,
 };
+
+/// How long the newest commit may take to be published.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The members of the cluster by this node's configuration.
 #[derive(Clone, Debug)]
@@ -70,7 +74,6 @@ pub(super) struct NodeParts {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
-    /// The node is being drained.
     #[error(transparent)]
     Draining(#[from] Draining),
     /// The write would use the disk reserve.
@@ -245,6 +248,18 @@ impl NodeHandle {
     /// The whole state as of the last commit. Taking the snapshot is cheap; reading from it may wait for the disk.
     pub fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         self.shared.storage.snapshot()
+    }
+
+    /// Returns the head of a snapshot's state, for a backup or a state transfer. `None` if its commit is not published in time.
+    pub async fn state_head(&self, snapshot: &dyn Snapshot) -> Option<StateHead> {
+        // The store has a commit a moment before the node publishes the parents of the incarnations that began with it.
+        let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
+        let view = self.views().until(PUBLISH_TIMEOUT, includes).await.then(|| self.view())?;
+        Some(StateHead {
+            vector: snapshot.vector().clone(),
+            ancestry: (*view.ancestry).clone(),
+            keys: view.totals.keys,
+        })
     }
 
     /// What the replica knew at its last commit or message.

@@ -13,7 +13,7 @@ use causeway_node::{NodeHandle, TransferProgress, wall_now};
 use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
 use causeway_protocol::format::backup::count_keys;
 use causeway_protocol::format::state_transfer::{self, ChunkOutcome, StateHead};
-use causeway_protocol::replica::{Push, View};
+use causeway_protocol::replica::Push;
 use causeway_protocol::types::Address;
 use causeway_storage::{BatchLimit, LogHold, Snapshot, StorageError};
 use tokio::time::Instant;
@@ -24,9 +24,6 @@ use super::failure::PushFailure;
 
 /// A transfer without an order for this long is given up.
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(60);
-
-/// How long the newest commit may take to be published.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most records in one chunk.
 const MAX_KEYS: usize = 1 << 16;
@@ -84,16 +81,10 @@ impl TransferSender {
         // The hold comes first, so that no op is trimmed that the snapshot does not include.
         let hold = handle.disk().hold_log();
         let snapshot = handle.snapshot().map_err(unreadable)?;
-        // The snapshot may be newer than the view. Wait until the view's ancestry covers it.
-        let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
-        if !handle.views().until(PUBLISH_TIMEOUT, includes).await {
+        let Some(head) = handle.state_head(&*snapshot).await.map(Arc::new) else {
             return Err(PushFailure::Unreadable("the newest commit is not published".to_owned()));
-        }
-        let view = handle.view();
-        let keys = view.totals.keys;
-        let ancestry = (*view.ancestry).clone();
-        let head = Arc::new(StateHead { vector: snapshot.vector().clone(), ancestry, keys });
-        let progress = TransferProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: keys };
+        };
+        let progress = TransferProgress { peer, began: wall_now(), keys: 0, bytes: 0, all_keys: head.keys };
         let now = Instant::now();
         let id = name(progress.began);
         Ok(Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, _hold: hold })

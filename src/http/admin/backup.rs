@@ -6,7 +6,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
@@ -15,8 +14,6 @@ use axum::http::{HeaderValue, Method};
 use axum::response::{IntoResponse, Response};
 use causeway_node::{CatchUp, NodeHandle, wall_now};
 use causeway_protocol::format::backup::{self, BackupHead, BackupWriter};
-use causeway_protocol::format::state_transfer::StateHead;
-use causeway_protocol::replica::View;
 use causeway_protocol::types::Address;
 use causeway_storage::{BatchLimit, Snapshot};
 use futures_util::stream;
@@ -34,9 +31,6 @@ use crate::common::{query, sse};
 
 /// Concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
 pub(super) const MAX_BACKUPS: usize = 2;
-
-/// How long the newest commit may take to be published.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The size of one part.
 const PART: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 256 << 10 };
@@ -115,14 +109,9 @@ async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
 /// Returns a snapshot of the current state, and the head of its backup.
 async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, BackupHead), Problem> {
     let snapshot = node.snapshot()?;
-    // The store has a commit a moment before the node publishes the parents of the incarnations that began with it.
-    let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
-    if !node.views().until(PUBLISH_TIMEOUT, includes).await {
+    let Some(state) = node.state_head(&*snapshot).await else {
         return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
-    }
-    let view = node.view();
-    let state =
-        StateHead { vector: snapshot.vector().clone(), ancestry: (*view.ancestry).clone(), keys: view.totals.keys };
+    };
     let members = node.members();
     let head = BackupHead { cluster: members.cluster.to_string(), node: members.own, taken: wall_now(), state };
     Ok((snapshot, head))
