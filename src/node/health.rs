@@ -40,24 +40,14 @@ impl ServiceState {
 }
 
 pub struct NodeHealth {
-    views: Arc<Views>,
-    gate: Arc<WriteGate>,
-    disk_reserve: Arc<DiskReserve>,
-    catch_up: watch::Receiver<CatchUpStatus>,
-    transfers: Arc<Transfers>,
+    pub(super) views: Arc<Views>,
+    pub(super) gate: Arc<WriteGate>,
+    pub(super) disk_reserve: Arc<DiskReserve>,
+    pub(super) catch_up: watch::Receiver<CatchUpStatus>,
+    pub(super) transfers: Arc<Transfers>,
 }
 
 impl NodeHealth {
-    pub(super) fn new(
-        views: Arc<Views>,
-        gate: Arc<WriteGate>,
-        disk_reserve: Arc<DiskReserve>,
-        catch_up: watch::Receiver<CatchUpStatus>,
-        transfers: Arc<Transfers>,
-    ) -> Self {
-        Self { views, gate, disk_reserve, catch_up, transfers }
-    }
-
     pub fn state(&self) -> ServiceState {
         let view = self.views.latest().clone();
         let CatchUpStatus { state, is_new } = *self.catch_up.borrow();

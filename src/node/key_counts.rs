@@ -19,15 +19,11 @@ const MAX_START_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub struct KeyCounter {
-    storage: Arc<dyn Storage>,
-    views: Arc<Views>,
+    pub(super) storage: Arc<dyn Storage>,
+    pub(super) views: Arc<Views>,
 }
 
 impl KeyCounter {
-    pub(super) fn new(storage: Arc<dyn Storage>, views: Arc<Views>) -> Self {
-        Self { storage, views }
-    }
-
     /// Returns the counts without waiting. While the keys are read again, they are the last known ones; before the first count
     /// has ended, there are none.
     pub fn recent(&self) -> Option<KeyCounts> {

@@ -269,7 +269,7 @@ impl Owner {
         } else {
             tracing::info!("the damaged keys were replaced by a peer's state: no key is known to be damaged any more");
         }
-        self.trimming.keep_what_peers_lack(keys);
+        self.trimming.keeps_what_peers_lack = keys;
         self.feed(Input::WantsState(keys));
     }
 
@@ -279,7 +279,7 @@ impl Owner {
         let is_low = shortage != DiskShortage::Nothing;
         self.replica.set_disk_shortage(shortage);
         self.storage.disk().set_low_on_space(is_low);
-        self.trimming.set_low_on_space(is_low.then(|| self.storage.disk().key_bytes()));
+        self.trimming.low_on_space = is_low.then(|| self.storage.disk().key_bytes());
     }
 
     fn trim(&mut self) -> Option<Work> {

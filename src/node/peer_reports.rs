@@ -119,12 +119,8 @@ impl Inspector {
             }
             let (reply, answer) = oneshot::channel();
             let cluster = self.node.members().cluster.to_string();
-            let request = ReportRequest {
-                cluster,
-                to: link.node.map(|node| node.0),
-                about,
-                from: Some(self.node.members().own.0),
-            };
+            let from = Some(self.node.members().own.0);
+            let request = ReportRequest { cluster, to: link.node.map(|node| node.0), about, from };
             // There is no answer if too many requests wait, or if no task sends them.
             self.node.shared.reports.report_requests[index].try_send(PendingReport { request, reply }).ok()?;
             let content = timeout(wait, answer).await.ok()?.ok()?;

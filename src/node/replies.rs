@@ -21,7 +21,8 @@ thread_local! {
 /// Delivers replies to tasks on the current thread until the runtime stops. Needs a single-threaded runtime.
 pub async fn deliver_replies() {
     let (thread, mut replies) = mpsc::unbounded_channel();
-    let _here = ThreadRegistration::set(thread);
+    THIS_THREAD.set(Some(thread));
+    let _here = ThreadRegistration;
     while let Some(batch) = replies.recv().await {
         batch.into_iter().for_each(|deliver| deliver());
     }
@@ -29,13 +30,6 @@ pub async fn deliver_replies() {
 
 /// Unregisters the thread's [`BatchSender`] when the delivery task ends.
 struct ThreadRegistration;
-
-impl ThreadRegistration {
-    fn set(thread: BatchSender) -> Self {
-        THIS_THREAD.with_borrow_mut(|here| *here = Some(thread));
-        Self
-    }
-}
 
 impl Drop for ThreadRegistration {
     fn drop(&mut self) {

@@ -122,13 +122,13 @@ fn parts(
     let transfers = Arc::new(Transfers::new(peers.len()));
     let (writes, pushes) = (Admission::new(options.admission), Admission::new(options.admission));
     let disk_reserve = disk_reserve(options.min_free_bytes, storage.clone(), [&writes, &pushes], transfers.clone());
-    let health = Arc::new(NodeHealth::new(
-        views.clone(),
-        gate.clone(),
-        disk_reserve.clone(),
-        catch_up.subscribe(),
-        transfers.clone(),
-    ));
+    let health = Arc::new(NodeHealth {
+        views: views.clone(),
+        gate: gate.clone(),
+        disk_reserve: disk_reserve.clone(),
+        catch_up: catch_up.subscribe(),
+        transfers: transfers.clone(),
+    });
     let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));
     NodeParts {
         versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
@@ -138,7 +138,7 @@ fn parts(
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
         waiters: Arc::default(),
-        key_counter: KeyCounter::new(storage.clone(), views.clone()),
+        key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),
         reports: PeerReports::new(report_requests),
         inbox,

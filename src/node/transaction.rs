@@ -34,7 +34,6 @@ impl From<Write> for TransactionWrite {
     }
 }
 
-/// The op of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionOp {
     pub dot: Dot,

@@ -22,10 +22,10 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct TrimPolicy {
     max_bytes: u64,
-    /// Whether ops that a peer lacks stay even beyond the size limit.
-    keeps: bool,
+    /// Whether ops that a peer lacks stay even beyond the size limit. If keys are damaged, only the log may have these ops.
+    pub(super) keeps_what_peers_lack: bool,
     /// The size of the keys, if the disk is low on space.
-    low_on_space: Option<u64>,
+    pub(super) low_on_space: Option<u64>,
     /// Whether the last check closed a section. The next one must trim, even if as much has been written again.
     has_closed: bool,
     next_check: Instant,
@@ -38,23 +38,12 @@ impl TrimPolicy {
     pub(super) fn new(max_bytes: u64) -> Self {
         Self {
             max_bytes,
-            keeps: false,
+            keeps_what_peers_lack: false,
             low_on_space: None,
             has_closed: false,
             next_check: Instant::now(),
             failed: false,
         }
-    }
-
-    /// Sets whether ops that a peer lacks stay even beyond the size limit. If keys are damaged, only the log may have
-    /// these ops.
-    pub(super) fn keep_what_peers_lack(&mut self, keeps: bool) {
-        self.keeps = keeps;
-    }
-
-    /// Takes the size of the keys if the disk is low on space.
-    pub(super) fn set_low_on_space(&mut self, key_bytes: Option<u64>) {
-        self.low_on_space = key_bytes;
     }
 
     /// Whether to close the section that ops are appended to. `last` is the clock reading of its last op.
@@ -90,7 +79,7 @@ impl TrimPolicy {
         let open_bytes = (self.max_bytes / 16).max(MIN_SECTION_BYTES);
         let max_bytes = self.max_bytes.saturating_sub(open_bytes).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {
-            let is_too_much = bytes > max_bytes && !self.keeps;
+            let is_too_much = bytes > max_bytes && !self.keeps_what_peers_lack;
             bytes -= section.bytes;
             let is_old = self.is_old(section.ended, now) || bytes >= KEEP_BYTES;
             is_too_much || (is_old && view.all_have(&section.vector))
@@ -160,7 +149,7 @@ mod tests {
         assert_eq!(through(4, &many, &none), Some(50));
         assert_eq!(through(4, &[], &none), None);
         let mut keeping = TrimPolicy::new(4 * MIB);
-        keeping.keep_what_peers_lack(true);
+        keeping.keeps_what_peers_lack = true;
         assert_eq!(keeping.through(&many, &none, NOW), None);
         assert_eq!(keeping.through(&sections(&[64 * MIB, 64 * MIB], 0), &peers(&[Some(10)]), NOW), Some(10));
     }
@@ -168,10 +157,10 @@ mod tests {
     #[test]
     fn low_disk_keeps_only_what_peers_lack_and_not_more_than_the_keys() {
         let (young, mut trimming) = (sections(&[10 * MIB; 5], 0), TrimPolicy::new(1_024 * MIB));
-        trimming.set_low_on_space(Some(50 * MIB));
+        trimming.low_on_space = Some(50 * MIB);
         assert_eq!(trimming.through(&young, &peers(&[Some(35)]), NOW), Some(30));
         assert_eq!(trimming.through(&young, &peers(&[None]), NOW), None);
-        trimming.set_low_on_space(Some(15 * MIB));
+        trimming.low_on_space = Some(15 * MIB);
         assert_eq!(trimming.through(&young, &peers(&[None]), NOW), Some(40));
     }
 
@@ -182,7 +171,7 @@ mod tests {
         assert!(!trimming.closes(MIB, ago(KEEP_MS - 1), NOW));
         assert!(!trimming.closes(MIB - 1, ago(KEEP_MS), NOW));
         assert!(trimming.closes(MIB, ago(KEEP_MS), NOW));
-        trimming.set_low_on_space(Some(0));
+        trimming.low_on_space = Some(0);
         assert_eq!([(); 3].map(|()| trimming.closes(MIB, ago(0), NOW)), [false, true, false]);
     }
 

@@ -108,15 +108,12 @@ impl Views {
         }
         let view = self.latest().clone();
         let lacking = vector.entries().filter(|wanted| !view.ancestry.covers(&view.vector, *wanted));
-        Err(ContextNotReached {
-            lacking: lacking
-                .map(|wanted| OriginGap {
-                    wanted,
-                    have: view.ancestry.covered_up_to(&view.vector, wanted.origin),
-                    obtainable: obtainable(&asked, &view, wanted),
-                })
-                .collect(),
-        })
+        let gap = |wanted: Dot| OriginGap {
+            wanted,
+            have: view.ancestry.covered_up_to(&view.vector, wanted.origin),
+            obtainable: obtainable(&asked, &view, wanted),
+        };
+        Err(ContextNotReached { lacking: lacking.map(gap).collect() })
     }
 
     /// Lets busy links push at once, because a client waits until a peer has the ops that are visible here.
@@ -224,4 +221,30 @@ fn obtainable(asked: &View, view: &View, dot: Dot) -> bool {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use causeway_protocol::causality::{Incarnation, Origin};
+
+    use super::*;
+
+    fn view_of_peer(heard: u64, vector: &[Dot]) -> View {
+        let vector = Some(vector.iter().copied().collect());
+        let link = LinkView { node: Some(NodeId(1)), heard: Some(WallMs(heard)), vector, ..LinkView::default() };
+        View { links: vec![link], ..View::default() }
+    }
+
+    const LOST: Dot = Dot { origin: Origin { node: NodeId(0), incarnation: Incarnation(1) }, counter: 9 };
+
+    #[test]
+    fn op_is_obtainable_while_peer_progress_is_stale() {
+        let asked = view_of_peer(1_000, &[]);
+        assert!(obtainable(&asked, &asked, LOST), "the op may be younger than what is known of the peer");
+        assert!(!obtainable(&asked, &view_of_peer(1_500, &[]), LOST));
+    }
+
+    #[test]
+    fn op_is_obtainable_from_peer_with_unknown_incarnation() {
+        let asked = view_of_peer(1_000, &[]);
+        let later = Origin::new(LOST.origin.node, Incarnation(2)).dot(1);
+        assert!(obtainable(&asked, &view_of_peer(1_500, &[later]), LOST));
+    }
+}
