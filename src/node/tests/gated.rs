@@ -4,13 +4,16 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::replica::{Checkpoint, KeyStates, Recovered, Unreadable};
+use causeway_protocol::replica::{Checkpoint, KeyStates, Unreadable};
 use causeway_protocol::types::{ElementRecords, Name, NameRange, Siblings};
 use causeway_storage::{
     CommitBatch, Damage, DiskOptions, DiskSpace, DiskStorage, MergeBase, PeerState, Snapshot, StateBuilder, Storage,
     StorageError, StoreIdentity,
 };
 use tempfile::TempDir;
+
+/// The free space of the real disk changes with what other programs write.
+pub(super) const FREE_BYTES: u64 = 1 << 40;
 
 /// A store whose commits wait while `gate` is locked, and fail on demand. It counts commits, trims and damage checks.
 pub(super) struct GatedStorage {
@@ -26,18 +29,14 @@ pub(super) struct GatedStorage {
     _directory: TempDir,
 }
 
-/// Opens a store in which each commit has its own log file.
-fn open(directory: &TempDir) -> (DiskStorage, Recovered) {
-    let identity = StoreIdentity { cluster: "test".to_owned(), node: NodeId(0) };
-    let options = DiskOptions { segment_bytes: 1, ..DiskOptions::default() };
-    DiskStorage::open_with(directory.path(), &identity, options).unwrap()
-}
-
 impl Default for GatedStorage {
+    /// Opens a store in which each commit has its own log file.
     fn default() -> Self {
         let directory = TempDir::new().unwrap();
+        let identity = StoreIdentity { cluster: "test".to_owned(), node: NodeId(0) };
+        let options = DiskOptions { segment_bytes: 1, ..DiskOptions::default() };
         Self {
-            inner: open(&directory).0,
+            inner: DiskStorage::open_with(directory.path(), &identity, options).unwrap().0,
             gate: Default::default(),
             fail: Default::default(),
             fill_gate: Default::default(),
@@ -106,8 +105,7 @@ impl Storage for GatedStorage {
         self.inner.damage()
     }
 
-    /// The free space of the real disk changes with what other programs write.
     fn disk_space(&self) -> Result<DiskSpace, StorageError> {
-        Ok(DiskSpace { size: 1 << 40, free: 1 << 40 })
+        Ok(DiskSpace { size: FREE_BYTES, free: FREE_BYTES })
     }
 }

@@ -43,14 +43,14 @@ impl RecordingSink {
     }
 }
 
-fn start_with_sink(flags: &str) -> (RunningNode, Arc<RecordingSink>) {
-    let storage = Arc::new(GatedStorage::default());
-    let running = start_on(storage.clone(), AdmissionLimit { bytes: 64 << 20, ..ROOMY });
+fn start_with_sink(flags: &str) -> (TestNode, Arc<RecordingSink>) {
+    let node = TestNode::start(options(AdmissionLimit { bytes: 64 << 20, ..ROOMY }));
+    let storage = node.storage.clone();
     let sink = Arc::new(RecordingSink { storage, has_subscribers: true.into(), heard: Mutex::default() });
-    running.handle.messages().set_sink(sink.clone());
-    running.handle.events().set_flags(EventFlags::parse(flags.as_bytes()).unwrap(), |_| true);
-    tokio::spawn(running.handle.events().clone().keep_announcing_expired());
-    (running, sink)
+    node.messages().set_sink(sink.clone());
+    node.events().set_flags(EventFlags::parse(flags.as_bytes()).unwrap(), |_| true);
+    tokio::spawn(node.events().clone().keep_announcing_expired());
+    (node, sink)
 }
 
 fn ending(key: &str, at: WallMs) -> (Key, Change) {
@@ -67,11 +67,11 @@ async fn run(node: &NodeHandle, commands: impl FnOnce(&mut Keyspace) -> Result<(
 
 #[tokio::test]
 async fn events_of_a_commit_keep_their_place_among_its_messages() {
-    let (running, sink) = start_with_sink("E$");
+    let (node, sink) = start_with_sink("E$");
     let gate = sink.storage.gate.lock().await;
     let writes = ["a", "b", "c"].map(|key| {
         let message = Message { channel: b"said"[..].into(), payload: key.as_bytes().into(), is_sharded: false };
-        running.handle.write(Write { messages: vec![message], ..write(key, "v") })
+        node.write(Write { messages: vec![message], ..write(key, "v") })
     });
     let mut writes = Box::pin(futures_util::future::try_join_all(writes));
     assert!(writes.as_mut().now_or_never().is_none());
@@ -83,18 +83,17 @@ async fn events_of_a_commit_keep_their_place_among_its_messages() {
 
 #[tokio::test]
 async fn removals_are_silent() {
-    let (running, sink) = start_with_sink("EA");
-    let node = &running.handle;
+    let (node, sink) = start_with_sink("EA");
     let members = ReplicaOptions::new("test", NodeId(0), Vec::new()).removal_budgets.small.elements + 1;
     let add = |keys: &mut Keyspace, member: u64| keys.put_element("s", CollectionType::Set, &member.to_be_bytes(), b"");
-    run(node, |keys| (0..members).try_for_each(|member| add(keys, member).map(drop))).await;
-    run(node, |keys| keys.delete("s").map(drop)).await;
-    run(node, |keys| add(keys, members).map(drop)).await;
+    run(&node, |keys| (0..members).try_for_each(|member| add(keys, member).map(drop))).await;
+    run(&node, |keys| keys.delete("s").map(drop)).await;
+    run(&node, |keys| add(keys, members).map(drop)).await;
     node.write(Write::new(vec![ending("old", WallMs(1_000))])).await.unwrap();
     assert_eq!(sink.take(), ["sadd s", "del s", "sadd s", "set old", "expire old", "expired old"]);
     assert!(node.disk().sweeps() > 0);
-    tokio::spawn(keep_removing_expired(node.clone()));
-    tokio::spawn(keep_sweeping(node.clone()));
+    tokio::spawn(keep_removing_expired(node.handle.clone()));
+    tokio::spawn(keep_sweeping(node.handle.clone()));
     wait_until(|| node.disk().sweeps() == 0 && sink.storage.siblings("old").unwrap().is_empty()).await;
     node.write(write("last", "v")).await.unwrap();
     assert_eq!(sink.take(), ["set last"]);
@@ -102,8 +101,7 @@ async fn removals_are_silent() {
 
 #[tokio::test]
 async fn keys_beyond_the_memory_of_the_schedule_are_announced_in_order() {
-    let (running, sink) = start_with_sink("Ex");
-    let node = &running.handle;
+    let (node, sink) = start_with_sink("Ex");
     sink.has_subscribers.store(false, Ordering::SeqCst);
     // These keys take 12 MB. An attempt counts only if the subscriber comes before their end.
     let names = Vec::from_iter((0..300).map(|number| format!("{number:03}")));

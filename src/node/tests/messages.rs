@@ -32,28 +32,24 @@ fn with_message(write: Write) -> Write {
 
 #[tokio::test]
 async fn sink_gets_a_message_between_its_commit_and_its_answer() {
-    let storage = Arc::new(GatedStorage::default());
-    let running = start_on(storage.clone(), ROOMY);
-    let sink = Arc::new(Recording { storage: storage.clone(), calls: Mutex::default() });
-    running.handle.messages().set_sink(sink.clone());
-    running.handle.write(with_message(write("k", "v"))).await.unwrap();
+    let node = TestNode::start(options(ROOMY));
+    let sink = Arc::new(Recording { storage: node.storage.clone(), calls: Mutex::default() });
+    node.messages().set_sink(sink.clone());
+    node.write(with_message(write("k", "v"))).await.unwrap();
     assert_eq!(*sink.calls.lock(), [Some(true)]);
 
-    storage.fail.store(true, Ordering::SeqCst);
-    running.handle.write(with_message(Write::new(Vec::new()))).await.unwrap_err();
-    tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
+    node.storage.fail.store(true, Ordering::SeqCst);
+    node.write(with_message(Write::new(Vec::new()))).await.unwrap_err();
+    node.stop().await.unwrap();
     assert_eq!(*sink.calls.lock(), [Some(true), None], "a read-only node gets no more messages");
 }
 
 #[tokio::test]
 async fn message_may_not_use_the_disk_reserve() {
-    let storage = Arc::new(GatedStorage::default());
-    let options = NodeOptions { min_free_bytes: storage.disk_space().unwrap().free, ..options(ROOMY) };
-    let running = start_with(options, storage);
+    let node = TestNode::start(NodeOptions { min_free_bytes: FREE_BYTES, ..options(ROOMY) });
     let delete = || Write::new(vec![("k".into(), None.into())]);
     for refused in [Write::new(Vec::new()), delete()].map(with_message) {
-        assert!(matches!(running.handle.write(refused).await, Err(SubmitError::DiskFull(_))));
+        assert!(matches!(node.write(refused).await, Err(SubmitError::DiskFull(_))));
     }
-    running.handle.write(delete()).await.unwrap();
-    tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
+    node.write(delete()).await.unwrap();
 }
