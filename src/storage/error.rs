@@ -35,25 +35,19 @@ impl From<InvalidState> for StorageError {
 /// A data directory can't be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process has it open.
     #[error("{path} is in use by another process; each node needs its own directory")]
     InUse { path: PathBuf },
-    /// It holds the data of another node.
     #[error("{path} holds the data of node {} of cluster '{}', not of node {} of cluster '{}'", found.node, found.cluster, expected.node, expected.cluster)]
     OtherIdentity { path: PathBuf, found: StoreIdentity, expected: StoreIdentity },
-    /// It was written by a newer version.
     #[error("{path} has format {found}; this version reads up to {newest}: start it with a newer version")]
     NewerFormat { path: PathBuf, found: u32, newest: u32 },
-    /// Its format is too old for this version.
     #[error("{path} has format {found}; this version reads formats from {oldest} on: start with an empty directory")]
     OldFormat { path: PathBuf, found: u32, oldest: u32 },
-    /// It is not empty, and holds no causeway data.
     #[error("{path} is not empty and holds no causeway data: move {name} out of it, or choose another directory")]
     Foreign { path: PathBuf, name: PathBuf },
     /// It holds a file of Redis, and no causeway data.
     #[error("move {file} out of the data directory. It {}", REDIS_FILE_REMEDY)]
     RedisFile { file: PathBuf },
-    /// A backup can't be restored there, because it holds data.
     #[error("{path} holds data already; a backup is restored into an empty directory")]
     NotEmpty { path: PathBuf },
     /// A backup is being restored there, or a restore was interrupted.

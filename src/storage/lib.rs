@@ -170,27 +170,25 @@ pub struct BatchLimit {
     pub bytes: usize,
 }
 
-impl BatchLimit {
-    /// The room in an empty batch.
-    fn room(self) -> BatchRoom {
-        BatchRoom { limit: self, items: 0, bytes: 0 }
-    }
-}
-
-/// A batch's limit, and how much it holds.
-struct BatchRoom {
+/// Ops or records, as many as a limit allows.
+struct LimitedBatch<T> {
     limit: BatchLimit,
-    items: usize,
+    items: Vec<T>,
     bytes: usize,
 }
 
-impl BatchRoom {
-    /// Counts one more item of so many bytes, if it fits. The first always fits.
-    fn takes(&mut self, bytes: usize) -> bool {
+impl<T> LimitedBatch<T> {
+    fn new(limit: BatchLimit) -> Self {
+        Self { limit, items: Vec::new(), bytes: 0 }
+    }
+
+    /// Adds an item of so many bytes, if it fits. Returns whether it does. The first always fits.
+    fn add(&mut self, bytes: usize, item: T) -> bool {
         let with_it = self.bytes.saturating_add(bytes);
-        let fits = self.items == 0 || (self.items < self.limit.ops && with_it <= self.limit.bytes);
+        let fits = self.items.is_empty() || (self.items.len() < self.limit.ops && with_it <= self.limit.bytes);
         if fits {
-            (self.items, self.bytes) = (self.items + 1, with_it);
+            self.items.push(item);
+            self.bytes = with_it;
         }
         fits
     }

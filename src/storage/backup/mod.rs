@@ -4,7 +4,6 @@
 //! before it writes anything. This module must not talk to a node: its callers pass the bytes.
 
 mod file;
-mod restore;
 mod stream;
 
 use std::collections::BTreeMap;
@@ -13,18 +12,15 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::FormatError;
+pub use causeway_protocol::format::backup::CONTENT_TYPE;
 use causeway_protocol::format::backup::{BackupHead, BackupPart, BackupReader};
-use causeway_protocol::types::{Address, Siblings};
 pub use file::BackupFile;
-pub use restore::restore;
 pub use stream::BackupStream;
 
-use crate::{OpenError, has_redis_header};
+use crate::{DirectoryBuilder, OpenError, PeerState, StoreIdentity, has_redis_header};
 pub use crate::{REDIS_FILE_REMEDY, has_redis_name};
-
-/// The media type of a backup.
-pub const CONTENT_TYPE: &str = causeway_protocol::format::backup::CONTENT_TYPE;
 
 /// How many bytes are read from a file at once.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -32,7 +28,6 @@ const BLOCK_BYTES: usize = 64 << 10;
 /// Where a backup comes from, and how large it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSummary {
-    /// The cluster's name.
     pub cluster: String,
     /// The node that made it.
     pub node: u32,
@@ -55,19 +50,16 @@ pub enum BackupError {
         /// The position of the damaged part in the file.
         at: u64,
     },
-    /// The file is compressed with gzip.
     #[error("{path} is compressed: unpack it with gzip -d first")]
     Compressed { path: PathBuf },
     /// The file is one of Redis, such as `dump.rdb`.
     #[error("{path} {}", REDIS_FILE_REMEDY)]
     OfRedis { path: PathBuf },
-    /// There is already a file at this path.
     #[error("{path} is there already")]
     Exists { path: PathBuf },
     /// While the backup was written, another one was started at the same path.
     #[error("{path}: another backup was started at the same path")]
     Superseded { path: PathBuf },
-    /// The file can't be read or written.
     #[error("{path}: {source}")]
     File { path: PathBuf, source: io::Error },
     /// The data directory can't be made.
@@ -95,6 +87,32 @@ pub fn check(path: &Path) -> Result<BackupSummary, BackupError> {
     let mut checked = BackupCheck::new(path);
     each_block(path, |block| checked.add(block, |_| Ok(())))?;
     checked.finish()
+}
+
+/// Makes the data directory of the node `node` from a backup, after it has checked the whole backup. With `cluster`,
+/// the node belongs to this cluster instead of the backup's. The directory must be empty or missing.
+pub fn restore(file: &Path, directory: &Path, node: u32, cluster: Option<&str>) -> Result<BackupSummary, BackupError> {
+    let expected = check(file)?;
+    let cluster = cluster.unwrap_or(&expected.cluster).to_owned();
+    let identity = StoreIdentity { cluster, node: NodeId(node) };
+    let mut restoring = None;
+    let mut checked = BackupCheck::new(file);
+    each_block(file, |block| {
+        checked.add(block, |found| {
+            match (found, &mut restoring) {
+                (BackupPart::Head(head), _) => {
+                    let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
+                    restoring = Some(DirectoryBuilder::begin(directory, &identity, state)?);
+                }
+                (BackupPart::Keys(keys), Some(restoring)) => restoring.put(keys)?,
+                (BackupPart::Keys(_), None) | (BackupPart::End(_), _) => {}
+            }
+            Ok(())
+        })
+    })?;
+    let summary = checked.finish()?;
+    restoring.expect("a whole backup has a head").finish()?;
+    Ok(summary)
 }
 
 /// The first bytes of a gzip file.
@@ -131,12 +149,6 @@ struct BackupCheck {
     head: Option<Box<BackupHead>>,
 }
 
-/// The parts of a backup that a restore needs.
-enum BackupRecord<'a> {
-    Head(&'a BackupHead),
-    Keys(Vec<(Address, Siblings)>),
-}
-
 impl BackupCheck {
     fn new(path: &Path) -> Self {
         Self { path: path.to_owned(), reader: BackupReader::default(), head: None }
@@ -146,15 +158,14 @@ impl BackupCheck {
     fn add(
         &mut self,
         bytes: &[u8],
-        mut found: impl FnMut(BackupRecord<'_>) -> Result<(), BackupError>,
+        mut found: impl FnMut(BackupPart) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         self.reader.add(bytes);
         while let Some(part) = self.reader.next_part().map_err(|problem| self.damaged(problem))? {
-            match part {
-                BackupPart::Head(head) => found(BackupRecord::Head(self.head.insert(head)))?,
-                BackupPart::Keys(keys) => found(BackupRecord::Keys(keys))?,
-                BackupPart::End(_) => {}
+            if let BackupPart::Head(head) = &part {
+                self.head = Some(head.clone());
             }
+            found(part)?;
         }
         Ok(())
     }

@@ -153,7 +153,7 @@ impl DiskStorage {
             let (appender, log) =
                 oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, generations.found.clone())?;
             let keys = KeyStore::new(generations.open(log.last_base().generation)?, options);
-            let recovered = recovery::recover(keys.engine(), &log, &appender, || claimed.allow_writes())?;
+            let recovered = recovery::recover(keys.engine(), &log, &appender)?;
             generations.remove_others(keys.generation.number)?;
             Ok((appender, log, Arc::new(keys), recovered))
         };
@@ -173,10 +173,8 @@ impl DiskStorage {
             value_file_gc: ValueFileGc::default(),
         });
         let path = path.to_owned();
-        Ok((
-            Self { log_id, shared, commits, generations, census: Census::default(), is_cut_off: false.into(), path },
-            recovered,
-        ))
+        let census = Census::default();
+        Ok((Self { log_id, shared, commits, generations, census, is_cut_off: false.into(), path }, recovered))
     }
 
     /// Returns the ops in these ranges, in order of position, as many as `limit` allows (at least one, if there is
@@ -368,7 +366,7 @@ impl Storage for DiskStorage {
     }
 
     fn damage(&self) -> Damage {
-        let keys = self.shared.published.load().is_damaged();
+        let keys = self.shared.published.load().engine().is_damaged();
         Damage { keys, log: self.shared.log.damaged_through().is_some(), found: self.generations.found.get() }
     }
 

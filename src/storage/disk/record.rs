@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use causeway_protocol::causality::{Dot, Incarnation, NodeId, Origin, WallMs};
 use causeway_protocol::format;
@@ -135,7 +136,7 @@ pub(super) fn ancestry(origin: Origin, parents: &[Dot]) -> (Vec<u8>, Option<Vec<
     (RecordKey::Ancestry(origin).encode().into(), Some(format::ancestry::encode(parents)))
 }
 
-/// Decodes a key of [`RecordRange::ancestry`].
+/// Decodes a key of [`ancestry_range`].
 pub(super) fn read_ancestry_key(key: &[u8]) -> Result<Origin, StorageError> {
     let origin = || {
         let (node, incarnation) = key.strip_prefix(ANCESTRY_TAG)?.split_first_chunk()?;
@@ -145,7 +146,7 @@ pub(super) fn read_ancestry_key(key: &[u8]) -> Result<Origin, StorageError> {
     origin().ok_or_else(|| StorageError::damaged("the ancestry", "a key in it is not an origin"))
 }
 
-/// Decodes a key of [`RecordRange::sweeps`].
+/// Decodes a key of [`sweeps_range`].
 pub(super) fn read_sweep_key(key: &[u8]) -> Result<u64, StorageError> {
     let id = key.strip_prefix(SWEEP_TAG).and_then(|id| id.try_into().ok());
     id.map(u64::from_be_bytes).ok_or_else(|| StorageError::damaged("a sweep", "its key is not a number"))
@@ -158,52 +159,50 @@ pub(super) fn element_prefix(key: &[u8]) -> Option<&[u8]> {
     key.get(..=end + hash_bytes)
 }
 
-pub(crate) struct RecordRange {
-    pub(super) first: Vec<u8>,
-    /// The first key after the range.
-    pub(super) end: Vec<u8>,
+pub(super) type RecordRange = Range<Vec<u8>>;
+
+pub(super) fn ancestry_range() -> RecordRange {
+    ANCESTRY_TAG.into()..RecordKey::Checkpoint.tag().into()
 }
 
-impl RecordRange {
-    pub(super) fn ancestry() -> Self {
-        Self { first: ANCESTRY_TAG.into(), end: RecordKey::Checkpoint.tag().into() }
-    }
+/// The records of all keys' elements.
+pub(super) fn elements_range() -> RecordRange {
+    AFTER_CLIENTS.into()..RecordKey::Conflict("").tag().into()
+}
 
-    /// The records of all keys' elements.
-    pub(super) fn elements() -> Self {
-        Self { first: AFTER_CLIENTS.into(), end: RecordKey::Conflict("").tag().into() }
-    }
+pub(super) fn counts_range() -> RecordRange {
+    COUNTS_TAG.into()..[COUNTS_TAG, &[u8::MAX]].concat()
+}
 
-    pub(super) fn counts() -> Self {
-        Self { first: COUNTS_TAG.into(), end: [COUNTS_TAG, &[u8::MAX]].concat() }
-    }
+pub(super) fn sweeps_range() -> RecordRange {
+    SWEEP_TAG.into()..RecordKey::Sweep(u64::MAX).encode().into()
+}
 
-    pub(super) fn sweeps() -> Self {
-        Self { first: SWEEP_TAG.into(), end: RecordKey::Sweep(u64::MAX).encode().into() }
-    }
+/// The removals that have the writer of `through`, and are not later.
+pub(super) fn removals_range(through: Removal) -> RecordRange {
+    let bound = |at: WallMs| [RecordKey::Removal(through, "").tag(), &pair(through.writer, at.0)].concat();
+    bound(WallMs(0))..bound(WallMs(through.at.0.saturating_add(1)))
+}
 
-    /// The removals that have the writer of `through`, and are not later.
-    pub(super) fn removals(through: Removal) -> Self {
-        let bound = |at: WallMs| [RecordKey::Removal(through, "").tag(), &pair(through.writer, at.0)].concat();
-        Self { first: bound(WallMs(0)), end: bound(WallMs(through.at.0.saturating_add(1))) }
+/// The records of one `kind` for the clients' keys with the prefix, after `after`. `None` if there can't be any.
+pub(super) fn prefix_range<'a>(
+    kind: fn(&'a str) -> RecordKey<'a>,
+    prefix: &str,
+    after: Option<&str>,
+) -> Option<RecordRange> {
+    // The engine panics if a key is too long. No stored key is, so a shortened bound has the same keys after it.
+    let cut = |key: &str| [kind("").tag(), &key.as_bytes()[..key.len().min(MAX_KEY_BYTES)]].concat();
+    let first = match after {
+        Some(after) if after >= prefix => [cut(after), vec![0]].concat(),
+        _ => cut(prefix),
+    };
+    // UTF-8 never has the byte 0xff, so this can't overflow.
+    let mut end = cut(prefix);
+    match end.last_mut() {
+        Some(last) => *last += 1,
+        None => end.extend(AFTER_CLIENTS),
     }
-
-    /// The records of one `kind` for the clients' keys with the prefix, after `after`. `None` if there can't be any.
-    pub(super) fn of<'a>(kind: fn(&'a str) -> RecordKey<'a>, prefix: &str, after: Option<&str>) -> Option<Self> {
-        // The engine panics if a key is too long. No stored key is, so a shortened bound has the same keys after it.
-        let cut = |key: &str| [kind("").tag(), &key.as_bytes()[..key.len().min(MAX_KEY_BYTES)]].concat();
-        let first = match after {
-            Some(after) if after >= prefix => [cut(after), vec![0]].concat(),
-            _ => cut(prefix),
-        };
-        // UTF-8 never has the byte 0xff, so this can't overflow.
-        let mut end = cut(prefix);
-        match end.last_mut() {
-            Some(last) => *last += 1,
-            None => end.extend(AFTER_CLIENTS),
-        }
-        (prefix.len() <= MAX_KEY_BYTES && first < end).then_some(Self { first, end })
-    }
+    (prefix.len() <= MAX_KEY_BYTES && first < end).then_some(first..end)
 }
 
 #[cfg(test)]

@@ -18,10 +18,10 @@ use super::directory::generation::KeyStore;
 use super::engine::read_versions::ReadVersion;
 use super::engine::{Engine, UserKey, UserValue};
 use super::indexes::removal_key;
-use super::record::{RecordKey, RecordRange};
+use super::record::{self, RecordKey, RecordRange};
 use super::values::out_of_line;
 use super::values::pages::PagedValue;
-use crate::{BatchLimit, KeyChunk, Snapshot, StorageError, StoredKeys};
+use crate::{BatchLimit, KeyChunk, LimitedBatch, Snapshot, StorageError, StoredKeys};
 
 #[derive(Clone)]
 pub(crate) struct DiskSnapshot {
@@ -50,7 +50,7 @@ impl DiskSnapshot {
             self.addressed(key.clone(), &element.clone().map_or(NameRange::all(), |name| NameRange::all().after(name)))
         });
         let snapshot = self.clone();
-        let keys = self.stored(RecordRange::of(RecordKey::Siblings, "", after.map(|after| &*after.key)));
+        let keys = self.stored(record::prefix_range(RecordKey::Siblings, "", after.map(|after| &*after.key)));
         let later = keys.flat_map(move |record| {
             let own = record.and_then(|(key, value)| {
                 let engine = snapshot.engine();
@@ -116,11 +116,6 @@ impl DiskSnapshot {
         Ok(small.inspect(|small| self.keys.small_collections.keep(key, self.position, small)))
     }
 
-    /// Whether some of the keys are known to be damaged.
-    pub(super) fn is_damaged(&self) -> bool {
-        self.engine().is_damaged()
-    }
-
     /// Whether a newer snapshot would read other tables. The old ones stay on disk for this one.
     pub(super) fn reads_old_tables(&self) -> bool {
         self.tables_version != self.engine().compactor.tables_version()
@@ -148,8 +143,7 @@ impl DiskSnapshot {
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let range = |RecordRange { first, end }| self.engine().range(&self.version, &*first..&*end);
-        wanted.map(range).into_iter().flatten()
+        wanted.map(|range| self.engine().range(&self.version, range)).into_iter().flatten()
     }
 
     /// The records of a range. Skips parts that are known to hold only tombstones.
@@ -157,11 +151,11 @@ impl DiskSnapshot {
         &self,
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
-        let listing = |RecordRange { first, end }| {
+        let listing = |wanted| {
             // The engine keeps what an iterator reads only while its read version is held.
             let (keys, version) = (self.keys.clone(), self.version.clone());
             let read = move |range: Range<&[u8]>| keys.engine().range(&version, range);
-            Listing::new(self.keys.empty_ranges.clone(), first..end, false, self.position, read)
+            Listing::new(self.keys.empty_ranges.clone(), wanted, false, self.position, read)
         };
         wanted.map(listing).into_iter().flatten()
     }
@@ -186,7 +180,7 @@ impl Snapshot for DiskSnapshot {
     }
 
     fn walk(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
-        Box::new(self.listed(RecordRange::of(RecordKey::Siblings, prefix, after)).map(|record| {
+        Box::new(self.listed(record::prefix_range(RecordKey::Siblings, prefix, after)).map(|record| {
             let (key, record) = record?;
             let decoded = text(&key).and_then(|key| Ok((key.into(), out_of_line::decode(key, &record)?.siblings)));
             self.engine().track_damage(decoded)
@@ -202,23 +196,20 @@ impl Snapshot for DiskSnapshot {
     }
 
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError> {
-        let mut chunk = KeyChunk::default();
-        let mut room = limit.room();
+        let mut batch = LimitedBatch::new(limit);
         for record in self.records_after(after) {
             let (address, siblings) = record?;
             let whole = Bytes::from(format::siblings::encode(&siblings));
             let name = address.element.as_ref().map_or(0, |name| name.as_bytes().len());
-            if !room.takes(address.key.len() + name + whole.len()) {
-                return Ok(chunk);
+            if !batch.add(address.key.len() + name + whole.len(), (address, whole)) {
+                return Ok(KeyChunk { keys: batch.items, is_last: false });
             }
-            chunk.keys.push((address, whole));
         }
-        chunk.is_last = true;
-        Ok(chunk)
+        Ok(KeyChunk { keys: batch.items, is_last: true })
     }
 
     fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
-        let (mut records, mut keys) = (self.listed(Some(RecordRange::removals(through))), Vec::new());
+        let (mut records, mut keys) = (self.listed(Some(record::removals_range(through))), Vec::new());
         while keys.len() < limit
             && let Some((record, key)) = records.next().transpose()?
         {
@@ -232,7 +223,7 @@ impl Snapshot for DiskSnapshot {
     }
 
     fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
-        Box::new(self.stored(RecordRange::of(RecordKey::Conflict, prefix, after)).map(|record| {
+        Box::new(self.stored(record::prefix_range(RecordKey::Conflict, prefix, after)).map(|record| {
             let (key, _) = record?;
             let key = self.engine().track_damage(text(&key[RecordKey::Conflict("").tag().len()..]))?;
             Ok((key.into(), self.uncached_in_line(key)?))

@@ -17,7 +17,6 @@ const BLOCK_BYTES: u64 = 64 << 10;
 pub(super) struct LogPlace {
     /// The segment, by the position of its first op.
     pub(super) segment: u64,
-    /// The offset in the segment.
     pub(super) offset: u64,
 }
 
@@ -55,12 +54,6 @@ struct StateLeap {
     segment: u64,
     /// The version vector of the installed state.
     vector: VersionVector,
-}
-
-impl FromIterator<(Origin, OriginIndex)> for LogIndex {
-    fn from_iter<I: IntoIterator<Item = (Origin, OriginIndex)>>(origins: I) -> Self {
-        Self { origins: origins.into_iter().collect(), leap: None }
-    }
 }
 
 impl LogIndex {
@@ -112,7 +105,7 @@ impl LogIndex {
             let anchors = all.anchors[from..].iter().map(|anchor| Anchor { before: anchor.before - base, ..*anchor });
             Some((*origin, OriginIndex { anchors: anchors.collect(), last: all.last, bytes: all.bytes - base }))
         };
-        self.origins.iter().filter_map(of_segment).collect()
+        Self { origins: self.origins.iter().filter_map(of_segment).collect(), leap: None }
     }
 
     /// Removes the segments before this one.

@@ -15,7 +15,6 @@
 //! fails. Otherwise the record belongs to the last commit, which was never acknowledged. Opening removes that commit.
 //! (Damage to the very last commit looks the same.)
 
-mod file_reader;
 mod index;
 mod large_records;
 mod opening;
@@ -42,9 +41,9 @@ use causeway_protocol::format::base::Base;
 use causeway_protocol::replica::Checkpoint;
 use parking_lot::RwLock;
 
-pub(super) use self::file_reader::LogFileReader;
 use self::index::{LogIndex, LogPlace};
 pub(super) use self::opening::open;
+pub(super) use self::read::LogFileReader;
 pub(super) use self::record::CommitRecord;
 use self::record::LogRecord;
 use self::segment::{RecordStep, Segment};
@@ -79,7 +78,6 @@ struct Committed {
     next: u64,
 }
 
-/// The committed part of a segment.
 #[derive(Clone, Debug)]
 struct CommittedSegment {
     segment: Arc<Segment>,

@@ -5,6 +5,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::io;
 use std::ops::Bound;
+use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use causeway_protocol::causality::{Dot, Origin};
@@ -13,15 +15,18 @@ use causeway_protocol::replica::OpRange;
 
 use super::index::{self, Anchor, LogPlace};
 use super::large_records::LARGE_RECORD_BYTES;
+use super::opening::open_segment;
 use super::record::{self, LogRecord, SumBytes};
 use super::segment::{RecordStep, RecordWalk};
 use super::{Committed, CommittedSegment, OpLog, broken, unreadable};
-use crate::{BatchLimit, BatchRoom, StorageError, StoredOp};
+use crate::{BatchLimit, LimitedBatch, StorageError, StoredOp};
+
+type OpBatch = LimitedBatch<StoredOp>;
 
 impl OpLog {
     /// Returns the ops of these ranges that the log has, as many as fit.
     pub(crate) fn ops(&self, ranges: &[OpRange], limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        let mut batch = OpBatch { ops: Vec::new(), room: limit.room() };
+        let mut batch = OpBatch::new(limit);
         let committed = self.committed.read();
         let wanted: Vec<OpRange> = ranges.iter().filter_map(|range| committed.index.clip(range)).collect();
         if committed.tail.has(&wanted) {
@@ -30,7 +35,7 @@ impl OpLog {
             drop(committed);
             self.scan(wanted, &mut batch)?;
         }
-        Ok(batch.ops)
+        Ok(batch.items)
     }
 
     pub(crate) fn has_in_memory(&self, ranges: &[OpRange]) -> bool {
@@ -45,7 +50,7 @@ impl OpLog {
     /// Like [`ops_after`](Self::ops_after), but also returns ops before the start of the log. A gap ends a batch, and
     /// the next batch continues after it.
     pub(crate) fn retained_ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
-        let mut batch = OpBatch { ops: Vec::new(), room: limit.room() };
+        let mut batch = OpBatch::new(limit);
         let walk = {
             let committed = self.committed.read();
             let first = position.saturating_add(1);
@@ -54,8 +59,8 @@ impl OpLog {
             }
             if let Some(mut newest) = committed.tail.from(first) {
                 // `all` stops at the first op that does not fit.
-                newest.all(|op| batch.add(op.clone()));
-                return Ok(batch.ops);
+                newest.all(|op| batch.add(op.bytes.len(), op.clone()));
+                return Ok(batch.items);
             }
             let place = committed.index.anchor_before(first).map(|anchor| anchor.place);
             committed.walk(place.unwrap_or_else(|| committed.first_place()))
@@ -66,13 +71,13 @@ impl OpLog {
                 ScanStep::Op { position: found, .. } if found <= position => {}
                 ScanStep::Op { position, dot, bytes, sums } => {
                     // The ops in between may have been trimmed meanwhile.
-                    let goes_on = batch.ops.last().is_none_or(|last| last.position + 1 == position);
-                    if !goes_on || !batch.add(stored(position, dot, bytes, sums)) {
-                        return Ok(batch.ops);
+                    let goes_on = batch.items.last().is_none_or(|last| last.position + 1 == position);
+                    if !goes_on || !batch.add(bytes.0.len(), stored(position, dot, bytes, sums)) {
+                        return Ok(batch.items);
                     }
                 }
                 ScanStep::Other => {}
-                ScanStep::End => return Ok(batch.ops),
+                ScanStep::End => return Ok(batch.items),
             }
         }
     }
@@ -131,7 +136,7 @@ impl OpLog {
                 let missing = dot.origin.dot(range.first);
                 return self.scan_again(wanted, batch, missing);
             }
-            if !batch.add(stored(position, dot, bytes, sums)) {
+            if !batch.add(bytes.0.len(), stored(position, dot, bytes, sums)) {
                 return Ok(());
             }
             range.first += 1;
@@ -152,7 +157,7 @@ impl OpLog {
         let left = self.committed.read().left(&wanted);
         if left == wanted {
             Err(index::missing(missing))
-        } else if batch.ops.is_empty() {
+        } else if batch.items.is_empty() {
             self.scan(left.into_values().collect(), batch)
         } else {
             Ok(())
@@ -164,7 +169,7 @@ impl OpLog {
     fn walk_to_first(&self, wanted: &mut BTreeMap<Origin, OpRange>, batch: &OpBatch) -> Option<RecordWalk> {
         let committed = self.committed.read();
         let left = committed.left(wanted);
-        if left != *wanted && !batch.ops.is_empty() {
+        if left != *wanted && !batch.items.is_empty() {
             return None;
         }
         *wanted = left;
@@ -276,7 +281,7 @@ fn merge_tail(committed: &Committed, wanted: Vec<OpRange>, batch: &mut OpBatch) 
     next.extend(wanted.into_iter().filter_map(|range| Some(Reverse((head(&range)?.position, range)))));
     while let Some(Reverse((_, mut range))) = next.pop() {
         let Some(op) = head(&range) else { continue };
-        if !batch.add(op.clone()) {
+        if !batch.add(op.bytes.len(), op.clone()) {
             return;
         }
         range.first += 1;
@@ -284,18 +289,25 @@ fn merge_tail(committed: &Committed, wanted: Vec<OpRange>, batch: &mut OpBatch) 
     }
 }
 
-struct OpBatch {
-    ops: Vec<StoredOp>,
-    room: BatchRoom,
-}
+/// Reads the ops of a file that has left the log.
+pub(crate) struct LogFileReader(RecordWalk);
 
-impl OpBatch {
-    /// Adds an op, if it fits. Returns whether it does.
-    fn add(&mut self, op: StoredOp) -> bool {
-        let fits = self.room.takes(op.bytes.len());
-        if fits {
-            self.ops.push(op);
+impl LogFileReader {
+    /// `first` is the position of the file's first op.
+    pub(crate) fn open(path: &Path, first: u64) -> Result<Self, StorageError> {
+        let segment = Arc::new(open_segment(path, first)?);
+        Ok(Self(segment.walk(segment.start, segment.file_bytes()?)))
+    }
+
+    /// Passes the `format::op` bytes of the next op to `read`. Returns `None` at the end of the file.
+    pub(crate) fn next_op<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StorageError> {
+        loop {
+            match self.0.step()? {
+                RecordStep::Record(_, LogRecord::Op { bytes, .. }) => return Ok(Some(read(bytes))),
+                RecordStep::Record(..) => {}
+                RecordStep::End => return Ok(None),
+                RecordStep::Broken => return Err(broken(&self.0.segment, self.0.offset())),
+            }
         }
-        fits
     }
 }

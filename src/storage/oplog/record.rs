@@ -25,7 +25,6 @@ const COMMIT_BYTES: usize = 1 + 6 * 8;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum LogRecord<'a> {
-    /// An op and its position.
     Op {
         position: u64,
         /// `format::op` bytes.
@@ -144,12 +143,8 @@ fn read(body: &[u8]) -> Option<LogRecord<'_>> {
             let (numbers, []) = payload.as_chunks::<8>() else { return None };
             let [start, position, hlc, keys, conflicts, siblings] =
                 <[[u8; 8]; 6]>::try_from(numbers).ok()?.map(u64::from_le_bytes);
-            Some(LogRecord::Commit(CommitRecord {
-                start,
-                position,
-                hlc: Hlc(hlc),
-                totals: Totals { keys, conflicts, siblings },
-            }))
+            let totals = Totals { keys, conflicts, siblings };
+            Some(LogRecord::Commit(CommitRecord { start, position, hlc: Hlc(hlc), totals }))
         }
         _ => None,
     }

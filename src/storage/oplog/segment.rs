@@ -176,11 +176,9 @@ pub(super) struct RecordWalk {
     read_bytes: usize,
 }
 
-/// The result of one step.
 pub(super) enum RecordStep<'w> {
     /// A record, and where it begins.
     Record(u64, LogRecord<'w>),
-    /// The end of the walk.
     End,
     /// Bytes that are not a valid record.
     Broken,

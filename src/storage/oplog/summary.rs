@@ -14,14 +14,12 @@ use crate::files::FileResult;
 /// Version 1 had anchors without positions.
 const VERSION: u8 = 2;
 
-/// The content of a summary.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SegmentSummary {
     /// Where its last commit ends: the length of the file.
     pub(super) end: u64,
     /// The position of its last op.
     pub(super) last: u64,
-    /// The index of its ops.
     pub(super) index: LogIndex,
 }
 
@@ -66,7 +64,7 @@ fn decode(segment: &Segment, bytes: &[u8]) -> Option<SegmentSummary> {
         return None;
     }
     let (end, last) = (numbers.next()?, numbers.next()?);
-    let mut origins = Vec::new();
+    let mut index = LogIndex::default();
     while let Some(node) = numbers.next() {
         let origin = Origin::new(NodeId(u32::try_from(node).ok()?), Incarnation(numbers.next()?));
         let (last, bytes) = (numbers.next()?, numbers.next()?);
@@ -76,7 +74,7 @@ fn decode(segment: &Segment, bytes: &[u8]) -> Option<SegmentSummary> {
             let (offset, before) = (numbers.next()?, numbers.next()?);
             anchors.push(Anchor { counter, position, place: LogPlace { segment: segment.first, offset }, before });
         }
-        origins.push((origin, OriginIndex { anchors, last, bytes }));
+        index.origins.insert(origin, OriginIndex { anchors, last, bytes });
     }
-    Some(SegmentSummary { end, last, index: origins.into_iter().collect() })
+    Some(SegmentSummary { end, last, index })
 }

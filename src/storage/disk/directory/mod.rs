@@ -1,12 +1,11 @@
 //! The data directory: its identity, its lock, and durable changes to its files.
 
 pub(super) mod generation;
-mod hard_links;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -79,9 +78,9 @@ impl LockedDirectory {
         LogId(self.identity.lock().log)
     }
 
-    /// Whether the file system has hard links that value files can use. The first call tests it.
+    /// Whether the file system has hard links that [value files](super::values::value_files) can use. The first call tests it.
     pub(super) fn has_hard_links(&self) -> bool {
-        *self.has_hard_links.get_or_init(|| hard_links::are_coherent(&self.path.join(STORE)))
+        *self.has_hard_links.get_or_init(|| are_links_coherent(&self.path.join(STORE)))
     }
 
     pub(super) fn check_in_place(&self) -> io::Result<()> {
@@ -197,6 +196,42 @@ fn create_dir_durably(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error).at(path),
         _ => files::sync_dir(parent),
     }
+}
+
+/// A cache may expire between a write and its read. It will not do so in each round.
+const LINK_TEST_ROUNDS: u8 = 8;
+
+/// Returns whether both names of a hard link show each write at once. Logs the reason if not.
+/// FUSE file systems such as bindfs and mergerfs cache the length and the content of each name apart, so a reader of one name
+/// misses what the log appends under the other.
+fn are_links_coherent(directory: &Path) -> bool {
+    let names = ["link-test.1", "link-test.2"].map(|name| directory.join(name));
+    let remove = || names.iter().try_for_each(|name| files::remove_file(name));
+    let outcome = remove().and_then(|()| shows_writes(&names[0], &names[1]));
+    let problem = match remove().and(outcome) {
+        Ok(true) => return true,
+        Ok(false) => "this file system does not show a write under both names".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    tracing::warn!("can't make a hard link to the op log, so large values are written twice: {problem}");
+    false
+}
+
+fn shows_writes(written: &Path, link: &Path) -> io::Result<bool> {
+    let file = files::create_empty(written)?;
+    fs::hard_link(written, link)?;
+    for round in 1..=LINK_TEST_ROUNDS {
+        // Like a commit, this overwrites a part of the file, and lengthens it.
+        let bytes = vec![round; round.into()];
+        file.write_all_at(&bytes, 0).at(written)?;
+        let mut found = vec![0; bytes.len()];
+        match File::open(link).and_then(|link| link.read_exact_at(&mut found, 0)) {
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error).at(link),
+            Ok(()) if found == bytes => {}
+            _ => return Ok(false),
+        }
+    }
+    Ok(true)
 }
 
 /// The disk space that the store in a directory takes. A file with several names counts once.

@@ -21,7 +21,7 @@ use super::read::ElementWalk;
 use crate::StorageError;
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, EngineWrite};
-use crate::disk::record::{RecordKey, RecordRange};
+use crate::disk::record::{self, RecordKey};
 
 /// A collection gets counts when it would fill so many blocks. It loses them when it fits into one.
 const MIN_BLOCKS: u64 = 2;
@@ -248,11 +248,11 @@ impl Engine {
         let Some(position) = self.get(&version, &RecordKey::CountsPosition.encode())? else { return Ok(()) };
         // Release 0.3.0 writes to a directory of format 8 without correcting the counts.
         let are_stale = *position != self.checkpoint(&version)?.position.to_be_bytes();
-        let RecordRange { first, end } = RecordRange::counts();
+        let all = record::counts_range();
         let damaged = |problem: String| StorageError::damaged("the counts of a collection", problem);
-        for record in self.range(&version, &*first..&*end) {
+        for record in self.range(&version, all.clone()) {
             let (key, value) = record?;
-            let prefix = key.get(first.len() + 1..).and_then(ElementPrefix::of_stored);
+            let prefix = key.get(all.start.len() + 1..).and_then(ElementPrefix::of_stored);
             let decoded = format::block_counts::decode(&value, self.counts.min_capacity);
             let mut counts = decoded.map_err(|error| damaged(error.to_string()))?;
             let id = (prefix.ok_or_else(|| damaged("their key is invalid".into()))?, counts.kind());

@@ -17,7 +17,7 @@ use crate::StorageError;
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, EngineWrite, UserKey};
 use crate::disk::migration::elements::ElementLayout;
-use crate::disk::record::{self, RecordKey, RecordRange};
+use crate::disk::record::{self, RecordKey};
 
 /// What one step reads. Commits wait only while it writes.
 const STEP_RECORDS: usize = 1_024;
@@ -68,8 +68,7 @@ impl Engine {
         let mut state = ElementState::default();
         state.layout = ElementLayout::Current;
         let ancestry = Arc::new(self.ancestry(&version)?);
-        let RecordRange { first, end } = RecordRange::sweeps();
-        for record in self.range(&version, &*first..&*end) {
+        for record in self.range(&version, record::sweeps_range()) {
             let (key, value) = record?;
             let id = record::read_sweep_key(&key)?;
             let sweep = Sweep::decode(&value).map_err(|error| StorageError::damaged("a sweep", error))?;

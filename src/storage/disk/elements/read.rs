@@ -72,7 +72,7 @@ impl Engine {
         }
         let walk = ElementWalk::new(self, version, ElementPrefix::new(key));
         let ranges = walk.prefix.listed_for(need, kind);
-        let listed: Vec<_> = ranges.iter().map(|range| self.range(version, &*range.start..&*range.end)).collect();
+        let listed: Vec<_> = ranges.into_iter().map(|range| self.range(version, range)).collect();
         Box::new(listed.into_iter().flatten().map(move |listing| {
             let name = walk.name(&listing?.0)?;
             let record = element(&walk.reader, &walk.version, &walk.prefix, &name)?;

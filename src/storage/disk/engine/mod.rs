@@ -54,7 +54,7 @@ use super::directory::LockedDirectory;
 use super::elements::counts::CountsUpkeep;
 use super::elements::gc::SweepQueue;
 use super::indexes::IndexChanges;
-use super::record::{self, RecordKey, RecordRange};
+use super::record::{self, RecordKey};
 use super::values::value_files::{FileUsage, NewPointers, ValueFiles};
 use crate::StorageError;
 use crate::damage::DamageTracker;
@@ -108,9 +108,8 @@ impl<'a> CommitChanges<'a> {
     }
 }
 
-/// One write to the engine.
 pub(crate) struct EngineWrite {
-    /// The state before it.
+    /// The state before the write.
     pub(super) before: ReadVersion,
     pub(super) seqno: SeqNo,
 }
@@ -300,8 +299,8 @@ impl Engine {
     }
 
     /// The records of a range of keys, in order. The range must lie in one [section](record::Section).
-    pub(super) fn range(&self, version: &ReadVersion, range: Range<&[u8]>) -> Records {
-        self.reader.range(version, range, false)
+    pub(super) fn range(&self, version: &ReadVersion, range: Range<impl AsRef<[u8]>>) -> Records {
+        self.reader.range(version, range.start.as_ref()..range.end.as_ref(), false)
     }
 
     /// The checkpoint, which says as of which commit the state is. Before the first flush, it is that of an empty
@@ -320,8 +319,7 @@ impl Engine {
     /// The parents of all incarnations.
     pub(super) fn ancestry(&self, version: &ReadVersion) -> Result<Ancestry, StorageError> {
         let mut ancestry = Ancestry::new();
-        let RecordRange { first, end } = RecordRange::ancestry();
-        for record in self.range(version, &*first..&*end) {
+        for record in self.range(version, record::ancestry_range()) {
             let (key, value) = record?;
             let origin = record::read_ancestry_key(&key)?;
             let parents = format::ancestry::decode(origin, &value)

@@ -8,7 +8,7 @@ use super::held_protocol;
 use crate::StorageError;
 use crate::disk::DiskStorage;
 use crate::disk::engine::Engine;
-use crate::disk::record::{RecordKey, RecordRange};
+use crate::disk::record::{self, RecordKey};
 
 /// How far an engine has come to the [layout](crate::disk::elements::layout) of format 9.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,12 +49,11 @@ impl Engine {
         if self.has_begun_migration() {
             return;
         }
-        let RecordRange { first, end } = RecordRange::elements();
-        let has_elements = self.range(&self.now(), &*first..&*end).next().is_some();
+        let has_elements = self.range(&self.now(), record::elements_range()).next().is_some();
         let write = self.begin_write();
         write.put(&RecordKey::Layout.encode(), Some(&[]));
         if has_elements {
-            self.add_sweep(&write, Sweep { removal: None, ranges: Vec::from([first..end]) });
+            self.add_sweep(&write, Sweep { removal: None, ranges: vec![record::elements_range()] });
         }
         let layout = if has_elements { ElementLayout::Migrating } else { ElementLayout::Current };
         self.versions.change_elements(|state| state.layout = layout);

@@ -5,8 +5,6 @@
 //! two is from another store or incomplete (for example, after they were restored separately). Opening then fails,
 //! because the store could show a state that never existed.
 
-use std::io;
-
 use causeway_protocol::causality::{Hlc, VersionVector, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::replica::{IDEMPOTENCY_TTL_MS, KeptBytes, KeyBefore, KeyedOps, Recovered};
@@ -19,13 +17,8 @@ use crate::oplog::{self, Appender, CommitRecord, OpLog, Replay};
 /// How much of the log's end is searched for idempotency keys, rounded up to whole files.
 const RECENT_BYTES: u64 = 64 << 20;
 
-/// Brings the engine up to the end of the log. Calls `before_files` before anything goes to disk.
-pub(crate) fn recover(
-    engine: &Engine,
-    log: &OpLog,
-    appender: &Appender,
-    before_files: impl Fn() -> io::Result<()>,
-) -> Result<Recovered, StorageError> {
+/// Brings the engine up to the end of the log.
+pub(crate) fn recover(engine: &Engine, log: &OpLog, appender: &Appender) -> Result<Recovered, StorageError> {
     let (checkpoint, ancestry) = (engine.checkpoint(&engine.now())?, engine.ancestry(&engine.now())?);
     let (start, last, after) = (log.start(), appender.last_position(), checkpoint.position);
     if last < after || start > after {
@@ -37,7 +30,7 @@ pub(crate) fn recover(
     let recent = Hlc::at(WallMs(checkpoint.hlc.wall().0.saturating_sub(IDEMPOTENCY_TTL_MS)));
     let from = log.position_before(recent, RECENT_BYTES)?.min(after);
     let recovered = Recovered { checkpoint, ancestry, keyed: KeyedOps::default(), floor: VersionVector::new() };
-    let mut recovery = Recovery { engine, after, recovered, redo: ReplayedChanges::new(engine), before_files };
+    let mut recovery = Recovery { engine, after, recovered, redo: ReplayedChanges::new(engine) };
     log.replay(from, &mut recovery)?;
     recovery.write()?;
     let Recovered { checkpoint, ancestry, keyed, .. } = recovery.recovered;
@@ -53,17 +46,16 @@ pub(crate) fn recover(
 }
 
 /// A replay of the log, commit by commit.
-struct Recovery<'a, F> {
+struct Recovery<'a> {
     engine: &'a Engine,
     /// The position of the engine's checkpoint. Ops up to there matter only if they have an idempotency key.
     after: u64,
     /// As of the last commit.
     recovered: Recovered,
     redo: ReplayedChanges<'a>,
-    before_files: F,
 }
 
-impl<F: Fn() -> io::Result<()>> Replay for Recovery<'_, F> {
+impl Replay for Recovery<'_> {
     fn op(&mut self, position: u64, bytes: &[u8]) -> Result<(), StorageError> {
         let unreadable = |error| oplog::unreadable(position, error);
         if position <= self.after && !format::op::may_have_idempotency_key(bytes) {
@@ -95,11 +87,11 @@ impl<F: Fn() -> io::Result<()>> Replay for Recovery<'_, F> {
     }
 }
 
-impl<F: Fn() -> io::Result<()>> Recovery<'_, F> {
+impl Recovery<'_> {
     fn write(&mut self) -> Result<(), StorageError> {
         self.redo.write()?;
         if self.engine.is_full() {
-            (self.before_files)()?;
+            self.engine.directory.allow_writes()?;
             self.engine.seal(&self.recovered.checkpoint);
         }
         Ok(())

@@ -11,7 +11,6 @@ use causeway_protocol::types::{Change, End, Keyspace, NewId, Score, Sibling, sco
 
 use super::node::{LIMITS, StoredNode, options};
 use super::*;
-use crate::disk::record::RecordRange;
 
 /// A node whose clients use one key, and a model of that key's elements.
 struct ModelledNode {
@@ -161,9 +160,8 @@ impl ModelledNode {
     fn check_after_all_sweeps(&self, kind: CollectionType) {
         self.store().migrate_elements().unwrap();
         self.node.sweep_all();
-        let RecordRange { first, end } = RecordRange::elements();
         let keys = keys(self.store());
-        assert_eq!(keys.engine().range(&keys.engine().now(), &*first..&*end).count(), self.check(kind));
+        assert_eq!(keys.engine().range(&keys.engine().now(), record::elements_range()).count(), self.check(kind));
     }
 }
 

@@ -26,7 +26,6 @@ fn wants_own_record(key: &str, sibling: &Sibling, min_bytes: usize) -> bool {
         && sibling.value.string().is_some_and(|string| string.as_bytes().len() >= min_bytes)
 }
 
-/// Writes the record of a value.
 fn put_value(write: &EngineWrite, key: &str, dot: Dot, bytes: &[u8]) {
     let padding = RecordKey::Padding.encode();
     if bytes.len() >= Value::LARGE_BYTES && write.before.buffers[0].get(&padding, SeqNo::MAX).is_none() {
@@ -118,7 +117,7 @@ impl Engine {
     /// Reads an out-of-line value.
     fn value(&self, version: &ReadVersion, key: &str, stored: &KeyRecord, dot: Dot) -> Result<Value, StorageError> {
         if let Some(pointer) = stored.pointer(dot) {
-            return self.files.read(key, pointer);
+            return Ok(Value::from_bytes(&self.files.read(key, pointer)?));
         }
         let bytes = self.get(version, &RecordKey::Value(dot, key).encode())?;
         let bytes = bytes.ok_or_else(|| damaged(key, format!("the value of {dot} is missing")))?;

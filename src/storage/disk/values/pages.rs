@@ -79,7 +79,7 @@ impl PageCache {
                 let start = index * PAGE_BYTES;
                 let length = PAGE_BYTES.min((whole.length as usize).checked_sub(start)?) as u32;
                 let page = ValuePointer { offset: whole.offset + start as u64, length, checksum, ..whole };
-                files.read_bytes(&value.key, page).ok().map(Arc::from)
+                files.read(&value.key, page).ok().map(Arc::from)
             }
         }
     }

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format;
 use causeway_protocol::format::siblings::ValuePointer;
-use causeway_protocol::types::Value;
 use parking_lot::Mutex;
 
 use crate::batch::{CommitBatch, LargeValue};
@@ -157,11 +156,7 @@ impl ValueFiles {
         }
     }
 
-    pub(crate) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Value, StorageError> {
-        self.read_bytes(key, pointer).map(|bytes| Value::from_bytes(&bytes))
-    }
-
-    pub(super) fn read_bytes(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
+    pub(super) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
         let (path, mut bytes) = (self.path(pointer.file), vec![0; pointer.length as usize]);
         let problem = match self.handle(pointer.file).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
             Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(bytes),
