@@ -8,12 +8,16 @@ mod state_transfer;
 mod trimming;
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, Parents, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates, KeyUpdate, Op, OpRange, Recovered};
 use causeway_protocol::types::{Entry, Key, LegacyValue, Number, Siblings, Value};
+use itertools::Itertools;
 use tempfile::TempDir;
 
 use super::{
@@ -21,8 +25,10 @@ use super::{
     StoredOp,
 };
 
+pub(super) const OWN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
+
 /// A data directory that can be opened again and again, and is removed when this is dropped.
-pub(super) struct OnDisk(pub(super) TempDir, DiskOptions);
+pub(super) struct OnDisk(pub(super) TempDir, pub(super) DiskOptions);
 
 pub(super) fn identity() -> StoreIdentity {
     StoreIdentity { cluster: "causeway".to_owned(), node: NodeId(0) }
@@ -50,48 +56,79 @@ pub(super) fn origin(node: u32, incarnation: u64) -> Origin {
     Origin::new(NodeId(node), Incarnation(incarnation))
 }
 
-/// Makes ops as a replica does.
-#[derive(Default)]
-pub(super) struct Log {
+/// A store, with a model that makes its ops as a replica does.
+pub(super) struct TestStore {
+    /// `None` while it is closed.
+    pub(super) disk: Option<Arc<DiskStorage>>,
+    pub(super) directory: OnDisk,
+    /// What the last opening found.
+    pub(super) recovered: Recovered,
+    /// As of the last op that was made.
     pub(super) checkpoint: Checkpoint,
     pub(super) ancestry: Ancestry,
     /// The siblings of all keys that were written.
     pub(super) states: BTreeMap<Key, Siblings>,
 }
 
-impl Log {
-    /// An op that replaces all siblings of its keys.
-    pub(super) fn append(&mut self, store: &DiskStorage, dot: Dot, entries: &[(&str, Option<&str>)]) -> Append {
-        self.append_with(store, dot, vec![], entries, |_| true)
+impl Default for TestStore {
+    fn default() -> Self {
+        Self::on(OnDisk::new())
+    }
+}
+
+impl Deref for TestStore {
+    type Target = DiskStorage;
+
+    fn deref(&self) -> &DiskStorage {
+        self.disk.as_ref().unwrap()
+    }
+}
+
+impl TestStore {
+    pub(super) fn new(options: DiskOptions) -> Self {
+        Self::on(OnDisk::with(options))
     }
 
-    /// The first op of an incarnation, which replaces all siblings of its keys.
-    pub(super) fn append_child(
-        &mut self,
-        store: &DiskStorage,
-        dot: Dot,
-        parents: Parents,
-        entries: &[(&str, Option<&str>)],
-    ) -> Append {
-        self.append_with(store, dot, parents, entries, |_| true)
+    /// Continues from what the directory holds.
+    pub(super) fn on(directory: OnDisk) -> Self {
+        let (store, recovered) = directory.open();
+        let Recovered { checkpoint, ancestry, .. } = recovered.clone();
+        Self { disk: Some(store.into()), directory, recovered, checkpoint, ancestry, states: BTreeMap::new() }
     }
 
-    /// An op that replaces the siblings for which `replaces` returns true.
+    pub(super) fn closed(self) -> OnDisk {
+        self.directory
+    }
+
+    /// Leaves the model as it is.
+    pub(super) fn reopen(&mut self) {
+        self.disk = None;
+        let (store, recovered) = self.directory.open();
+        self.disk = Some(store.into());
+        self.recovered = recovered;
+    }
+
+    /// Makes the next op of an origin, which replaces all siblings of its keys.
+    pub(super) fn append(&mut self, origin: Origin, entries: &[(&str, Option<&str>)]) -> Append {
+        self.append_with(origin, vec![], entries, |_| true)
+    }
+
+    /// Makes an op that replaces the siblings for which `replaces` returns true.
     pub(super) fn append_with(
         &mut self,
-        store: &DiskStorage,
-        dot: Dot,
+        origin: Origin,
         parents: Parents,
         entries: &[(&str, Option<&str>)],
         replaces: impl Fn(Dot) -> bool,
     ) -> Append {
+        let dot = origin.dot(self.checkpoint.vector.get(origin) + 1);
         self.checkpoint.position += 1;
         let position = self.checkpoint.position;
         self.checkpoint.hlc = Hlc(1000 + position);
         let hlc = self.checkpoint.hlc;
         let mut states = Vec::new();
         let entries = entries.iter().map(|(key, value)| {
-            let mut siblings = self.states.get(*key).cloned().unwrap_or_else(|| store.siblings(key).unwrap());
+            let mut siblings = self.states.get(*key).cloned().unwrap_or_else(|| self.siblings(key).unwrap());
             let replaces = siblings.iter().map(|sibling| sibling.dot).filter(|dot| replaces(*dot)).collect();
             let entry = Entry::new(Key::from(*key), value.map(Value::from), replaces);
             states.push(update(&mut siblings, dot, hlc, position, &entry));
@@ -99,18 +136,53 @@ impl Log {
         });
         let entries = entries.collect();
         self.states.extend(states.iter().map(|state| (state.key.clone(), state.siblings.clone())));
-        self.ancestry.insert(dot.origin, &parents);
+        self.ancestry.insert(origin, &parents);
         self.ancestry.advance(&mut self.checkpoint.vector, dot);
         let op = Op { parents, ..Op::new(dot, hlc, entries) };
         Append { position, op: Arc::new(op), states }
     }
 
+    pub(super) fn commit_ops(&self, appends: &[Append]) {
+        self.commit(&appends.to_vec().into(), &self.checkpoint).unwrap();
+    }
+
     /// Appends and commits one op.
-    pub(super) fn write(&mut self, store: &DiskStorage, dot: Dot, entries: &[(&str, Option<&str>)]) -> Append {
-        let append = self.append(store, dot, entries);
-        store.commit(&[append.clone()].into(), &self.checkpoint).unwrap();
+    pub(super) fn write(&mut self, origin: Origin, entries: &[(&str, Option<&str>)]) -> Append {
+        self.write_with(origin, entries, |_| true)
+    }
+
+    pub(super) fn write_with(
+        &mut self,
+        origin: Origin,
+        entries: &[(&str, Option<&str>)],
+        replaces: impl Fn(Dot) -> bool,
+    ) -> Append {
+        let append = self.append_with(origin, vec![], entries, replaces);
+        self.commit_ops(std::slice::from_ref(&append));
         append
     }
+}
+
+impl DiskStorage {
+    pub(super) fn all_keys(&self) -> Vec<(String, Siblings)> {
+        self.snapshot().unwrap().keys("", None, usize::MAX).unwrap()
+    }
+
+    /// Returns each key as `key=values`.
+    pub(super) fn held(&self) -> Vec<String> {
+        self.all_keys().iter().map(|(key, siblings)| format!("{key}={}", values(siblings).join(" "))).collect()
+    }
+}
+
+pub(super) fn files_with_ending(directory: &Path, ending: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    entries.filter(|path| path.extension().is_some_and(|found| found == ending)).sorted().collect()
+}
+
+pub(super) fn flip_bit(file: &Path, byte: usize) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes[byte] ^= 1;
+    fs::write(file, bytes).unwrap();
 }
 
 pub(super) fn values(siblings: &Siblings) -> Vec<&str> {
@@ -132,10 +204,6 @@ fn update(siblings: &mut Siblings, dot: Dot, hlc: Hlc, position: u64, entry: &En
     }
 }
 
-fn stored(append: &Append) -> StoredOp {
-    append.into()
-}
-
 pub(super) fn range(origin: Origin, first: u64, last: u64) -> OpRange {
     OpRange { origin, first, last }
 }
@@ -143,80 +211,64 @@ pub(super) fn range(origin: Origin, first: u64, last: u64) -> OpRange {
 pub(super) const ALL: BatchLimit = BatchLimit { ops: usize::MAX, bytes: usize::MAX };
 
 fn a_commit_is_visible_as_a_whole(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
-    let first = log.append(&store, own.dot(1), &[("a", Some("1")), ("b", Some("2"))]);
-    let second = log.append(&store, own.dot(2), &[("c", Some("3"))]);
-    store.commit(&[first.clone(), second.clone()].into(), &log.checkpoint).unwrap();
+    let mut store = TestStore::new(options);
+    let first = store.append(OWN, &[("a", Some("1")), ("b", Some("2"))]);
+    let second = store.append(OWN, &[("c", Some("3"))]);
+    store.commit_ops(&[first.clone(), second.clone()]);
     let snapshot = store.snapshot().unwrap();
-    assert_eq!(*snapshot.vector(), log.checkpoint.vector);
+    assert_eq!(*snapshot.vector(), store.checkpoint.vector);
     for KeyUpdate { key, siblings: state, .. } in first.states.iter().chain(&second.states) {
         assert_eq!(snapshot.siblings(key).unwrap(), *state);
         assert_eq!(store.siblings(key).unwrap(), *state);
     }
-    assert_eq!(store.ops(&[range(own, 1, 2)], ALL).unwrap(), [stored(&first), stored(&second)]);
+    assert_eq!(store.ops(&[range(OWN, 1, 2)], ALL).unwrap(), [StoredOp::from(&first), StoredOp::from(&second)]);
     assert!(store.disk_bytes().unwrap() > 0);
 }
 
 fn a_snapshot_does_not_change(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
+    let mut store = TestStore::new(options);
     let empty = store.snapshot().unwrap();
     let mut snapshots = Vec::new();
     for counter in 1..=20 {
         let value = counter.to_string();
-        log.write(&store, own.dot(counter), &[("k", Some(&value)), (&format!("only{counter}"), Some("x"))]);
+        store.write(OWN, &[("k", Some(&value)), (&format!("only{counter}"), Some("x"))]);
         snapshots.push((counter, store.snapshot().unwrap()));
     }
     assert!(empty.vector().is_empty() && empty.keys("", None, 10).unwrap().is_empty());
     for (counter, snapshot) in snapshots {
-        assert_eq!(snapshot.vector().get(own), counter);
+        assert_eq!(snapshot.vector().get(OWN), counter);
         assert_eq!(values(&snapshot.siblings("k").unwrap()), [counter.to_string()]);
         assert_eq!(snapshot.keys("only", None, 100).unwrap().len() as u64, counter);
     }
 }
 
 fn a_key_without_values_is_gone(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
-    log.write(&store, own.dot(1), &[("k", Some("1")), ("other", Some("1"))]);
-    log.write(&store, own.dot(2), &[("k", None)]);
-    let listed = |store: &DiskStorage| -> Vec<String> {
-        let keys = store.snapshot().unwrap().keys("", None, 10).unwrap();
-        keys.into_iter().map(|(key, _)| key).collect()
-    };
+    let mut store = TestStore::new(options);
+    store.write(OWN, &[("k", Some("1")), ("other", Some("1"))]);
+    store.write(OWN, &[("k", None)]);
     assert!(store.siblings("k").unwrap().is_empty());
-    assert_eq!(listed(&store), ["other"]);
-    drop(store);
-    let (store, _) = subject.open();
-    assert_eq!(listed(&store), ["other"]);
-    log.write(&store, own.dot(3), &[("k", Some("again"))]);
+    assert_eq!(store.held(), ["other=1"]);
+    store.reopen();
+    assert_eq!(store.held(), ["other=1"]);
+    store.write(OWN, &[("k", Some("again"))]);
     assert_eq!(values(&store.siblings("k").unwrap()), ["again"]);
 }
 
 fn last_state_of_a_key_wins(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
-    let mut group = vec![log.append(&store, own.dot(1), &[("gone", Some("1")), ("kept", None)])];
-    group.push(log.append(&store, own.dot(2), &[("gone", None), ("kept", Some("2"))]));
-    store.commit(&group.clone().into(), &log.checkpoint).unwrap();
-    drop(store);
-    let (store, _) = subject.open();
+    let mut store = TestStore::new(options);
+    let first = store.append(OWN, &[("gone", Some("1")), ("kept", None)]);
+    let second = store.append(OWN, &[("gone", None), ("kept", Some("2"))]);
+    store.commit_ops(&[first, second]);
+    store.reopen();
     assert!(store.siblings("gone").unwrap().is_empty());
     assert_eq!(values(&store.siblings("kept").unwrap()), ["2"]);
 }
 
 fn keys_are_listed_in_byte_order(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
+    let mut store = TestStore::new(options);
     let mut sorted = ["a", "a/1", "a/10", "a/2", "aé", "b", "z", "Ä", "é", "日本", "\u{10ffff}", "😀", "\u{0}"];
-    for (counter, key) in (1..).zip(sorted) {
-        log.write(&store, own.dot(counter), &[(key, Some(key))]);
+    for key in sorted {
+        store.write(OWN, &[(key, Some(key))]);
     }
     sorted.sort();
     let snapshot = store.snapshot().unwrap();
@@ -250,63 +302,54 @@ fn keys_are_listed_in_byte_order(options: DiskOptions) {
 }
 
 fn large_values_survive_reopening(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
+    let mut store = TestStore::new(options);
     let value = "0123456789abcdef".repeat(1 << 16);
     let names: Vec<String> = (0..9).map(|index| format!("large{index}")).collect();
     let entries: Vec<(&str, Option<&str>)> = names.iter().map(|name| (name.as_str(), Some(value.as_str()))).collect();
     let longest_key = "k".repeat(format::op::MAX_KEY_BYTES);
-    let large = log.write(&store, own.dot(1), &entries);
-    log.write(&store, own.dot(2), &[(&longest_key, Some("v"))]);
-    drop(store);
-    let (store, _) = subject.open();
+    let large = store.write(OWN, &entries);
+    store.write(OWN, &[(&longest_key, Some("v"))]);
+    store.reopen();
     for name in &names {
         assert_eq!(values(&store.snapshot().unwrap().siblings(name).unwrap()), [&value]);
     }
     assert_eq!(values(&store.siblings(&longest_key).unwrap()), ["v"]);
     let limit = BatchLimit { ops: 10, bytes: 1 << 20 };
-    assert_eq!(store.ops(&[range(own, 1, 2)], limit).unwrap(), [stored(&large)]);
+    assert_eq!(store.ops(&[range(OWN, 1, 2)], limit).unwrap(), [StoredOp::from(&large)]);
 }
 
 fn commits_are_recovered(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, recovered) = subject.open();
-    assert_eq!(recovered.checkpoint, Checkpoint::default());
-    assert_eq!(recovered.ancestry, Ancestry::new());
-    let mut log = Log::default();
-    log.write(&store, origin(0, 7).dot(1), &[("k", Some("1"))]);
-    log.write(&store, origin(1, 5).dot(1), &[("k", Some("2"))]);
-    let parents = vec![origin(0, 7).dot(1)];
-    let second_life = log.append_with(&store, origin(0, 9).dot(1), parents, &[("k", Some("3"))], |_| true);
-    log.checkpoint.totals.keys = 1;
-    store.commit(&[second_life].into(), &log.checkpoint).unwrap();
-    drop(store);
+    let mut store = TestStore::new(options);
+    assert_eq!(store.recovered.checkpoint, Checkpoint::default());
+    assert_eq!(store.recovered.ancestry, Ancestry::new());
+    store.write(OWN, &[("k", Some("1"))]);
+    store.write(origin(1, 5), &[("k", Some("2"))]);
+    let second_life = store.append_with(origin(0, 9), vec![OWN.dot(1)], &[("k", Some("3"))], |_| true);
+    store.checkpoint.totals.keys = 1;
+    store.commit_ops(&[second_life]);
     for _ in 0..2 {
-        let (_store, recovered) = subject.open();
-        assert_eq!(recovered.checkpoint, log.checkpoint);
-        assert_eq!(recovered.ancestry, log.ancestry);
-        assert!(recovered.ancestry.covers(&recovered.checkpoint.vector, origin(0, 7).dot(1)));
+        store.reopen();
+        let recovered = &store.recovered;
+        assert_eq!(recovered.checkpoint, store.checkpoint);
+        assert_eq!(recovered.ancestry, store.ancestry);
+        assert!(recovered.ancestry.covers(&recovered.checkpoint.vector, OWN.dot(1)));
     }
-    let (store, _) = subject.open();
-    log.write(&store, origin(0, 9).dot(2), &[("k", Some("4"))]);
-    assert_eq!(*store.snapshot().unwrap().vector(), log.checkpoint.vector);
+    store.write(origin(0, 9), &[("k", Some("4"))]);
+    assert_eq!(*store.snapshot().unwrap().vector(), store.checkpoint.vector);
 }
 
 fn failed_commit_makes_the_store_read_only(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
-    log.write(&store, own.dot(1), &[("k", Some("1"))]);
-    let committed = log.checkpoint.clone();
-    let skipped = log.append(&store, own.dot(2), &[("k", Some("2"))]);
-    let out_of_order = log.append(&store, own.dot(3), &[("k", Some("3"))]);
-    assert!(store.commit(&[out_of_order].into(), &log.checkpoint).is_err());
-    log.checkpoint.position = skipped.position;
-    assert!(store.commit(&[skipped].into(), &log.checkpoint).is_err(), "even if it would fit");
+    let mut store = TestStore::new(options);
+    store.write(OWN, &[("k", Some("1"))]);
+    let committed = store.checkpoint.clone();
+    let skipped = store.append(OWN, &[("k", Some("2"))]);
+    let out_of_order = store.append(OWN, &[("k", Some("3"))]);
+    assert!(store.commit(&[out_of_order].into(), &store.checkpoint).is_err());
+    store.checkpoint.position = skipped.position;
+    assert!(store.commit(&[skipped].into(), &store.checkpoint).is_err(), "even if it would fit");
     assert_eq!(values(&store.siblings("k").unwrap()), ["1"]);
     assert_eq!(*store.snapshot().unwrap().vector(), committed.vector);
-    assert_eq!(store.ops(&[range(own, 1, 9)], ALL).unwrap().len(), 1);
+    assert_eq!(store.ops(&[range(OWN, 1, 9)], ALL).unwrap().len(), 1);
 }
 
 macro_rules! conformance {

@@ -9,8 +9,7 @@ use causeway_protocol::types::{Entry, Expiry, Key, LegacyValue, Removal, Sibling
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
-use super::{DiskOptions, OnDisk, Storage, origin, update};
-use crate::{BatchLimit, StoredOp};
+use super::{ALL, DiskOptions, OWN, Storage, StoredOp, TestStore, update};
 
 const KEYS: [&str; 4] = ["a", "a/b", "b", "é"];
 
@@ -50,7 +49,7 @@ impl IndexModel {
     fn append(&mut self, step: &Step) -> Append {
         self.checkpoint.position += 1;
         let position = self.checkpoint.position;
-        let (dot, hlc) = (origin(0, 7).dot(position), Hlc(position));
+        let (dot, hlc) = (OWN.dot(position), Hlc(position));
         let mut states = Vec::new();
         let entries = step.keys.iter().map(|key| {
             let key = Key::from(KEYS[*key]);
@@ -77,8 +76,7 @@ impl IndexModel {
         Append { position, op: Arc::new(op), states }
     }
 
-    /// The number of keys.
-    fn keys(&self) -> usize {
+    fn key_count(&self) -> usize {
         self.states.values().filter(|siblings| !siblings.is_empty()).count()
     }
 
@@ -110,8 +108,7 @@ fn conflicts_and_removals_are_listed_in_more_cases() {
 fn check_listings(options: DiskOptions, cases: u32) {
     let mut runner = TestRunner::new(ProptestConfig::with_cases(cases));
     let result = runner.run(&steps(), |steps| {
-        let subject = OnDisk::with(options);
-        let (mut store, _) = subject.open();
+        let mut store = TestStore::new(options);
         let (mut model, mut group) = (IndexModel::default(), Vec::new());
         for step in steps {
             group.push(model.append(&step));
@@ -122,8 +119,7 @@ fn check_listings(options: DiskOptions, cases: u32) {
             let committed: Vec<StoredOp> = group.iter().map(StoredOp::from).collect();
             group.clear();
             if step.reopens {
-                drop(store);
-                (store, _) = subject.open();
+                store.reopen();
             }
             let snapshot = store.snapshot().unwrap();
             for (prefix, after, limit) in [("", None, 9), ("", None, 1), ("a/", None, 9), ("", Some("a/b"), 9)] {
@@ -141,9 +137,8 @@ fn check_listings(options: DiskOptions, cases: u32) {
                 prop_assert!(store.siblings(key).unwrap().dots().eq(siblings.dots()));
                 prop_assert_eq!(store.siblings(key).unwrap().summary().removal, siblings.summary().removal);
             }
-            let all = BatchLimit { ops: usize::MAX, bytes: usize::MAX };
-            prop_assert_eq!(store.ops_after(committed[0].position - 1, all).unwrap(), committed);
-            prop_assert_eq!(snapshot.keys("", None, 9).unwrap().len(), model.keys());
+            prop_assert_eq!(store.ops_after(committed[0].position - 1, ALL).unwrap(), committed);
+            prop_assert_eq!(snapshot.keys("", None, 9).unwrap().len(), model.key_count());
         }
         Ok(())
     });

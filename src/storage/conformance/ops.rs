@@ -4,22 +4,15 @@ use std::sync::Arc;
 
 use causeway_protocol::replica::KeyedOps;
 
-use super::{ALL, BatchLimit, DiskOptions, DiskStorage, Log, OnDisk, Storage, StoredOp, origin, range, stored};
+use super::{ALL, BatchLimit, DiskOptions, DiskStorage, OWN, StoredOp, TestStore, origin, range};
 
 pub(super) fn ops_come_in_order_of_position(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let mut log = Log::default();
+    let mut store = TestStore::new(options);
     let origins = [origin(0, 7), origin(1, 3), origin(1, 4)];
-    let mut counters = [0; 3];
-    let mut appended = Vec::new();
-    for turn in [0, 1, 0, 0, 2, 1, 2, 2, 0, 1] {
-        counters[turn] += 1;
-        appended.push(log.append(&store, origins[turn].dot(counters[turn]), &[("k", Some("v"))]));
-    }
-    store.commit(&appended.clone().into(), &log.checkpoint).unwrap();
+    let appended = [0, 1, 0, 0, 2, 1, 2, 2, 0, 1].map(|turn| store.append(origins[turn], &[("k", Some("v"))]));
+    store.commit_ops(&appended);
     let all = origins.map(|origin| range(origin, 1, 9));
-    let expected: Vec<StoredOp> = appended.iter().map(stored).collect();
+    let expected: Vec<StoredOp> = appended.iter().map(StoredOp::from).collect();
     assert_eq!(store.ops(&all, ALL).unwrap(), expected);
 
     let some = [range(origins[2], 2, 3), range(origins[0], 3, 3)];
@@ -34,19 +27,17 @@ pub(super) fn ops_come_in_order_of_position(options: DiskOptions) {
 }
 
 pub(super) fn log_id_is_stable_and_unique(options: DiskOptions) {
-    let (subject, other) = (OnDisk::with(options), OnDisk::with(options));
-    let id = subject.open().0.log_id();
-    let (store, _) = subject.open();
-    Log::default().write(&store, origin(0, 7).dot(1), &[("k", Some("v"))]);
-    drop(store);
-    assert_eq!(subject.open().0.log_id(), id);
-    assert_ne!(other.open().0.log_id(), id);
+    let mut store = TestStore::new(options);
+    let id = store.log_id();
+    store.reopen();
+    store.write(OWN, &[("k", Some("v"))]);
+    store.reopen();
+    assert_eq!(store.log_id(), id);
+    assert_ne!(TestStore::new(options).log_id(), id);
 }
 
 pub(super) fn log_is_readable_from_any_position(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (mut store, _) = subject.open();
-    let mut log = Log::default();
+    let mut store = TestStore::new(options);
     let origins = [origin(0, 7), origin(1, 3)];
     let mut all: Vec<StoredOp> = Vec::new();
     let check = |store: &DiskStorage, all: &[StoredOp]| {
@@ -65,70 +56,61 @@ pub(super) fn log_is_readable_from_any_position(options: DiskOptions) {
     };
     check(&store, &all);
     for round in 0..6 {
-        let appends = [0, 1, 1].map(|turn| {
-            let counter = log.checkpoint.vector.get(origins[turn]) + 1;
-            log.append(&store, origins[turn].dot(counter), &[("k", Some("a value of some length"))])
-        });
+        let appends = [0, 1, 1].map(|turn| store.append(origins[turn], &[("k", Some("a value of some length"))]));
         // Ops are not visible before the commit.
         assert_eq!(store.ops_after(0, ALL).unwrap(), all);
-        store.commit(&appends.clone().into(), &log.checkpoint).unwrap();
-        all.extend(appends.iter().map(stored));
+        store.commit_ops(&appends);
+        all.extend(appends.iter().map(StoredOp::from));
         check(&store, &all);
         if round == 2 {
-            drop(store);
-            store = subject.open().0;
+            store.reopen();
             check(&store, &all);
         }
     }
 }
 
 pub(super) fn the_bytes_of_ops_are_known(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (mut log, own, other) = (Log::default(), origin(0, 7), origin(1, 7));
+    let other = origin(1, 7);
     let check = |store: &DiskStorage| {
         for (first, last) in [(1, 1), (1, 4), (2, 3), (3, 9), (4, 4), (5, 9), (3, 2), (0, 0), (0, 2), (0, u64::MAX)] {
-            for ranges in [vec![range(own, first, last)], vec![range(own, first, last), range(other, 1, 9)]] {
+            for ranges in [vec![range(OWN, first, last)], vec![range(OWN, first, last), range(other, 1, 9)]] {
                 let lengths = store.ops(&ranges, ALL).unwrap().into_iter().map(|op| op.bytes.len() as u64);
                 assert_eq!(store.op_bytes(&ranges).unwrap(), lengths.sum::<u64>(), "{ranges:?}");
             }
         }
     };
-    let (store, _) = subject.open();
-    log.write(&store, own.dot(1), &[("a", Some("1"))]);
+    let mut store = TestStore::new(options);
+    store.write(OWN, &[("a", Some("1"))]);
     let together = [
-        log.append(&store, own.dot(2), &[("b", Some("a longer value"))]),
-        log.append(&store, other.dot(1), &[("c", Some("2"))]),
-        log.append(&store, own.dot(3), &[("d", Some("a still longer value"))]),
+        store.append(OWN, &[("b", Some("a longer value"))]),
+        store.append(other, &[("c", Some("2"))]),
+        store.append(OWN, &[("d", Some("a still longer value"))]),
     ];
-    store.commit(&together.clone().into(), &log.checkpoint).unwrap();
+    store.commit_ops(&together);
     check(&store);
-    drop(store);
-    let (store, _) = subject.open();
-    log.write(&store, own.dot(4), &[("e", Some("after a restart"))]);
+    store.reopen();
+    store.write(OWN, &[("e", Some("after a restart"))]);
     check(&store);
 }
 
 /// Only the last two commits have keys: a store with small files may look no further.
 pub(super) fn recent_idempotency_keys_are_recovered(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, recovered) = subject.open();
-    assert_eq!(recovered.keyed, KeyedOps::default());
-    let (mut log, own) = (Log::default(), origin(0, 7));
+    let mut store = TestStore::new(options);
+    assert_eq!(store.recovered.keyed, KeyedOps::default());
     let mut expected = KeyedOps::default();
     for commit in [1, 3, 5] {
         let appends = [commit, commit + 1].map(|counter| {
-            let mut append = log.append(&store, own.dot(counter), &[("k", Some("v")), ("gone", None)]);
+            let mut append = store.append(OWN, &[("k", Some("v")), ("gone", None)]);
             if counter % 2 == 0 && commit > 1 {
                 Arc::make_mut(&mut append.op).idempotency_key = Some(format!("key {counter}").into());
             }
             append
         });
-        store.commit(&appends.clone().into(), &log.checkpoint).unwrap();
+        store.commit_ops(&appends);
         appends.iter().for_each(|append| expected.note(append.position, &append.op));
     }
-    drop(store);
     for _ in 0..2 {
-        let (_, recovered) = subject.open();
-        assert_eq!(recovered.keyed, expected);
+        store.reopen();
+        assert_eq!(store.recovered.keyed, expected);
     }
 }

@@ -4,42 +4,34 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::format;
 use causeway_protocol::replica::KeyStates;
 
-use super::{ALL, DiskOptions, Log, OnDisk, Storage, origin, values};
+use super::{ALL, DiskOptions, Storage, TestStore, origin, values};
 
 pub(super) fn siblings_keep_their_order_of_arrival(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (store, _) = subject.open();
-    let mut log = Log::default();
+    let mut store = TestStore::new(options);
     for (node, value) in [(2, "first"), (0, "second"), (1, "third")] {
-        let append = log.append_with(&store, origin(node, 7).dot(1), vec![], &[("k", Some(value))], |_| false);
-        store.commit(&[append].into(), &log.checkpoint).unwrap();
+        store.write_with(origin(node, 7), &[("k", Some(value))], |_| false);
     }
     let before = store.siblings("k").unwrap();
     assert_eq!(values(&before), ["first", "second", "third"]);
-    drop(store);
-    let (store, _) = subject.open();
+    store.reopen();
     assert_eq!(store.siblings("k").unwrap(), before);
     assert_eq!(store.snapshot().unwrap().siblings("k").unwrap(), before);
 }
 
 /// Siblings of all sizes are added and removed in all ways, with restarts in between.
 pub(super) fn siblings_of_any_size_round_trip(options: DiskOptions) {
-    let subject = OnDisk::with(options);
-    let (mut store, _) = subject.open();
-    let mut log = Log::default();
+    let mut store = TestStore::new(options);
     for counter in 1..=120_u64 {
-        let dot = origin((counter % 3) as u32, 7).dot(counter.div_ceil(3));
+        let writer = origin((counter % 3) as u32, 7);
         let value =
             char::from(b'a' + (counter % 26) as u8).to_string().repeat([3, 600, 0, 5_000][counter as usize % 4]);
         let value = (counter % 7 != 0).then_some(&*value);
         let replaces = |held: Dot| (held.counter + counter) % 5 < counter / 20 % 6;
-        let append = log.append_with(&store, dot, vec![], &[("a", value), ("b", Some("small"))], replaces);
-        store.commit(&[append].into(), &log.checkpoint).unwrap();
+        store.write_with(writer, &[("a", value), ("b", Some("small"))], replaces);
         if counter % 17 == 0 {
-            drop(store);
-            store = subject.open().0;
+            store.reopen();
         }
-        let expected: Vec<_> = log.states.iter().filter(|(_, siblings)| !siblings.is_empty()).collect();
+        let expected: Vec<_> = store.states.iter().filter(|(_, siblings)| !siblings.is_empty()).collect();
         let snapshot = store.snapshot().unwrap();
         let listed = snapshot.keys("", None, 9).unwrap();
         let chunk = snapshot.chunk(None, ALL).unwrap().keys;

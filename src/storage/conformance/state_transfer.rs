@@ -56,6 +56,10 @@ impl Node {
         self.deliver(Arc::new(Op { parents, ..Op::new(dot, hlc, entries) }))
     }
 
+    fn write_to(&mut self, store: &DiskStorage, entries: &[(&str, Option<&str>)], replace: bool) {
+        commit(store, &[self.write(entries, replace)], self);
+    }
+
     fn deliver(&mut self, op: Arc<Op>) -> Append {
         self.checkpoint.position += 1;
         let position = self.checkpoint.position;
@@ -92,8 +96,7 @@ impl Node {
     fn install(&mut self, installed: &InstalledState, store: &DiskStorage) {
         self.checkpoint = installed.checkpoint.clone();
         self.ancestry = installed.ancestry.clone();
-        let keys = store.snapshot().unwrap().keys("", None, 99).unwrap();
-        self.states = keys.into_iter().map(|(key, siblings)| (key.into(), siblings)).collect();
+        self.states = store.all_keys().into_iter().map(|(key, siblings)| (key.into(), siblings)).collect();
     }
 }
 
@@ -144,7 +147,7 @@ fn check_installations(options: DiskOptions, cases: u32) {
             world.check(&installed);
             world.reopen(&installed);
             world.check(&installed);
-            let floor = trim(world.store(), installed.checkpoint.position, u64::MAX);
+            let floor = trim(&world.store, installed.checkpoint.position, u64::MAX);
             prop_assert!(installed.ancestry.includes(&floor, &installed.floor));
             world.reopen(&InstalledState { floor, ..installed });
         }
@@ -156,25 +159,21 @@ fn check_installations(options: DiskOptions, cases: u32) {
 pub(super) fn transferred_siblings_arrive_after_local_ones(options: DiskOptions) {
     let (subject, mut own, mut peer) = (OnDisk::with(options), Node::new(0), Node::new(1));
     let (store, _) = subject.open();
-    let (first, second) =
-        (peer.write(&[("k", Some("theirs 1"))], false), peer.write(&[("k", Some("theirs 2"))], false));
-    let both = peer.write(&[("k", Some("both"))], false);
-    drop((first, second));
+    for value in ["theirs 1", "theirs 2", "both"] {
+        peer.write(&[("k", Some(value))], false);
+    }
     // An origin's ops are delivered in order, so the only op that both nodes have is from a third.
-    let mut third = Node::new(2);
-    let shared = third.write(&[("k", Some("shared"))], false);
-    drop((both, peer.deliver(shared.op.clone())));
+    let shared = Node::new(2).write(&[("k", Some("shared"))], false);
+    peer.deliver(shared.op.clone());
     let appends = [own.write(&[("k", Some("own 1"))], false), own.deliver(shared.op)];
     commit(&store, &appends, &own);
     let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
-    let append = own.write(&[("k", Some("own 2"))], false);
-    commit(&store, &[append], &own);
+    own.write_to(&store, &[("k", Some("own 2"))], false);
     let installed = store.install(builder).unwrap();
     own.install(&installed, &store);
     let expected = ["own 1", "shared", "own 2", "theirs 1", "theirs 2", "both", "own 3"];
-    let append = own.write(&[("k", Some("own 3"))], false);
-    commit(&store, &[append], &own);
+    own.write_to(&store, &[("k", Some("own 3"))], false);
     assert_eq!(values(&store.siblings("k").unwrap()), expected);
     drop(store);
     assert_eq!(values(&subject.open().0.siblings("k").unwrap()), expected);
@@ -183,8 +182,7 @@ pub(super) fn transferred_siblings_arrive_after_local_ones(options: DiskOptions)
 pub(super) fn old_snapshots_stay_readable_after_installation(options: DiskOptions) {
     let (subject, mut own, mut peer) = (OnDisk::with(options), Node::new(0), Node::new(1));
     let (store, _) = subject.open();
-    let append = own.write(&[("k", Some("own")), ("mine", Some("1"))], false);
-    commit(&store, &[append], &own);
+    own.write_to(&store, &[("k", Some("own")), ("mine", Some("1"))], false);
     peer.write(&[("k", Some("theirs")), ("yours", Some("1"))], false);
     let old = store.snapshot().unwrap();
     let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
@@ -206,8 +204,7 @@ pub(super) fn old_snapshots_stay_readable_after_installation(options: DiskOption
 pub(super) fn abandoned_state_transfer_leaves_nothing(options: DiskOptions) {
     let (subject, mut own, mut peer) = (OnDisk::with(options), Node::new(0), Node::new(1));
     let (store, _) = subject.open();
-    let append = own.write(&[("k", Some("own"))], false);
-    commit(&store, &[append], &own);
+    own.write_to(&store, &[("k", Some("own"))], false);
     peer.write(&[("k", Some("theirs")), ("yours", Some("1"))], false);
     let mut given_up = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     given_up.put(peer.keys(), Some(&"yours".into())).unwrap();
@@ -218,15 +215,12 @@ pub(super) fn abandoned_state_transfer_leaves_nothing(options: DiskOptions) {
         Err(_) => drop(given_up),
     }
     drop(builder);
-    let append = own.write(&[("k", Some("own again"))], true);
-    commit(&store, &[append], &own);
+    own.write_to(&store, &[("k", Some("own again"))], true);
     trim(&store, u64::MAX, u64::MAX);
     drop(store);
     let (store, recovered) = subject.open();
     assert_eq!(recovered.checkpoint, own.checkpoint);
-    let keys = store.snapshot().unwrap().keys("", None, 9).unwrap();
-    assert_eq!(keys.len(), 1);
-    assert_eq!(values(&keys[0].1), ["own again"]);
+    assert_eq!(store.held(), ["k=own again"]);
 }
 
 pub(super) fn a_state_transfer_needs_all_keys_in_order(options: DiskOptions) {
@@ -248,7 +242,7 @@ pub(super) fn a_state_transfer_needs_all_keys_in_order(options: DiskOptions) {
     builder.put(keys[1..].to_vec(), None).unwrap();
     assert!(builder.put(vec![], None).is_err(), "that was the end");
     store.install(builder).unwrap();
-    assert_eq!(store.snapshot().unwrap().keys("", None, 9).unwrap().len(), 2, "the peer did not have the other");
+    assert_eq!(store.all_keys().len(), 2, "the peer did not have the other");
 }
 
 pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
@@ -274,9 +268,8 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
     assert_eq!((&recovered.floor, &recovered.ancestry), (&installed.floor, &installed.ancestry));
     let mut own = Node::new(0);
     (own.checkpoint, own.ancestry) = (recovered.checkpoint, recovered.ancestry);
-    let append = own.write(&[("c", Some("3"))], false);
-    commit(&store, &[append], &own);
-    assert_eq!(store.snapshot().unwrap().keys("", None, 9).unwrap().len(), 3);
+    own.write_to(&store, &[("c", Some("3"))], false);
+    assert_eq!(store.all_keys().len(), 3);
     assert_eq!(store.ops(&[range(origin(0, 1), 1, 9)], ALL).unwrap().len(), 1);
 }
 
@@ -285,13 +278,11 @@ pub(super) fn chunks_add_up_to_the_snapshot(options: DiskOptions) {
     let (store, _) = subject.open();
     for key in KEYS {
         for value in ["a value", "and another", "x"].iter().take(1 + own.log.len() % 3) {
-            let append = own.write(&[(key, Some(value))], false);
-            commit(&store, &[append], &own);
+            own.write_to(&store, &[(key, Some(value))], false);
         }
     }
     let snapshot = store.snapshot().unwrap();
-    let append = own.write(&[("later", Some("not in it"))], false);
-    commit(&store, &[append], &own);
+    own.write_to(&store, &[("later", Some("not in it"))], false);
     let expected: Vec<_> = own.keys().into_iter().filter(|(key, _)| &*key.key != "later").collect();
     for limit in [ALL, BatchLimit { ops: 2, ..ALL }, BatchLimit { bytes: 200, ..ALL }, BatchLimit { ops: 0, bytes: 0 }]
     {

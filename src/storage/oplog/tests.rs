@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::BatchLimit;
-use crate::conformance::{ALL, origin, range};
+use crate::conformance::{ALL, files_with_ending, flip_bit, origin, range};
 use crate::damage::DamageCount;
 
 /// A log in a directory, and all ops that were appended to it.
@@ -84,6 +84,19 @@ impl Subject {
         assert_eq!(self.appender.last_position(), self.checkpoint.position);
     }
 
+    fn refusal(&self) -> StorageError {
+        open(self.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).map(drop).unwrap_err()
+    }
+
+    /// The next commit of the origin reports the gap to this process, and the scan of the log reports it to a later start.
+    fn check_gap(&mut self, missing: Dot) {
+        let append = self.append(&[(missing.origin, 10)]);
+        let durable = self.appender.append(&append, &self.checkpoint, Base::default).unwrap();
+        let expected = format!("op {missing} is damaged: it is missing from the log");
+        assert_eq!(self.appender.publish(durable).unwrap_err().to_string(), expected);
+        assert_eq!(self.refusal().to_string(), expected);
+    }
+
     fn trim(&mut self, through: u64) {
         let before = self.log.start();
         self.log.trim(through).unwrap();
@@ -105,15 +118,11 @@ impl Subject {
     }
 
     fn files(&self, ending: &str) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.directory.path()).unwrap().map(|entry| entry.unwrap().path());
-        let mut files: Vec<PathBuf> = entries.filter(|path| path.extension().is_some_and(|e| e == ending)).collect();
-        files.sort();
-        files
+        files_with_ending(self.directory.path(), ending)
     }
 
     fn check_after(&self, position: u64, limit: BatchLimit) {
-        let expected = self.all.iter().filter(|op| op.position > position);
-        let expected: Vec<&StoredOp> = expected.collect();
+        let expected: Vec<&StoredOp> = self.all.iter().filter(|op| op.position > position).collect();
         self.check_batch(&self.log.ops_after(position, limit).unwrap(), &expected, limit);
     }
 
@@ -255,7 +264,7 @@ fn without_summaries_a_damaged_file_stops_opening() {
         altered[3_000] ^= 1;
         for bytes in [&altered[..], &whole[..whole.len() - 1]] {
             fs::write(&file, bytes).unwrap();
-            let error = open(subject.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).map(drop).unwrap_err();
+            let error = subject.refusal();
             assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
         }
         fs::write(&file, whole).unwrap();
@@ -269,15 +278,8 @@ fn an_op_missing_between_others_is_an_error() {
         let [first, second, _] = origins();
         subject.commit(&[(first, 10), (second, if at_once { 10 } else { 5_000 })]);
         subject.counters.insert(first, 2);
-        let (skipped, log) = (first.dot(2), subject.log.clone());
-        // The commit reports the gap to this process, and the scan of the log reports it to a later start.
-        let append = subject.append(&[(first, 10)]);
-        let durable = subject.appender.append(&append, &subject.checkpoint, Base::default).unwrap();
-        let expected = format!("op {skipped} is damaged: it is missing from the log");
-        assert_eq!(subject.appender.publish(durable).unwrap_err().to_string(), expected);
-        assert_eq!(log.ops(&[range(first, 1, 3)], ALL).unwrap().len(), 1);
-        let error = open(subject.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).map(drop).unwrap_err();
-        assert_eq!(error.to_string(), expected);
+        subject.check_gap(first.dot(2));
+        assert_eq!(subject.log.ops(&[range(first, 1, 3)], ALL).unwrap().len(), 1);
     }
 }
 
@@ -328,10 +330,7 @@ fn range_read_skips_unrelated_damaged_ops() {
         subject.commit(&[(second, 300_000)]);
     }
     subject.commit(&[(first, 10)]);
-    let damaged = &subject.files("ops")[4];
-    let mut bytes = fs::read(damaged).unwrap();
-    bytes[100_000] ^= 1;
-    fs::write(damaged, bytes).unwrap();
+    flip_bit(&subject.files("ops")[4], 100_000);
     subject.check(&[range(first, 1, 2)], ALL);
     let error = subject.log.ops(&[range(second, 1, 9)], ALL).unwrap_err();
     assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
@@ -381,7 +380,7 @@ fn files_without_bases_are_trimmed_as_one_section() {
     assert_eq!(subject.files("ops"), files[3..]);
     // Without the other files, the state before this one is unknown.
     Segment::create(subject.directory.path(), 7, None).unwrap();
-    let error = open(subject.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).map(drop).unwrap_err();
+    let error = subject.refusal();
     assert!(error.to_string().starts_with("the op log is damaged: its beginning is missing before /"), "{error}");
 }
 
@@ -421,10 +420,5 @@ fn a_gap_behind_a_leap_is_noticed() {
     subject.commit(&[(own, 10), (jumps, 10)]);
     subject.leap(1_000, &[(jumps, 7)]);
     subject.counters.insert(jumps, 8);
-    let append = subject.append(&[(jumps, 10)]);
-    let durable = subject.appender.append(&append, &subject.checkpoint, Base::default).unwrap();
-    let expected = format!("op {} is damaged: it is missing from the log", jumps.dot(2));
-    assert_eq!(subject.appender.publish(durable).unwrap_err().to_string(), expected);
-    let error = open(subject.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).map(drop).unwrap_err();
-    assert_eq!(error.to_string(), expected);
+    subject.check_gap(jumps.dot(2));
 }

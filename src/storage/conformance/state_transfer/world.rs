@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::super::{ALL, DiskOptions, MergeBase, OnDisk, VersionVector, range};
+use super::super::{ALL, DiskOptions, MergeBase, TestStore, VersionVector, range};
 use super::{
     Append, Checkpoint, InstalledState, KEYS, KeyStates, LEAP, Node, Origin, Storage, commit, content, format,
 };
-use crate::{DiskStorage, StateBuilder, StorageError};
+use crate::{StateBuilder, StorageError};
 
 /// A step of one node or of both.
 #[derive(Clone, Debug)]
@@ -80,21 +80,14 @@ pub(super) fn script() -> impl Strategy<Value = Script> {
 }
 
 pub(super) struct World {
-    subject: OnDisk,
-    store: Option<DiskStorage>,
+    pub(super) store: TestStore,
     own: Node,
     peer: Node,
 }
 
 impl World {
     pub(super) fn new(options: DiskOptions) -> Self {
-        let subject = OnDisk::with(options);
-        let store = Some(subject.open().0);
-        Self { subject, store, own: Node::new(0), peer: Node::new(1) }
-    }
-
-    pub(super) fn store(&self) -> &DiskStorage {
-        self.store.as_ref().unwrap()
+        Self { store: TestStore::new(options), own: Node::new(0), peer: Node::new(1) }
     }
 
     pub(super) fn steps(&mut self, steps: &[(bool, Step)]) {
@@ -105,7 +98,7 @@ impl World {
 
     fn own_step(&mut self, step: &Step) {
         let appends = take(step, &mut self.own, &self.peer);
-        commit(self.store(), &appends, &self.own);
+        commit(&self.store, &appends, &self.own);
     }
 
     /// Transfers the peer's present state and installs it.
@@ -125,11 +118,12 @@ impl World {
             while builder.replay_log().unwrap() > 0 {}
         }
         script.between.iter().for_each(|step| self.own_step(step));
-        let floor = self.expected_floor(&peer);
-        let installed = self.store().install(builder).unwrap();
+        let installed = self.store.install(builder).unwrap();
         // The result must equal that of delivering the peer's ops.
         let mut delivered = self.own.clone();
         let missed = delivered.lacks(&peer, usize::MAX);
+        // The floor must include the ops that only the peer's state has.
+        let floor: VersionVector = missed.iter().map(|op| op.dot).collect();
         missed.into_iter().for_each(|op| drop(delivered.deliver(op)));
         let Checkpoint { vector, totals, hlc, .. } = delivered.checkpoint.clone();
         let InstalledState { checkpoint, ancestry, .. } = &installed;
@@ -137,24 +131,24 @@ impl World {
         assert!(checkpoint.hlc <= hlc.max(peer.checkpoint.hlc) && checkpoint.hlc >= self.own.checkpoint.hlc);
         assert!(checkpoint.position > self.own.checkpoint.position + LEAP / 2);
         assert_eq!(
-            content(self.store().snapshot().unwrap().keys("", None, 99).unwrap()),
+            content(self.store.all_keys()),
             content(delivered.keys().into_iter().map(|(it, siblings)| (it.key, siblings)))
         );
         assert!(ancestry.includes(&installed.floor, &floor), "{} lacks some of {floor}", installed.floor);
         let (hlc, log) = (self.own.checkpoint.hlc, std::mem::take(&mut self.own.log));
-        self.own.install(&installed, self.store.as_ref().unwrap());
+        self.own.install(&installed, &self.store);
         (self.own.checkpoint.hlc, self.own.log) = (hlc, log);
         installed
     }
 
     fn begin(&self, peer: &Node, on_log: bool) -> Box<StateBuilder> {
-        let begin = |basis| self.store().begin_state_transfer(peer.state(), basis);
+        let begin = |basis| self.store.begin_state_transfer(peer.state(), basis);
         if !on_log {
             return begin(MergeBase::State).unwrap();
         }
         let mut ancestry = self.own.ancestry.clone();
         peer.ancestry.iter().for_each(|(origin, parents)| ancestry.insert(origin, parents));
-        let floor = self.store().drop_damaged_log().unwrap();
+        let floor = self.store.drop_damaged_log().unwrap();
         match begin(MergeBase::Log) {
             Err(StorageError::Unfit(_)) if !ancestry.includes(&peer.checkpoint.vector, &floor) => {
                 begin(MergeBase::State).unwrap()
@@ -167,15 +161,9 @@ impl World {
         }
     }
 
-    /// The ops that only the peer's state has: the floor must include them.
-    fn expected_floor(&self, peer: &Node) -> VersionVector {
-        let missed = self.own.lacks(peer, usize::MAX);
-        missed.into_iter().map(|op| op.dot).collect()
-    }
-
     /// Checks that all views of the store match the node, and that the log has the ops it should.
     pub(super) fn check(&self, installed: &InstalledState) {
-        let (store, own) = (self.store(), &self.own);
+        let (store, own) = (&self.store, &self.own);
         let snapshot = store.snapshot().unwrap();
         assert_eq!(*snapshot.vector(), own.checkpoint.vector);
         let held: Vec<_> = own.keys().into_iter().map(|(key, siblings)| (key.key.to_string(), siblings)).collect();
@@ -205,10 +193,9 @@ impl World {
     }
 
     pub(super) fn reopen(&mut self, installed: &InstalledState) {
-        drop(self.store.take());
-        let (store, recovered) = self.subject.open();
-        self.store = Some(store);
+        self.store.reopen();
+        let recovered = &self.store.recovered;
         assert_eq!(recovered.checkpoint, self.own.checkpoint);
-        assert_eq!((recovered.ancestry, recovered.floor), (self.own.ancestry.clone(), installed.floor.clone()));
+        assert_eq!((&recovered.ancestry, &recovered.floor), (&self.own.ancestry, &installed.floor));
     }
 }

@@ -6,8 +6,7 @@ use causeway_protocol::causality::{Hlc, WallMs};
 use causeway_protocol::replica::{Append, KeyUpdate, Op};
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{
-    CollectionType, ElementEntry, Entry, Expiry, Keyspace, KeyspaceLimits, LegacyValue, Map, Meta, Part, Sibling, Ttl,
-    Value,
+    CollectionType, ElementEntry, Entry, Expiry, Keyspace, KeyspaceLimits, Map, Meta, Part, Sibling, Ttl,
 };
 
 use super::*;
@@ -72,13 +71,13 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
 }
 
 /// Commits a few ops, which may write the same key.
-fn commit_at_random(store: &DiskStorage, log: &mut Log, random: &mut fastrand::Rng) {
+fn commit_at_random(store: &mut TestStore, random: &mut fastrand::Rng) {
     let (mut batch, mut elements) = (CommitBatch::default(), BTreeMap::new());
     for _ in 0..random.usize(1..5) {
-        let (key, dot) = (random.choice(KEYS).unwrap(), origin(0, 7).dot(log.checkpoint.position + 1));
-        let Append { position, op, .. } = log.append(store, dot, &[]);
-        let siblings = log.states.entry(key.into()).or_default();
-        let (before, mut entry) = (siblings.summary(), any_entry(key, siblings, op.hlc, random));
+        let key = random.choice(KEYS).unwrap();
+        let Append { position, op, .. } = store.append(OWN, &[]);
+        let mut siblings = store.states.remove(key).unwrap_or_default();
+        let (before, mut entry) = (siblings.summary(), any_entry(key, &siblings, op.hlc, random));
         // Each write of the field replaces the one before.
         let mut records = Vec::new();
         for element in &mut entry.elements {
@@ -87,31 +86,26 @@ fn commit_at_random(store: &DiskStorage, log: &mut Log, random: &mut fastrand::R
             element.replaces = record.dots().collect();
             records.push(record.clone());
         }
-        siblings.apply_entry(dot, op.hlc, position, &entry, &mut records);
+        siblings.apply_entry(op.dot, op.hlc, position, &entry, &mut records);
         elements.extend(records.first().map(|record| (key, record.clone())));
         let changed = entry.elements.iter().map(|element| element.name.clone()).zip(records).map(Into::into).collect();
-        let update = KeyUpdate {
-            key: key.into(),
-            before,
-            siblings: siblings.clone(),
-            removals: Vec::new(),
-            elements: changed,
-            sum: None,
-        };
+        store.states.insert(key.into(), siblings.clone());
+        let update =
+            KeyUpdate { key: key.into(), before, siblings, removals: Vec::new(), elements: changed, sum: None };
         let op = Arc::new(Op { entries: vec![entry], ..Arc::unwrap_or_clone(op) });
         batch.push(Append { position, op, states: vec![update] });
     }
-    store.commit(&batch, &log.checkpoint).unwrap();
+    store.commit(&batch, &store.checkpoint).unwrap();
 }
 
 #[test]
 fn commits_keep_the_counts_exact_without_another_read() {
-    let (directory, mut log, mut random) = (OnDisk::new(), Log::default(), fastrand::Rng::with_seed(32));
-    let (store, _) = directory.open();
+    let mut store = TestStore::default();
+    let mut random = fastrand::Rng::with_seed(32);
     assert!(store.counted_keys(WallMs(0)).is_none() && store.recent_key_counts(WallMs(0)).is_none());
     store.count_keys(WallMs(0)).unwrap();
     for step in 1..=500 {
-        commit_at_random(&store, &mut log, &mut random);
+        commit_at_random(&mut store, &mut random);
         if step % 50 == 0 {
             store.census.reset();
             check(store.count_keys(WallMs(LAST_MS / 2)).unwrap(), WallMs(LAST_MS / 2));
@@ -124,27 +118,26 @@ fn commits_keep_the_counts_exact_without_another_read() {
 
 #[test]
 fn a_count_includes_the_commits_during_it() {
-    let (directory, mut log) = (OnDisk::new(), Log::default());
-    let (store, _) = directory.open();
+    let mut store = TestStore::default();
+    let disk = store.disk.clone().unwrap();
     let keys: Vec<_> = (0..5_000).map(|key| format!("{key:04}")).collect();
-    log.write(&store, origin(0, 7).dot(1), &keys.iter().map(|key| (&**key, Some("v"))).collect::<Vec<_>>());
+    store.write(OWN, &keys.iter().map(|key| (&**key, Some("v"))).collect::<Vec<_>>());
     thread::scope(|scope| {
         let counter = scope.spawn(|| {
             for _ in 0..5 {
-                store.census.reset();
-                check(store.count_keys(WallMs(0)).unwrap(), WallMs(0));
+                disk.census.reset();
+                check(disk.count_keys(WallMs(0)).unwrap(), WallMs(0));
             }
         });
-        for (counter, key) in (2..).zip(&keys).take_while(|_| !counter.is_finished()) {
-            log.write(&store, origin(0, 7).dot(counter), &[(key, None), (&format!("db1/{key}"), Some("v"))]);
+        for key in keys.iter().take_while(|_| !counter.is_finished()) {
+            store.write(OWN, &[(key, None), (&format!("db1/{key}"), Some("v"))]);
         }
     });
 }
 
 #[test]
 fn an_installed_state_is_counted_anew() {
-    let directory = written();
-    let (store, _) = directory.open();
+    let store = TestStore::on(written());
     let in_database_0 = || store.recent_key_counts(WallMs(0)).unwrap()[0].keys;
     store.count_keys(WallMs(0)).unwrap();
     let (dot, mut ancestry, mut vector) = (origin(1, 1).dot(1), Ancestry::new(), VersionVector::new());

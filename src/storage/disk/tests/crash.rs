@@ -20,21 +20,15 @@ const OP_BYTES: [usize; 5] = [10, 3_000, 30_000, 100, 20_000];
 
 impl LogFixture {
     fn new() -> Self {
-        let directory = OnDisk::new();
-        let (store, _) = directory.open();
-        let file = path(&directory).join("store/log/00000000000000000001.ops");
+        let mut store = TestStore::default();
         let end = |store: &DiskStorage| store.commits.lock().appender.end() as usize;
         let mut ends = vec![end(&store)];
-        let (mut log, own) = (Log::default(), origin(0, 7));
         for (counter, bytes) in (1..).zip(OP_BYTES) {
-            log.write(
-                &store,
-                own.dot(counter),
-                &[("k", Some(&"v".repeat(bytes))), (&format!("k{counter}"), Some("v"))],
-            );
+            store.write(OWN, &[("k", Some(&"v".repeat(bytes))), (&format!("k{counter}"), Some("v"))]);
             ends.push(end(&store));
         }
-        drop(store);
+        let directory = store.closed();
+        let file = path(&directory).join("store/log/00000000000000000001.ops");
         let bytes = fs::read(&file).unwrap()[..ends[OP_BYTES.len()]].to_vec();
         Self { directory, file, bytes, ends }
     }
@@ -46,9 +40,8 @@ impl LogFixture {
         file.set_len(file_bytes).unwrap();
         let (store, recovered) = self.directory.open();
         let position = recovered.checkpoint.position;
-        let own = origin(0, 7);
-        assert_eq!(recovered.checkpoint.vector.get(own), position);
-        assert_eq!(store.ops(&[range(own, 1, 99)], ALL).unwrap().len() as u64, position);
+        assert_eq!(recovered.checkpoint.vector.get(OWN), position);
+        assert_eq!(store.ops(&[range(OWN, 1, 99)], ALL).unwrap().len() as u64, position);
         let length = position.checked_sub(1).map(|last| OP_BYTES[last as usize]);
         let held = store.snapshot().unwrap().siblings("k").unwrap();
         assert_eq!(values(&held).first().map(|value| value.len()), length);
@@ -108,7 +101,7 @@ fn damage_before_last_commit_is_refused_without_changes() {
         let mut altered = written.bytes.clone();
         altered[at] ^= change;
         fs::write(&written.file, &altered).unwrap();
-        let refused = matches!(refusal(&path(&written.directory)), OpenError::Damaged { .. });
+        let refused = matches!(refusal(&written.directory), OpenError::Damaged { .. });
         prop_assert!(refused);
         prop_assert_eq!(&fs::read(&written.file).unwrap(), &altered);
         Ok(())

@@ -4,7 +4,6 @@ use causeway_protocol::causality::{Hlc, Origin};
 use causeway_protocol::types::{Address, Sibling};
 
 use super::*;
-use crate::PeerState;
 use crate::disk::directory::RESTORING;
 
 fn state() -> PeerState {
@@ -27,123 +26,106 @@ fn keys() -> Vec<(Address, Siblings)> {
     vec![key("a", &[(own, 1)]), key("conflict", &[(other, 4), (own, 2)]), key("ü", &[(other, 3)])]
 }
 
-fn begin(path: &Path) -> DirectoryBuilder {
-    let mut restoring = DirectoryBuilder::begin(path, &identity(), state()).unwrap();
+fn try_begin(directory: &OnDisk) -> Result<DirectoryBuilder, OpenError> {
+    DirectoryBuilder::begin(&path(directory), &identity(), state())
+}
+
+fn begin(directory: &OnDisk) -> DirectoryBuilder {
+    let mut restoring = try_begin(directory).unwrap();
     restoring.put(keys()[..1].to_vec()).unwrap();
     restoring
 }
 
-fn restore(path: &Path) {
-    let mut restoring = begin(path);
+fn restore(directory: &OnDisk) {
+    let mut restoring = begin(directory);
     restoring.put(keys()[1..].to_vec()).unwrap();
     restoring.finish().unwrap();
 }
 
-fn names(path: &Path) -> Vec<String> {
-    let mut names: Vec<_> =
-        fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
-}
-
 /// Checks what a start finds, and that the node can go on.
-fn check(path: &Path) {
-    let (store, recovered) = open(path).unwrap();
-    assert_eq!(names(path), ["identity", "lock", "store"]);
+fn check(directory: OnDisk) {
+    let mut store = TestStore::on(directory);
+    let recovered = &store.recovered;
+    assert_eq!(entry_names(&path(&store.directory)), ["identity", "lock", "store"]);
     assert_eq!((&recovered.checkpoint.vector, &recovered.floor), (&state().vector, &state().vector));
     assert_eq!(recovered.checkpoint.totals.keys, 3);
     assert!(recovered.ancestry.covers(&state().vector, origin(0, 3).dot(9)));
-    let snapshot = store.snapshot().unwrap();
-    let found = snapshot.keys("", None, 9).unwrap();
-    assert!(
-        found
-            .iter()
-            .map(|(key, found)| (&**key, values(found)))
-            .eq(keys().iter().map(|(key, put)| (&*key.key, values(put))))
-    );
-    assert_eq!(snapshot.conflicts("", None, 9).unwrap().len(), 1);
-    drop(snapshot);
-    let mut log = Log { checkpoint: recovered.checkpoint, ancestry: recovered.ancestry, ..Log::default() };
-    log.write(&store, origin(0, 8).dot(1), &[("a", Some("later"))]);
-    drop(store);
-    let (store, recovered) = open(path).unwrap();
-    assert_eq!(recovered.checkpoint, log.checkpoint);
+    let put = keys().into_iter().map(|(address, put)| format!("{}={}", address.key, values(&put).join(" ")));
+    assert_eq!(store.held(), put.collect::<Vec<_>>());
+    assert_eq!(store.snapshot().unwrap().conflicts("", None, 9).unwrap().len(), 1);
+    store.write(origin(0, 8), &[("a", Some("later"))]);
+    store.reopen();
+    assert_eq!(store.recovered.checkpoint, store.checkpoint);
     assert!(values(&store.siblings("a").unwrap()).contains(&"later"));
-}
-
-#[test]
-fn restored_directory_opens_with_its_data() {
-    let directory = OnDisk::new();
-    restore(&path(&directory));
-    check(&path(&directory));
 }
 
 #[test]
 fn empty_state_is_restored_into_an_empty_directory() {
     let directory = OnDisk::new();
     fs::create_dir_all(path(&directory).join("lost+found")).unwrap();
-    DirectoryBuilder::begin(&path(&directory), &identity(), state()).unwrap().finish().unwrap();
+    try_begin(&directory).unwrap().finish().unwrap();
     let (store, recovered) = directory.open();
     assert_eq!((recovered.checkpoint.totals.keys, &recovered.checkpoint.vector), (0, &state().vector));
-    assert!(store.snapshot().unwrap().keys("", None, 9).unwrap().is_empty());
+    assert!(store.all_keys().is_empty());
 }
 
 #[test]
 fn abandoned_restore_leaves_no_data() {
     let directory = OnDisk::new();
-    drop(begin(&path(&directory)));
-    assert_eq!(names(&path(&directory)), ["lock"]);
+    drop(begin(&directory));
+    assert_eq!(entry_names(&path(&directory)), ["lock"]);
     assert_eq!(directory.open().1.checkpoint, Checkpoint::default());
 }
 
-/// Tries what a killed process leaves at each step.
+/// Tries what a killed process leaves at each step, and a restore that is not interrupted.
 #[test]
 fn interrupted_restore_blocks_start_and_can_be_repeated() {
-    let images = tempfile::tempdir().unwrap();
-    let image = |name: &str| images.path().join(name);
     let directory = OnDisk::new();
-    let restoring = begin(&path(&directory));
-    copy(&path(&directory), &image("begun"));
+    let restoring = begin(&directory);
+    let begun = copy(&path(&directory));
     drop(restoring);
-    restore(&path(&directory));
-    copy(&path(&directory), &image("done"));
+    restore(&directory);
+    let done = copy(&path(&directory));
+    check(directory);
     // Undoes the last steps, one by one.
-    copy(&image("done"), &image("without identity"));
-    let made = image("without identity").join(RESTORING);
-    fs::create_dir(&made).unwrap();
-    fs::rename(image("without identity/identity"), made.join("identity")).unwrap();
-    copy(&image("without identity"), &image("made"));
-    fs::rename(image("made/store"), image("made").join(RESTORING).join("store")).unwrap();
-    fs::create_dir_all(image("hardly begun").join(RESTORING)).unwrap();
-    for name in ["hardly begun", "begun", "made", "without identity"] {
-        let before = contents(&image(name));
-        let refusal = refusal(&image(name));
-        assert!(matches!(refusal, OpenError::Restoring { .. }), "{name}: {refusal}");
-        assert_eq!(contents(&image(name)), before, "{name}");
-        restore(&image(name));
-        check(&image(name));
+    let undone = |later: &OnDisk, name: &str| {
+        let earlier = copy(&path(later));
+        fs::create_dir_all(path(&earlier).join(RESTORING)).unwrap();
+        fs::rename(path(&earlier).join(name), path(&earlier).join(RESTORING).join(name)).unwrap();
+        earlier
+    };
+    let without_identity = undone(&done, "identity");
+    let made = undone(&without_identity, "store");
+    let hardly_begun = OnDisk::new();
+    fs::create_dir_all(path(&hardly_begun).join(RESTORING)).unwrap();
+    for (step, image) in [hardly_begun, begun, made, without_identity].into_iter().enumerate() {
+        let before = contents(&path(&image));
+        let refusal = refusal(&image);
+        assert!(matches!(refusal, OpenError::Restoring { .. }), "step {step}: {refusal}");
+        assert_eq!(contents(&path(&image)), before, "step {step}");
+        restore(&image);
+        check(image);
     }
-    fs::create_dir(image("done").join(RESTORING)).unwrap();
-    fs::write(image("done").join(RESTORING).join("lock"), "").unwrap();
-    check(&image("done"));
+    fs::create_dir(path(&done).join(RESTORING)).unwrap();
+    fs::write(path(&done).join(RESTORING).join("lock"), "").unwrap();
+    check(done);
 }
 
 #[test]
 fn non_empty_directory_is_refused_unchanged() {
-    let refused = |path: &Path| {
-        let before = contents(path);
-        let refusal = DirectoryBuilder::begin(path, &identity(), state()).map(drop).unwrap_err();
-        assert_eq!(contents(path), before);
+    let refused = |directory: &OnDisk| {
+        let before = contents(&path(directory));
+        let refusal = try_begin(directory).map(drop).unwrap_err();
+        assert_eq!(contents(&path(directory)), before);
         refusal
     };
-    let directory = written();
-    assert!(matches!(refused(&path(&directory)), OpenError::NotEmpty { .. }));
+    assert!(matches!(refused(&written()), OpenError::NotEmpty { .. }));
     let directory = OnDisk::new();
     for names in [&["letter.txt"][..], &["store/log"], &["letter.txt", "causeway-restoring/store", "store/log"]] {
         for name in names {
             fs::create_dir_all(path(&directory).join(name)).unwrap();
         }
-        assert!(matches!(refused(&path(&directory)), OpenError::Foreign { .. }), "{names:?}");
+        assert!(matches!(refused(&directory), OpenError::Foreign { .. }), "{names:?}");
         fs::remove_dir_all(path(&directory)).unwrap();
     }
 }
@@ -151,11 +133,11 @@ fn non_empty_directory_is_refused_unchanged() {
 #[test]
 fn restore_excludes_other_restores_and_nodes() {
     let directory = OnDisk::new();
-    let restoring = begin(&path(&directory));
-    assert!(matches!(refusal(&path(&directory)), OpenError::Restoring { .. }));
-    let second = DirectoryBuilder::begin(&path(&directory), &identity(), state()).map(drop).unwrap_err();
+    let restoring = begin(&directory);
+    assert!(matches!(refusal(&directory), OpenError::Restoring { .. }));
+    let second = try_begin(&directory).map(drop).unwrap_err();
     assert!(matches!(second, OpenError::InUse { .. }), "{second}");
     drop(restoring);
     let (_store, _) = directory.open();
-    assert!(DirectoryBuilder::begin(&path(&directory), &identity(), state()).is_err());
+    assert!(try_begin(&directory).is_err());
 }

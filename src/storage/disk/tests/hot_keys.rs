@@ -13,15 +13,14 @@ fn expected(key: u64, counter: u64) -> u64 {
 
 #[test]
 fn readers_see_each_key_as_of_their_snapshot_during_commits() {
-    let directory = OnDisk::new();
-    let (store, _) = directory.open();
-    let own = origin(0, 7);
+    let mut store = TestStore::default();
+    let disk = store.disk.clone().unwrap();
     let done = AtomicBool::new(false);
     let read = || {
         let mut reads = 0;
         while !done.load(Ordering::Relaxed) || reads < 1_000 {
-            let snapshot = store.snapshot().unwrap();
-            let counter = snapshot.vector().get(own);
+            let snapshot = disk.snapshot().unwrap();
+            let counter = snapshot.vector().get(OWN);
             for key in 0..KEYS {
                 let siblings = snapshot.siblings(&format!("key{key}")).unwrap();
                 let found = siblings.latest().map_or(0, |latest| latest.value.text().unwrap().parse().unwrap());
@@ -33,9 +32,8 @@ fn readers_see_each_key_as_of_their_snapshot_during_commits() {
     std::thread::scope(|scope| {
         scope.spawn(read);
         scope.spawn(read);
-        let mut log = Log::default();
         for counter in 1..=500 {
-            log.write(&store, own.dot(counter), &[(&format!("key{}", counter % KEYS), Some(&counter.to_string()))]);
+            store.write(OWN, &[(&format!("key{}", counter % KEYS), Some(&counter.to_string()))]);
         }
         done.store(true, Ordering::Relaxed);
     });

@@ -7,15 +7,13 @@ mod crash;
 mod damage;
 mod directory_builder;
 mod elements;
-mod format_3;
-mod format_4;
 mod full_compaction;
 mod hot_keys;
 mod node;
+mod old_formats;
 mod out_of_line;
 mod ranks;
 mod repair;
-mod restarts;
 mod state_transfer;
 mod trimming;
 mod value_files;
@@ -28,10 +26,12 @@ use std::path::{Path, PathBuf};
 use causeway_protocol::causality::{Ancestry, NodeId};
 use causeway_protocol::format::frame;
 use causeway_protocol::format::identity::{self, StoredIdentity};
+use causeway_protocol::types::{LegacyValue, Value};
+use itertools::Itertools;
 
 use super::record::RecordKey;
 use super::*;
-use crate::conformance::{ALL, Log, OnDisk, identity, origin, range, values};
+use crate::conformance::{ALL, OWN, OnDisk, TestStore, flip_bit, identity, origin, range, values};
 
 /// Each write is flushed at once, and each commit has its own log file.
 const IN_CHUNKS: DiskOptions = DiskOptions {
@@ -49,24 +49,14 @@ fn path(directory: &OnDisk) -> PathBuf {
     directory.0.path().join("data")
 }
 
-fn open(path: &Path) -> Result<(DiskStorage, Recovered), OpenError> {
-    DiskStorage::open(path, &identity())
-}
-
 /// The error with which a directory is refused.
-fn refusal(path: &Path) -> OpenError {
-    match open(path) {
-        Ok(_) => panic!("it was opened"),
-        Err(error) => error,
-    }
+fn refusal(directory: &OnDisk) -> OpenError {
+    DiskStorage::open_with(&path(directory), &identity(), directory.1).map(drop).unwrap_err()
 }
 
 /// A copy of a directory that an older version wrote.
 fn fixture(format: &str, name: &str) -> OnDisk {
-    let directory = OnDisk::new();
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("disk/tests/fixtures");
-    copy(&fixtures.join(format).join(name), &path(&directory));
-    directory
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("disk/tests/fixtures").join(format).join(name))
 }
 
 fn stored_format(directory: &OnDisk) -> u32 {
@@ -88,21 +78,19 @@ fn identity_of_format(format: u32) -> StoredIdentity {
 
 /// A closed store with one key.
 fn written() -> OnDisk {
-    let directory = OnDisk::new();
-    let (store, _) = directory.open();
-    Log::default().write(&store, origin(0, 7).dot(1), &[("k", Some("v"))]);
-    directory
+    let mut store = TestStore::default();
+    store.write(OWN, &[("k", Some("v"))]);
+    store.closed()
 }
 
 /// Copies a directory without its lock. Repeats the copy if files came or went meanwhile, because the store may be
 /// open.
-fn copy(from: &Path, to: &Path) {
+fn copy(from: &Path) -> OnDisk {
     for _ in 0..100 {
-        let before = names(from);
-        if copy_once(from, to).is_ok() && names(from) == before {
-            return;
+        let (before, to) = (names(from), OnDisk::new());
+        if copy_once(from, &path(&to)).is_ok() && names(from) == before {
+            return to;
         }
-        fs::remove_dir_all(to).unwrap();
     }
     panic!("{} does not come to rest", from.display());
 }
@@ -138,23 +126,34 @@ fn keys(store: &DiskStorage) -> Arc<KeyStore> {
 
 /// Everything in a directory, to check that nothing changed.
 fn contents(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(path).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { found.extend(contents(&path)) } else { found.push((path.clone(), fs::read(path).unwrap())) }
-    }
-    found.sort();
-    found
+    assert!(path.is_dir(), "{}", path.display());
+    names(path).into_iter().map(|file| (file.clone(), fs::read(file).unwrap())).collect()
+}
+
+/// The names of the files and directories directly in a directory, in order.
+fn entry_names(path: &Path) -> Vec<String> {
+    fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).sorted().collect()
+}
+
+fn wait_for_flush(store: &DiskStorage) {
+    keys(store).engine().compactor.wait_for_flush().unwrap();
+}
+
+/// Commits an op that needs protocol 3.
+fn write_counter(store: &mut TestStore) {
+    let mut append = store.append(origin(5, 5), &[("counter", Some("1"))]);
+    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::Part(1)));
+    store.commit_ops(&[append]);
 }
 
 #[test]
 fn a_second_open_is_refused_until_the_first_is_closed() {
     let directory = OnDisk::new();
     let (store, _) = directory.open();
-    assert!(matches!(refusal(&path(&directory)), OpenError::InUse { .. }));
+    assert!(matches!(refusal(&directory), OpenError::InUse { .. }));
     let snapshot = store.snapshot().unwrap();
     drop(store);
-    assert!(matches!(refusal(&path(&directory)), OpenError::InUse { .. }), "a snapshot still reads it");
+    assert!(matches!(refusal(&directory), OpenError::InUse { .. }), "a snapshot still reads it");
     drop(snapshot);
     directory.open();
 }
@@ -183,7 +182,7 @@ fn a_newer_format_is_refused() {
     for bytes in [identity::encode(&newer), frame::seal(migration::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
-        assert!(matches!(refusal(&path(&directory)), OpenError::NewerFormat { found: 10, newest: 9, .. }));
+        assert!(matches!(refusal(&directory), OpenError::NewerFormat { found: 10, newest: 9, .. }));
         assert_eq!(contents(&path(&directory)), before);
     }
 }
@@ -194,7 +193,7 @@ fn an_old_format_is_refused() {
     for format in 1..migration::OLDEST_FORMAT {
         let old = identity_of_format(format);
         fs::write(path(&directory).join("identity"), identity::encode(&old)).unwrap();
-        let refusal = refusal(&path(&directory));
+        let refusal = refusal(&directory);
         assert!(matches!(refusal, OpenError::OldFormat { found, oldest: 3, .. } if found == format), "{refusal}");
     }
 }
@@ -204,25 +203,22 @@ fn foreign_directory_is_refused_unchanged() {
     let directory = OnDisk::new();
     fs::create_dir(path(&directory)).unwrap();
     fs::write(path(&directory).join("letter.txt"), "dear").unwrap();
-    assert!(matches!(refusal(&path(&directory)), OpenError::Foreign { .. }));
+    assert!(matches!(refusal(&directory), OpenError::Foreign { .. }));
     assert_eq!(contents(&path(&directory)), [(path(&directory).join("letter.txt"), b"dear".to_vec())]);
 }
 
 #[test]
 fn a_damaged_identity_is_refused() {
     let directory = written();
-    let file = path(&directory).join("identity");
-    let mut bytes = fs::read(&file).unwrap();
-    bytes[3] ^= 4;
-    fs::write(&file, bytes).unwrap();
-    assert!(matches!(refusal(&path(&directory)), OpenError::Damaged { .. }));
+    flip_bit(&path(&directory).join("identity"), 3);
+    assert!(matches!(refusal(&directory), OpenError::Damaged { .. }));
 }
 
 #[test]
 fn file_at_the_directory_path_is_an_error() {
     let directory = OnDisk::new();
     fs::write(path(&directory), "a file").unwrap();
-    assert!(matches!(refusal(&path(&directory)), OpenError::Io { .. }));
+    assert!(matches!(refusal(&directory), OpenError::Io { .. }));
 }
 
 /// Tries all that an interrupted first start may leave.
@@ -245,29 +241,28 @@ fn interrupted_first_start_is_repeated() {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, bytes).unwrap();
         }
-        let (store, recovered) = directory.open();
-        assert_eq!(recovered.checkpoint, Checkpoint::default());
-        Log::default().write(&store, origin(0, 7).dot(1), &[("k", Some("v"))]);
-        drop(store);
-        assert_eq!(values(&directory.open().0.siblings("k").unwrap()), ["v"]);
-        assert!(!path(&directory).join("store.new").exists());
+        let mut store = TestStore::on(directory);
+        assert_eq!(store.recovered.checkpoint, Checkpoint::default());
+        store.write(OWN, &[("k", Some("v"))]);
+        store.reopen();
+        assert_eq!(values(&store.siblings("k").unwrap()), ["v"]);
+        assert!(!path(&store.directory).join("store.new").exists());
     }
 }
 
 #[test]
 fn missing_parents_of_the_directory_are_made() {
     let directory = OnDisk::new();
-    open(&path(&directory).join("deep/er")).unwrap();
+    DiskStorage::open(&path(&directory).join("deep/er"), &identity()).unwrap();
 }
 
 #[test]
 fn reads_do_not_wait_for_commits() {
-    let directory = written();
-    let (store, _) = directory.open();
+    let store = TestStore::on(written());
     let _committing = store.commits.lock();
     assert_eq!(values(&store.siblings("k").unwrap()), ["v"]);
-    assert_eq!(store.snapshot().unwrap().keys("", None, 9).unwrap().len(), 1);
-    assert_eq!(store.ops(&[range(origin(0, 7), 1, 1)], ALL).unwrap().len(), 1);
+    assert_eq!(store.all_keys().len(), 1);
+    assert_eq!(store.ops(&[range(OWN, 1, 1)], ALL).unwrap().len(), 1);
     assert!(store.disk_bytes().unwrap() > 0);
 }
 
@@ -275,17 +270,14 @@ fn reads_do_not_wait_for_commits() {
 #[test]
 fn store_holds_more_data_than_memory() {
     let small = DiskOptions { write_buffer_bytes: 1 << 20, tail_bytes: 1 << 20, segment_bytes: 8 << 20, ..IN_CHUNKS };
-    let directory = OnDisk::with(small);
-    let (store, _) = directory.open();
-    let (mut log, own) = (Log::default(), origin(0, 7));
+    let mut store = TestStore::new(small);
     let value = "0123456789abcdef".repeat(1 << 12);
     for counter in 1..=600 {
         let key = format!("key{}", counter % 100);
-        log.write(&store, own.dot(counter), &[(&key, Some(&format!("{counter}:{value}")))]);
+        store.write(OWN, &[(&key, Some(&format!("{counter}:{value}")))]);
     }
     let check = |store: &DiskStorage| {
-        let snapshot = store.snapshot().unwrap();
-        let keys = snapshot.keys("", None, 1000).unwrap();
+        let keys = store.all_keys();
         assert_eq!(keys.len(), 100);
         for (key, siblings) in keys {
             let number: u64 = key[3..].parse().unwrap();
@@ -294,14 +286,49 @@ fn store_holds_more_data_than_memory() {
         }
         let mut next = 1;
         while next <= 600 {
-            let ops = store.ops(&[range(own, next, 600)], BatchLimit { ops: 1000, bytes: 4 << 20 }).unwrap();
+            let ops = store.ops(&[range(OWN, next, 600)], BatchLimit { ops: 1000, bytes: 4 << 20 }).unwrap();
             assert!(ops.iter().map(|op| op.position).eq(next..next + ops.len() as u64));
             next += ops.len() as u64;
         }
     };
     check(&store);
-    drop(store);
-    let (store, recovered) = directory.open();
-    assert_eq!(recovered.checkpoint, log.checkpoint);
+    store.reopen();
+    assert_eq!(store.recovered.checkpoint, store.checkpoint);
     check(&store);
+}
+
+/// A start reads the ancestry or replays it from the log, and checks the ends of the log against it.
+#[test]
+fn store_reopens_unchanged_after_many_restarts() {
+    check_reopening(1_000);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn store_reopens_unchanged_after_ten_thousand_restarts() {
+    check_reopening(10_000);
+}
+
+/// Commits the first ops of so many incarnations of three nodes, a thousand at a time.
+fn check_reopening(lives: u64) {
+    let mut store = TestStore::default();
+    // The numbers of incarnations don't show their order.
+    let life = |node: u32, number: u64| origin(node, number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    for group in (1..=lives).collect::<Vec<_>>().chunks(334) {
+        let mut appends = Vec::new();
+        for (&number, node) in group.iter().cartesian_product(0..3) {
+            let parents = Vec::from_iter((number > 1).then(|| life(node, number - 1).dot(1)));
+            let key = format!("k{node}");
+            appends.push(store.append_with(life(node, number), parents, &[(&key, Some("v"))], |_| true));
+        }
+        store.commit_ops(&appends);
+    }
+    for _ in 0..2 {
+        store.reopen();
+        let Recovered { checkpoint, ancestry, .. } = &store.recovered;
+        assert_eq!(*checkpoint, store.checkpoint);
+        assert_eq!(*ancestry, store.ancestry);
+        assert_eq!(checkpoint.vector.len(), 3, "{}", checkpoint.vector);
+        assert_eq!(ancestry.incarnations(&checkpoint.vector, NodeId(2)), lives as usize);
+    }
 }

@@ -1,8 +1,6 @@
 //! Out-of-line values are written once, and removed when they are replaced.
 
-use causeway_protocol::causality::Dot;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
-use causeway_protocol::types::Key;
 
 use super::*;
 
@@ -15,13 +13,10 @@ fn out_of_line(store: &DiskStorage) -> Vec<Vec<u8>> {
 
 #[test]
 fn adding_a_sibling_does_not_rewrite_the_others() {
-    let directory = OnDisk::new();
-    let (store, _) = directory.open();
-    let (mut log, value) = (Log::default(), "v".repeat(15 << 10));
-    for counter in 1..=64 {
-        let dot = origin(0, 7).dot(counter);
-        let append = log.append_with(&store, dot, vec![], &[("k", Some(&value))], |_| false);
-        store.commit(&[append].into(), &log.checkpoint).unwrap();
+    let mut store = TestStore::default();
+    let value = "v".repeat(15 << 10);
+    for _ in 0..64 {
+        store.write_with(OWN, &[("k", Some(&value))], |_| false);
     }
     let (buffered, sum) = (keys(&store).engine().buffer().memory_bytes(), 64 * value.len() as u64);
     assert!((sum..sum + sum / 4).contains(&buffered), "{buffered} bytes for {sum}");
@@ -30,31 +25,23 @@ fn adding_a_sibling_does_not_rewrite_the_others() {
 /// The second op is staged while the first is committed, so it knows the remaining sibling without its value.
 #[test]
 fn staged_sibling_keeps_its_inlined_value() {
-    let directory = OnDisk::new();
-    let (store, _) = directory.open();
-    let (mut log, own, long) = (Log::default(), origin(0, 7), "v".repeat(600));
-    for (counter, value) in (1..).zip([Some(&*long), Some("deleted"), None, Some("new")]) {
+    let mut store = TestStore::default();
+    let long = "v".repeat(600);
+    for value in [Some(&*long), Some("deleted"), None, Some("new")] {
         if value.is_none() {
-            log.states.clear();
+            store.states.clear();
         }
-        let append = log.append_with(&store, own.dot(counter), vec![], &[("k", value)], |held| held == own.dot(2));
-        store.commit(&[append].into(), &log.checkpoint).unwrap();
+        store.write_with(OWN, &[("k", value)], |held| held == OWN.dot(2));
     }
     assert_eq!(values(&store.snapshot().unwrap().siblings("k").unwrap()), [&*long, "new"]);
 }
 
 #[test]
 fn out_of_line_values_are_removed_when_they_are_replaced() {
-    let directory = OnDisk::new();
-    let (mut store, _) = directory.open();
-    let (mut log, large) = (Log::default(), "v".repeat(600));
+    let mut store = TestStore::default();
+    let large = "v".repeat(600);
     let longest = "k".repeat(MAX_KEY_BYTES);
-    let mut write = |store: &DiskStorage, dot: Dot, value: Option<&str>, replaces: &[Dot]| {
-        let entries = [("k", value), (&*longest, value)];
-        let append = log.append_with(store, dot, vec![], &entries, |held| replaces.contains(&held));
-        store.commit(&[append].into(), &log.checkpoint).unwrap();
-    };
-    let dot = |counter| origin(0, 7).dot(counter);
+    let dot = |counter| OWN.dot(counter);
     let records = |dots: &[u64]| {
         dots.iter().map(|counter| RecordKey::Value(dot(*counter), "k").encode().to_vec()).collect::<Vec<_>>()
     };
@@ -69,12 +56,11 @@ fn out_of_line_values_are_removed_when_they_are_replaced() {
         (8, Some(&large), &[], &[7, 8]),
         (9, None, &[dot(7), dot(8)], &[]),
     ] {
-        write(&store, dot(counter), value, replaces);
+        store.write_with(OWN, &[("k", value), (&*longest, value)], |held| replaces.contains(&held));
         assert_eq!(out_of_line(&store), records(expected), "after {counter}");
-        drop(store);
-        store = directory.open().0;
+        store.reopen();
         assert_eq!(out_of_line(&store), records(expected), "after {counter} and a restart");
     }
-    assert!(store.snapshot().unwrap().keys("", None, 9).unwrap().is_empty());
-    assert_eq!(store.siblings(&Key::from("k")).unwrap().len(), 0);
+    assert!(store.all_keys().is_empty());
+    assert_eq!(store.siblings("k").unwrap().len(), 0);
 }

@@ -1,6 +1,6 @@
 //! Large values are written once, outlive the log, and give their disk space back.
 
-use causeway_protocol::types::{LegacyValue, MinProtocol, Value};
+use causeway_protocol::types::MinProtocol;
 
 use super::repair::flip_in_files;
 use super::*;
@@ -9,9 +9,7 @@ const VALUE_BYTES: usize = 64 << 10;
 
 /// A store without a cache of keys, whose log files hold four large values each.
 struct LargeStore {
-    store: DiskStorage,
-    log: Log,
-    directory: OnDisk,
+    store: TestStore,
 }
 
 fn large(name: impl std::fmt::Display) -> String {
@@ -21,8 +19,7 @@ fn large(name: impl std::fmt::Display) -> String {
 impl LargeStore {
     fn on(directory: OnDisk) -> Self {
         let options = DiskOptions { hot_bytes: 0, segment_bytes: 4 * VALUE_BYTES as u64, ..DiskOptions::default() };
-        let (store, recovered) = DiskStorage::open_with(&path(&directory), &identity(), options).unwrap();
-        Self { store, log: Log { checkpoint: recovered.checkpoint, ..Log::default() }, directory }
+        Self { store: TestStore::on(OnDisk(directory.0, options)) }
     }
 
     fn with_keys(count: usize) -> Self {
@@ -33,14 +30,11 @@ impl LargeStore {
 
     /// Continues on a copy in which hard links have become separate files. Like a crash, this loses the write buffer.
     fn copied(self) -> Self {
-        drop(self.store);
-        let to = OnDisk::new();
-        copy(&path(&self.directory), &path(&to));
-        Self::on(to)
+        Self::on(copy(&path(&self.store.closed())))
     }
 
     fn write(&mut self, key: usize, value: Option<&str>) {
-        self.log.write(&self.store, origin(0, 7).dot(self.log.checkpoint.position + 1), &[(&key.to_string(), value)]);
+        self.store.write(OWN, &[(&key.to_string(), value)]);
     }
 
     fn holds(&self, key: usize) -> bool {
@@ -50,7 +44,7 @@ impl LargeStore {
     fn trim(&self, times: usize) {
         for _ in 0..times {
             self.store.trim(u64::MAX).unwrap();
-            keys(&self.store).engine().compactor.wait_for_flush().unwrap();
+            wait_for_flush(&self.store);
             self.store.generations.remover.wait();
         }
     }
@@ -60,7 +54,7 @@ impl LargeStore {
     }
 
     fn files(&self) -> Vec<PathBuf> {
-        names(&path(&self.directory).join("store/keys/large"))
+        names(&path(&self.store.directory).join("store/keys/large"))
     }
 }
 
@@ -98,7 +92,7 @@ fn damage_is_an_error_unless_the_node_was_cut_off() {
     let mut subject = LargeStore::with_keys(6);
     subject.store.set_cut_off(true);
     subject.write(6, Some(&large(6)));
-    ["<4>", "<6>"].iter().for_each(|text| flip_in_files(&path(&subject.directory).join("store/log"), text));
+    ["<4>", "<6>"].iter().for_each(|text| flip_in_files(&path(&subject.store.directory).join("store/log"), text));
     fs::remove_file(&subject.files()[0]).unwrap();
     assert!(subject.holds(5) && subject.holds(6) && !subject.store.damage().keys);
     for key in ["0", "4"] {
@@ -112,7 +106,7 @@ fn newest_files_stay_readable_without_the_directory() {
     // These fill 65 files.
     let subject = LargeStore::with_keys(65 * 4);
     assert!(subject.files().len() == 65 && subject.holds(3));
-    fs::remove_dir_all(path(&subject.directory)).unwrap();
+    fs::remove_dir_all(path(&subject.store.directory)).unwrap();
     assert!((4..65 * 4).all(|key| subject.holds(key)));
     assert!(subject.store.snapshot().unwrap().siblings("3").is_err());
 }
@@ -120,7 +114,7 @@ fn newest_files_stay_readable_without_the_directory() {
 #[test]
 fn values_go_to_tables_if_linking_fails() {
     let mut subject = LargeStore::with_keys(0);
-    fs::create_dir_all(path(&subject.directory).join("store/keys/large/new")).unwrap();
+    fs::create_dir_all(path(&subject.store.directory).join("store/keys/large/new")).unwrap();
     (0..9).for_each(|key| subject.write(key, Some(&large(key))));
     subject.trim(5);
     assert!(subject.files().is_empty() && (0..9).all(|key| subject.holds(key)));
@@ -129,43 +123,36 @@ fn values_go_to_tables_if_linking_fails() {
 #[test]
 fn value_pointers_allow_downgrade_and_are_not_extended() {
     let mut old = LargeStore::on(fixture("format-4", "closed"));
-    old.log.write(&old.store, origin(5, 5).dot(1), &[("0", Some(&large(0)))]);
+    old.store.write(origin(5, 5), &[("0", Some(&large(0)))]);
     assert!(old.holds(0) && old.files().is_empty());
-    assert_eq!(stored_format(&old.directory), 4);
+    assert_eq!(stored_format(&old.store.directory), 4);
 
     let mut new = LargeStore::with_keys(1).copied();
-    assert_eq!((stored_format(&new.directory), new.store.versions().held), (7, MinProtocol::V1));
-    let mut append = new.log.append(&new.store, origin(5, 5).dot(1), &[("counter", Some("1"))]);
-    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::Part(1)));
-    new.store.commit(&[append].into(), &new.log.checkpoint).unwrap();
+    assert_eq!((stored_format(&new.store.directory), new.store.versions().held), (7, MinProtocol::V1));
+    write_counter(&mut new.store);
     assert_eq!(new.copied().store.versions().held, MinProtocol::V3);
 }
 
 /// Commits a few ops, each of which replaces some siblings of two keys.
-fn commit_at_random(subject: &mut LargeStore, model: &mut BTreeMap<String, Siblings>, random: &mut fastrand::Rng) {
+fn commit_at_random(store: &mut TestStore, model: &mut BTreeMap<String, Siblings>, random: &mut fastrand::Rng) {
     let mut batch = CommitBatch::default();
     for _ in 0..random.usize(1..4) {
-        let (dot, replaced) = (origin(0, 7).dot(subject.log.checkpoint.position + 1), random.u64(..) | random.u64(..));
+        let (dot, replaced) = (OWN.dot(store.checkpoint.position + 1), random.u64(..) | random.u64(..));
         let written = [random.u8(..3), random.u8(3..12)].map(|key| {
             let length = random.choice([0, 30, 600, Value::LARGE_BYTES, VALUE_BYTES]).unwrap();
             (key.to_string(), (length > 0).then(|| large(format!("{key} {dot}"))[..length].to_owned()))
         });
         let entries = written.each_ref().map(|(key, value)| (&**key, value.as_deref()));
         let replaces = |held: causeway_protocol::causality::Dot| replaced >> (held.counter % 64) & 1 == 1;
-        let append = subject.log.append_with(&subject.store, dot, vec![], &entries, replaces);
+        let append = store.append_with(OWN, vec![], &entries, replaces);
         for entry in &append.op.entries {
-            model.entry(entry.key.to_string()).or_default().apply_entry(
-                dot,
-                append.op.hlc,
-                append.position,
-                entry,
-                &mut [],
-            );
+            let siblings = model.entry(entry.key.to_string()).or_default();
+            siblings.apply_entry(dot, append.op.hlc, append.position, entry, &mut []);
         }
         batch.push(append);
     }
     model.retain(|_, siblings| !siblings.is_empty());
-    subject.store.commit(&batch, &subject.log.checkpoint).unwrap();
+    store.commit(&batch, &store.checkpoint).unwrap();
 }
 
 #[test]
@@ -183,9 +170,9 @@ fn random_history_loses_no_value_and_leaks_no_file() {
                 1 => older = random.bool().then(|| (subject.store.snapshot().unwrap(), model.clone())),
                 2 => subject.store.set_cut_off(random.u8(..3) == 0),
                 // The next ops read their siblings from the store, without the values.
-                3..5 => subject.log.states.clear(),
+                3..5 => subject.store.states.clear(),
                 5..10 => subject.trim(1),
-                _ => commit_at_random(&mut subject, &mut model, &mut random),
+                _ => commit_at_random(&mut subject.store, &mut model, &mut random),
             }
             for (snapshot, model) in older.iter().chain([&(subject.store.snapshot().unwrap(), model.clone())]) {
                 assert!(snapshot.keys("", None, 99).unwrap().into_iter().eq(model.clone()), "seed {seed}, step {step}");

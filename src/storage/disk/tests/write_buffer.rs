@@ -10,15 +10,8 @@ fn put(engine: &Engine, key: &[u8], value: Option<Vec<u8>>) {
 
 /// Keys that are prefixes of each other, differ only in zeros at their end, or only after many bytes.
 fn some_key(random: &mut fastrand::Rng) -> Vec<u8> {
-    let mut key = random
-        .choice([
-            &b"k"[..],
-            b"a prefix of more than 16 bytes",
-            RecordKey::Element("", b"").tag(),
-            RecordKey::Conflict("").tag(),
-        ])
-        .unwrap()
-        .to_vec();
+    let (elements, conflicts) = (RecordKey::Element("", b"").tag(), RecordKey::Conflict("").tag());
+    let mut key = random.choice([&b"k"[..], b"a prefix of more than 16 bytes", elements, conflicts]).unwrap().to_vec();
     key.extend((0..random.usize(..6)).map(|_| random.u8(..3)));
     key
 }
@@ -66,8 +59,7 @@ fn read_versions_survive_flushes_and_compactions() {
 /// A backup reads one snapshot for a long time.
 #[test]
 fn old_snapshot_pins_only_its_own_write_buffer() {
-    let directory = OnDisk::new();
-    let (store, _) = directory.open();
+    let store = TestStore::default();
     let (keys, _old) = (keys(&store), store.snapshot().unwrap());
     for round in 0..4 {
         let buffer = Arc::downgrade(&keys.engine().buffer());

@@ -19,8 +19,7 @@ fn add(keys: &mut Keyspace<'_>, kind: CollectionType, numbers: Range<u16>) {
 fn filled(id: u32, kind: CollectionType) -> StoredNode {
     let mut node = ranking_node(id);
     for first in (0..ELEMENTS).step_by(500) {
-        node.stage(|keys| add(keys, kind, first..first + 500));
-        node.settle();
+        node.transact(|keys| add(keys, kind, first..first + 500));
     }
     node
 }
@@ -38,9 +37,8 @@ pub(super) fn has_cheap_ranks(node: &mut StoredNode, kind: CollectionType) -> bo
 }
 
 pub(super) fn flush(node: &StoredNode) {
-    let keys = keys(&node.store);
-    keys.engine().seal(&node.replica.checkpoint());
-    keys.engine().compactor.wait_for_flush().unwrap();
+    keys(&node.store).engine().seal(&node.replica.checkpoint());
+    wait_for_flush(&node.store);
 }
 
 #[test]
@@ -93,12 +91,9 @@ fn counts_that_an_older_release_left_stale_or_never_made_are_built() {
     for position in [Some(&[0; 8][..]), None] {
         let node = filled(0, SortedSet);
         flush(&node);
-        {
-            let keys = keys(&node.store);
-            keys.engine().begin_write().put(&RecordKey::CountsPosition.encode(), position);
-            keys.engine().seal_without_checkpoint();
-            keys.engine().compactor.wait_for_flush().unwrap();
-        }
+        keys(&node.store).engine().begin_write().put(&RecordKey::CountsPosition.encode(), position);
+        keys(&node.store).engine().seal_without_checkpoint();
+        wait_for_flush(&node.store);
         let mut node = node.restarted(2);
         assert_eq!(stored_format(&node.directory), 8);
         assert!(!has_cheap_ranks(&mut node, SortedSet));
@@ -114,11 +109,10 @@ fn counts_that_an_older_release_left_stale_or_never_made_are_built() {
 fn only_large_collections_have_counts_and_a_queue_leaves_no_fences() {
     let mut node = ranking_node(0);
     let mut blocks_after = |pushes, pops| {
-        node.stage(|keys| {
+        node.transact(|keys| {
             add(keys, List, 0..pushes);
             (0..pops).for_each(|_| drop(keys.pop(KEY, List, End::First).unwrap()));
         });
-        node.settle();
         node.store.block_counts(KEY, List).unwrap().map(|counts| counts.blocks().len())
     };
     assert_eq!((blocks_after(15, 0), blocks_after(1, 0)), (None, Some(4)));
@@ -129,8 +123,7 @@ fn only_large_collections_have_counts_and_a_queue_leaves_no_fences() {
 #[test]
 fn counts_and_offsets_by_score_and_by_name_are_cheap() {
     let mut node = ranking_node(0);
-    node.stage(|keys| (0..ELEMENTS).for_each(|it| _ = keys.put_score(KEY, &it.to_be_bytes(), score(1)).unwrap()));
-    node.settle();
+    node.transact(|keys| (0..ELEMENTS).for_each(|it| _ = keys.put_score(KEY, &it.to_be_bytes(), score(1)).unwrap()));
     let by_name = Span::of_names(Included(&1_000_u16.to_be_bytes()), Unbounded);
     for (span, count) in [(Span::of_scores(Included(score(1)), Unbounded), 3_000), (by_name, 2_000)] {
         let read = node.stage(|keys| {

@@ -99,8 +99,7 @@ fn members_that_are_added_among_hidden_ones_are_found() {
     let [mut node, _] = healed(SortedSet, 0..HIDDEN, [u16::MAX].into_iter());
     let mut read = 0;
     for number in (0..200).map(|round| round * 311 % HIDDEN) {
-        node.stage(|keys| _ = keys.put_score(KEY, b"job", score(number)).unwrap());
-        node.settle();
+        node.transact(|keys| _ = keys.put_score(KEY, b"job", score(number)).unwrap());
         read += node.stage(|keys| assert_eq!(*keys.pop(KEY, SortedSet, End::First).unwrap().unwrap().name, *b"job"));
         node.settle();
     }
@@ -184,8 +183,7 @@ fn block_that_begins_with_many_hidden_members_is_split() {
     has_cheap_ranks(&mut node, SortedSet);
     node.sweep_all();
     for first in (HIDDEN..2 * HIDDEN).step_by(500).rev() {
-        node.stage(|keys| add(keys, SortedSet, first..first + 500));
-        node.settle();
+        node.transact(|keys| add(keys, SortedSet, first..first + 500));
         node.sweep_all();
         assert!(has_cheap_ranks(&mut node, SortedSet));
     }
