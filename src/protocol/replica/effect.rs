@@ -141,7 +141,7 @@ pub enum Effect {
     UnknownMember { node: NodeId },
     /// A peer has popped an element that this node had popped too. Reported once for each key.
     DoublePop { key: Key },
-    /// A write of a peer has revealed a [lost update](super::lost_updates). Reported each time.
+    /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
     /// This node has removed more incremented elements of a key than one op can [give resets](crate::types::RemovalBudgets).
     ResetsLeftOut { key: Key },
@@ -542,7 +542,7 @@ pub struct View {
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
     pub double_pops: u64,
-    /// How many [lost updates](super::lost_updates) this node has noticed since the start.
+    /// How many [lost updates](super::statistics) this node has noticed since the start.
     pub lost_updates: u64,
     /// How many entries of streams have arrived after one with a greater id, since the start.
     pub late_entries: u64,

@@ -95,7 +95,6 @@ mod effect;
 mod idempotency;
 mod link;
 mod log;
-mod lost_updates;
 mod members;
 mod message;
 mod op;

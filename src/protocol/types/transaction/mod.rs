@@ -21,7 +21,6 @@ mod sorted_set;
 mod span;
 mod stream;
 mod string;
-mod string_reader;
 
 pub use draft::{Item, Outline};
 pub use keyspace::{KeyVersion, Keyspace, Lookups};
@@ -30,4 +29,4 @@ pub use meter::{OpSize, Supervisor};
 pub use redis_order::{MAX_SORTED_ELEMENTS, sort_in_redis_order};
 pub use span::Span;
 pub use stream::{DeliveryLimits, GroupDelivery, GroupLag, GroupName, GroupStart, NewId, StreamSummary};
-pub use string_reader::StringReader;
+pub use string::StringReader;

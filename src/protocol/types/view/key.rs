@@ -1,11 +1,11 @@
 //! A key as a whole: what readers see of it, and what totals and indexes know of it.
 
 use super::garbage::{self, DueGarbage};
-use super::key_count::ShownSpan;
 use super::key_event::ShownKey;
 use super::shown::{KeyValue, Port, ShownValue};
 use super::{heads, legacy, values};
 use crate::causality::WallMs;
+use crate::types::record::key_name::DATABASES;
 use crate::types::record::{Horizon, KeyStates, Number, Precision, Removal, Sibling, Siblings, Unreadable};
 
 /// What totals and indexes need to know about a key.
@@ -20,6 +20,35 @@ pub struct KeySummary {
     pub has_new_forms: bool,
     /// See [`Siblings::shown_until`].
     pub shown_until: Option<WallMs>,
+}
+
+/// The keys that the Redis port shows in one database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyCount {
+    pub keys: u64,
+    /// How many of them have an expiry.
+    pub expiring: u64,
+    /// The mean time that these have left.
+    pub mean_ttl_ms: u64,
+}
+
+pub type KeyCounts = [KeyCount; DATABASES.len()];
+
+/// A time during which the Redis port shows a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShownSpan {
+    pub from: WallMs,
+    /// The first moment after it.
+    pub until: Option<WallMs>,
+    pub has_expiry: bool,
+}
+
+impl ShownSpan {
+    /// Returns the span of a key that is [shown until](Siblings::shown_until) then.
+    pub fn until(end: WallMs) -> Self {
+        let until = (end < WallMs::NEVER).then_some(end);
+        Self { from: WallMs(0), until, has_expiry: until.is_some() }
+    }
 }
 
 impl Siblings {

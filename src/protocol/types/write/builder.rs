@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::budget::RemovalBudgets;
+use super::removal::RemovalBudgets;
 use super::legacy;
 use super::next_op::{NextOp, Replacement};
 use super::seen::ClientKnowledge;

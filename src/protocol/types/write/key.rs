@@ -1,7 +1,7 @@
 //! The changes that work on a key of any type.
 
 use super::builder::{EntryBuilder, PreparedEntry, newest_expiry};
-use super::change::ExpiryChange;
+use super::change::{ExpiryChange, HyperLogLogWrite};
 use super::next_op::Replacement;
 use super::removal::remove_collections;
 use crate::types::record::{DataType, Entry, Meta, Ttl, Unreadable, Value};
@@ -18,6 +18,19 @@ pub(super) fn set(
     let meta = Meta { resets, is_apart, ..Meta::default() };
     let expiry = entry.next.expiry_of(expiry);
     Ok(entry.finish(value, expiry, dots, meta.shared()))
+}
+
+/// The string has all that its node shows, so it replaces all siblings.
+pub(super) fn set_hyperloglog(mut entry: EntryBuilder<'_>, write: HyperLogLogWrite) -> Result<PreparedEntry, Unreadable> {
+    let next = entry.next;
+    let (times, expiry) = match entry.value_on_redis()?.filter(|_| write.is_continued) {
+        Some(value) => (entry.times_after(&value), entry.expiry_after(&value, write.expiry.ttl())),
+        None => (Meta { since: next.now, written: next.now, ..Meta::default() }, next.expiry_of(write.expiry)),
+    };
+    remove_collections(&mut entry, None)?;
+    let Replacement { dots, resets } = next.replace_all(entry.siblings);
+    let meta = Meta { resets, is_hyperloglog: true, ..times };
+    Ok(entry.finish(Value::String(write.string), expiry, dots, meta.shared()))
 }
 
 pub(super) fn delete(mut entry: EntryBuilder<'_>) -> Result<PreparedEntry, Unreadable> {

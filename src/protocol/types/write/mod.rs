@@ -1,12 +1,10 @@
 //! Turns a [`Change`] into an entry. [`writer`] chooses the module for the change, which fills a [`builder`].
 
-mod budget;
 mod builder;
 mod change;
 mod collection;
 mod counter;
 mod garbage;
-mod hyperloglog;
 mod key;
 mod legacy;
 mod next_op;
@@ -14,7 +12,7 @@ mod removal;
 mod seen;
 mod writer;
 
-pub use budget::{NamingBudget, RemovalBudgets};
+pub use removal::{NamingBudget, RemovalBudgets};
 pub(crate) use builder::{PreparedEntry, RemovalNotes};
 pub(crate) use change::ChangeError;
 pub use change::{Add, Change, ElementChanges, ExpiryChange, HyperLogLogWrite, Restart};

@@ -1,11 +1,11 @@
 //! Chooses how a change becomes an entry.
 
-use super::budget::RemovalBudgets;
+use super::removal::RemovalBudgets;
 use super::builder::{EntryBuilder, PreparedEntry, RemovalNotes};
 use super::change::{Change, ChangeError};
 use super::next_op::NextOp;
 use super::seen::ClientKnowledge;
-use super::{collection, counter, garbage, hyperloglog, key, legacy};
+use super::{collection, counter, garbage, key, legacy};
 use crate::types::record::{Horizon, Key, KeyStates, Siblings};
 use crate::types::versions::MinProtocol;
 
@@ -46,7 +46,7 @@ impl EntryWriter<'_> {
         };
         Ok(Some(match change {
             Change::Set(value, expiry) => key::set(entry, value, expiry)?,
-            Change::HyperLogLog(write) => hyperloglog::write(entry, write)?,
+            Change::HyperLogLog(write) => key::set_hyperloglog(entry, write)?,
             Change::Delete => key::delete(entry)?,
             Change::Touch(ttl) => key::touch(entry, ttl)?,
             Change::Add(add) if is_legacy => legacy::add(entry, add)?,
