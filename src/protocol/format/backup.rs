@@ -103,7 +103,7 @@ pub fn encode_part(part: &BackupPart) -> Vec<u8> {
             let stored = keys.iter().map(|(key, found)| (key.clone(), siblings::encode(found)));
             encode_keys(&stored.collect::<Vec<_>>())
         }
-        BackupPart::End(end) => encode_end(end),
+        BackupPart::End(end) => dto::seal(VERSION, &PartDto::End(EndDto { keys: end.keys, hash: end.hash.to_be_bytes().into() })),
     }
 }
 
@@ -113,10 +113,6 @@ fn encode_head(head: &BackupHead) -> Vec<u8> {
 
 fn encode_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<u8> {
     dto::seal(VERSION, &PartDto::Keys(write_keys(keys)))
-}
-
-fn encode_end(end: &BackupEnd) -> Vec<u8> {
-    dto::seal(VERSION, &PartDto::End(EndDto { keys: end.keys, hash: end.hash.to_be_bytes().into() }))
 }
 
 /// Encodes a backup, part by part.
@@ -149,7 +145,7 @@ impl BackupWriter {
 
     /// Returns the last bytes.
     pub fn end(self) -> Vec<u8> {
-        behind_length(encode_end(&BackupEnd { keys: self.keys, hash: self.hash.digest128() }))
+        behind_length(encode_part(&BackupPart::End(BackupEnd { keys: self.keys, hash: self.hash.digest128() })))
     }
 }
 

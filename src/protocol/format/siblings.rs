@@ -179,12 +179,7 @@ fn encode_with(siblings: &Siblings, pointers: &[ValuePointer], digests: &[(Dot, 
 /// Decodes a record with all values; it has at least one sibling.
 pub fn decode(bytes: &[u8]) -> Result<Siblings, FormatError> {
     let siblings = KeyRecord::decode(bytes)?.siblings;
-    if is_whole(bytes) { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
-}
-
-/// Whether a valid record contains all values.
-fn is_whole(bytes: &[u8]) -> bool {
-    bytes.first().is_some_and(|found| found % 2 == 1)
+    if siblings.is_loaded() { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
 }
 
 fn version_of(siblings: &Siblings) -> u8 {

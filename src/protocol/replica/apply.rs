@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use super::effect::{KeyUpdate, RecordChange, WriteError};
+use super::effect::{KeyUpdate, WriteError};
 use super::op::Op;
 use super::removal_scan::RemovalScan;
 use crate::causality::Ancestry;
 use crate::types::{
-    CollectionType, ElementEntry, Entry, IndexChange, Key, KeyStates, KeySummary, Siblings, Unreadable,
+    CollectionType, ElementEntry, Entry, Key, KeyStates, KeySummary, RecordChange, Siblings, Unreadable,
     score_index_diff,
 };
 
@@ -31,12 +31,6 @@ impl From<ApplyError> for WriteError {
             ApplyError::Unreadable(error) => error.into(),
             ApplyError::KeepsTooMuch { key, limit } => Self::ContextTooOld { key, limit },
         }
-    }
-}
-
-impl From<IndexChange> for RecordChange {
-    fn from(IndexChange { name, before, after }: IndexChange) -> Self {
-        Self { name, before, after }
     }
 }
 
@@ -141,7 +135,7 @@ impl KeyBefore {
         for member in &scan.rescored {
             let before = records.element(&scan.key, member)?;
             let after = scan.mask.apply(member, before.clone());
-            self.rescored.extend(score_index_diff(member, &before, &after).into_iter().map(RecordChange::from));
+            self.rescored.extend(score_index_diff(member, &before, &after));
         }
         self.scans.push(scan);
         Ok(())
@@ -167,7 +161,7 @@ impl KeyBefore {
                 continue;
             }
             let indexed = removals.iter().fold(before.clone(), |record, removal| removal.mask.apply(name, record));
-            changes.extend(score_index_diff(name, &indexed, &after).into_iter().map(RecordChange::from));
+            changes.extend(score_index_diff(name, &indexed, &after));
             changes.push(RecordChange { name: name.clone(), before, after });
         }
         KeyUpdate { key: entry.key.clone(), before: summary, siblings, removals, elements: changes, sum: None }

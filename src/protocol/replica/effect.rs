@@ -12,7 +12,7 @@ use super::protocol::Protocol;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, Name, NameRange, Number, RemovalMask, Siblings,
+    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, NameRange, Number, RecordChange, RemovalMask, Siblings,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -334,22 +334,6 @@ pub struct KeyUpdate {
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
     pub sum: Option<Number>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordChange {
-    pub name: Name,
-    /// Without the long strings and names that are replaced. It may have values that the entry's bulk removals take.
-    pub before: Siblings,
-    /// Empty: the record is deleted.
-    pub after: Siblings,
-}
-
-/// A change whose earlier record does not exist.
-impl From<(Name, Siblings)> for RecordChange {
-    fn from((name, after): (Name, Siblings)) -> Self {
-        Self { name, before: Siblings::default(), after }
-    }
 }
 
 /// A bulk removal, and where it has met this node's records.

@@ -144,7 +144,7 @@ impl Link {
         let mut answered = implied.is_some();
         let mut implied = implied.unwrap_or_default();
         if let Some(old) = self.progress.take_if(|old| old.statement.boot == statement.boot) {
-            answered |= old.answered();
+            answered |= old.answered;
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
             // Drop the dots that the vector covers through the known ancestry.

@@ -126,7 +126,7 @@ use duplicate_ids::DuplicateIds;
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
     AcceptedWrite, Append, AppliedRemoval, Checkpoint, Effect, Gap, IdempotentRequest, Input, InstalledState,
-    KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, RecordChange, Recovered, Replaces, RequestId,
+    KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId,
     SendOrder, Totals, View, Visible, Write, WriteError, WriteResults,
 };
 use idempotency::IdempotencyCache;
@@ -150,7 +150,7 @@ pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{Dot, Incarnation, MAX_INCARNATIONS, NodeId, WallMs};
 use crate::types::{Horizon, MinProtocol, RemovalBudgets};
-pub use crate::types::{KeyStates, Unreadable};
+pub use crate::types::{KeyStates, RecordChange, Unreadable};
 
 /// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
 /// the same time.
@@ -383,7 +383,7 @@ impl Replica {
 
     /// Returns what storage persists together with the last staged op.
     pub fn checkpoint(&self) -> Checkpoint {
-        self.log.checkpoint(self.own.last_hlc())
+        self.log.checkpoint(self.own.clock.last())
     }
 
     pub fn view(&self) -> View {

@@ -53,11 +53,10 @@ pub struct RequestRecord {
 impl Op {
     /// Returns an op that has only entries, and no dependencies.
     pub fn new(dot: Dot, hlc: Hlc, entries: Vec<Entry>) -> Self {
-        let (parents, deps) = Default::default();
         Self {
             dot,
-            parents,
-            deps,
+            parents: Parents::new(),
+            deps: Vec::new(),
             hlc,
             entries,
             trace: None,

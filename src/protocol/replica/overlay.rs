@@ -10,10 +10,10 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 use siphasher::sip::SipHasher13;
 
-use super::effect::{AppliedRemoval, KeyUpdate, RecordChange};
+use super::effect::{AppliedRemoval, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
-    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, ResetNeed,
+    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, RecordChange, ResetNeed,
     Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
 };
 

@@ -15,24 +15,12 @@ pub(super) struct OwnOps {
     origin: Option<Origin>,
     /// Entries of other nodes that changed since this origin's last op. They become the next op's dependencies.
     changed: BTreeMap<Origin, u64>,
-    clock: HybridClock,
+    pub(super) clock: HybridClock,
 }
 
 impl OwnOps {
     pub(super) fn new(node: NodeId, max_incarnations: usize, last_hlc: Hlc) -> Self {
         Self { node, max_incarnations, origin: None, changed: BTreeMap::new(), clock: HybridClock::resume(last_hlc) }
-    }
-
-    pub(super) fn last_hlc(&self) -> Hlc {
-        self.clock.last()
-    }
-
-    pub(super) fn observe(&mut self, remote: Hlc, wall: WallMs) {
-        self.clock.observe(remote, wall);
-    }
-
-    pub(super) fn tick(&mut self, wall: WallMs) -> Hlc {
-        self.clock.tick(wall)
     }
 
     /// Lets the next op depend on this one, if another node has made it.

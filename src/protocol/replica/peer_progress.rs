@@ -13,7 +13,7 @@ pub(super) struct PeerProgress {
     pub(super) statement: Statement,
     pub(super) implied: Vec<Dot>,
     /// Whether the peer has answered since it started. If so, `implied` is complete.
-    answered: bool,
+    pub(super) answered: bool,
     /// The last result of `lacks`. It may have tens of thousands of origins and is needed several times for each
     /// answer.
     cached: Option<MissingOps>,
@@ -30,10 +30,6 @@ struct MissingOps {
 impl PeerProgress {
     pub(super) fn new(statement: Statement, implied: Vec<Dot>, answered: bool) -> Self {
         Self { statement, implied, answered, cached: None }
-    }
-
-    pub(super) fn answered(&self) -> bool {
-        self.answered
     }
 
     /// Returns the nodes for which it is not clear yet what the peer lacks, because it has an incarnation of them that
@@ -86,7 +82,7 @@ fn walk(theirs: &VersionVector, implied: &[Dot], mut open: Vec<Dot>, ancestry: &
     let mut ranges = Vec::new();
     let mut visited = BTreeSet::new();
     while let Some(last) = open.pop() {
-        let have = have(theirs, &implied, last.origin, ancestry);
+        let have = ancestry.covered_up_to(theirs, last.origin).max(implied.get(last.origin));
         if have < last.counter {
             ranges.push(OpRange { origin: last.origin, first: have + 1, last: last.counter });
         }
@@ -95,11 +91,6 @@ fn walk(theirs: &VersionVector, implied: &[Dot], mut open: Vec<Dot>, ancestry: &
         }
     }
     merge(ranges)
-}
-
-/// Returns up to which op a peer at `theirs` has `origin`.
-fn have(theirs: &VersionVector, implied: &VersionVector, origin: Origin, ancestry: &Ancestry) -> u64 {
-    ancestry.covered_up_to(theirs, origin).max(implied.get(origin))
 }
 
 /// Returns the range of `origin`. `ranges` must be in order.

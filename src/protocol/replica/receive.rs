@@ -41,7 +41,7 @@ impl Replica {
             return;
         }
         let duplicate_ms =
-            self.duplicate_ids.note_push(self.now, &push.sender, push.echo, self.statements.count(), effects);
+            self.duplicate_ids.note_push(self.now, &push.sender, push.echo, self.statements.count, effects);
         let mut outcome = PushOutcome { sender: push.sender.vector.clone(), duplicate_ms, ..PushOutcome::default() };
         outcome.of_ops.extend(push.ops.iter().map(|op| op.dot.origin));
         outcome.of_ops.dedup();

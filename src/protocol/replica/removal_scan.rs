@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::Arc;
 
-use super::effect::{AppliedRemoval, Gap, KeyUpdate, RecordChange};
+use super::effect::{AppliedRemoval, Gap, KeyUpdate};
 use crate::causality::Ancestry;
 use crate::types::{
-    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup, RemovalMask, Siblings,
+    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordChange, RecordClass, RecordGroup, RemovalMask, Siblings,
     Tally, Unreadable,
 };
 

@@ -110,7 +110,7 @@ impl Replica {
             match before {
                 Ok(Some(before)) => {
                     let ReceivedOp { op, from, at } = received;
-                    self.own.observe(op.hlc, at.wall);
+                    self.own.clock.observe(op.hlc, at.wall);
                     self.stage(op, before, OpSource::Peer(from), at, effects);
                     self.take_deliverable(dot, &mut ready);
                 }

@@ -10,7 +10,7 @@ use crate::causality::{NodeId, WallMs};
 pub(super) struct OwnStatements {
     node: NodeId,
     boot: u64,
-    count: u64,
+    pub(super) count: u64,
     /// Whether stored keys are damaged, so that this node needs a peer's state.
     pub(super) is_damaged: bool,
     pub(super) disk_shortage: DiskShortage,
@@ -19,10 +19,6 @@ pub(super) struct OwnStatements {
 impl OwnStatements {
     pub(super) fn new(node: NodeId, boot: u64) -> Self {
         Self { node, boot, count: 0, is_damaged: false, disk_shortage: DiskShortage::Nothing }
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.count
     }
 
     pub(super) fn next(&mut self, now: WallMs, log: &LogState, deferred: &DeferredWork) -> Statement {

@@ -105,7 +105,7 @@ impl Replica {
             self.log.staged().vector.entries().for_each(|last| self.own.note_dependency(last));
         }
         let deps = self.own.take_deps(&self.log);
-        let hlc = self.own.tick(self.now.wall);
+        let hlc = self.own.clock.tick(self.now.wall);
         let idempotency_key = once.map(|once| once.key);
         let results = WriteResults::of(&entries, &sums);
         let is_recorded = idempotency_key.is_some() && protocol::needs_request_record(&entries);

@@ -1,12 +1,10 @@
 //! The receiving side of a state transfer: computes the siblings, the version vector and the totals of the merged
 //! state. The store decides where and how it keeps the keys.
 
-use std::cmp::Ordering;
-
 use super::merge::StateMerge;
 use crate::causality::{Ancestry, Dot, Hlc, VersionVector};
 use crate::replica::{ApplyError, Checkpoint, InstalledState, KeptBytes, KeyBefore, KeyStates, KeyUpdate, Op, Totals};
-use crate::types::{Address, Entry, Key, Siblings, score_index_changes};
+use crate::types::{Address, Entry, Key, Siblings, join, score_index_changes};
 
 /// A peer's state that is to be merged into this node's, without its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,16 +139,11 @@ impl IncomingState {
         mut emit: impl FnMut(Address, Siblings) -> Result<(), E>,
     ) -> Result<(), E> {
         let none = Siblings::default();
-        let (mut own, mut theirs) = (own.peekable(), theirs.into_iter().peekable());
-        while let Some(side) = next_side(own.peek(), theirs.peek()) {
-            let mine = if side.is_le() { own.next().transpose()? } else { None };
-            let other = if side.is_ge() { theirs.next() } else { None };
-            let (mine, other) = (mine.as_ref(), other.as_ref());
-            let merged =
-                self.merge.merge(mine.map_or(&none, |(_, own)| own), other.map_or(&none, |(_, theirs)| theirs));
-            let Some((address, _)) = mine.or(other) else { break };
-            let peer_hlc = other.into_iter().flat_map(|(_, siblings)| siblings.iter().map(|sibling| sibling.hlc)).max();
-            self.peer_hlc = self.peer_hlc.max(peer_hlc.unwrap_or(Hlc(0)));
+        for joined in join(own, theirs.into_iter(), false) {
+            let (address, mine, other) = joined?;
+            let other = other.unwrap_or_default();
+            let merged = self.merge.merge(&mine.unwrap_or_default(), &other);
+            self.peer_hlc = other.iter().map(|sibling| sibling.hlc).fold(self.peer_hlc, Hlc::max);
             match (&address.element, &mut self.open) {
                 _ if merged.is_empty() => {}
                 (None, _) => {
@@ -162,7 +155,7 @@ impl IncomingState {
                     for (indexed, record) in score_index_changes(name, &none, &merged) {
                         emit(Address { key: key.clone(), element: Some(indexed) }, record)?;
                     }
-                    emit(address.clone(), merged)?;
+                    emit(address, merged)?;
                 }
                 // No valid state has an element without its key.
                 (Some(_), _) => {}
@@ -238,19 +231,6 @@ impl IncomingState {
     }
 }
 
-/// Whether the next key is this node's (`Less`), the peer's (`Greater`), or both nodes' (`Equal`).
-fn next_side<E>(
-    own: Option<&Result<(Address, Siblings), E>>,
-    theirs: Option<&(Address, Siblings)>,
-) -> Option<Ordering> {
-    match (own, theirs) {
-        (None, None) => None,
-        (Some(_), None) | (Some(Err(_)), _) => Some(Ordering::Less),
-        (None, Some(_)) => Some(Ordering::Greater),
-        (Some(Ok((own, _))), Some((theirs, _))) => Some(own.cmp(theirs)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -275,8 +255,7 @@ mod tests {
         let (_, siblings) = merged.pop().expect("it was merged");
         let records = std::collections::BTreeMap::from([(key.clone(), siblings)]);
         let entry = Entry::new(key, Some("v".into()), Vec::new());
-        let (parents, deps, entries) = (Vec::new(), Vec::new(), vec![entry.clone()]);
-        let op = Op { parents, deps, ..Op::new(dot, hlc, entries) };
+        let op = Op::new(dot, hlc, vec![entry.clone()]);
         let KeyUpdate { siblings, .. } =
             incoming.apply(4, &op, &entry, &records, &mut KeptBytes::at_most(0)).expect("it keeps nothing");
         incoming.advance(&op);

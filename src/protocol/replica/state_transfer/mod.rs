@@ -21,7 +21,7 @@ impl Replica {
     /// Continues from the state into which the store merged a peer's.
     pub(super) fn installed(&mut self, installed: InstalledState, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
         let InstalledState { checkpoint, ancestry, floor } = installed;
-        self.own.observe(checkpoint.hlc, self.now.wall);
+        self.own.clock.observe(checkpoint.hlc, self.now.wall);
         checkpoint.vector.above(&self.log.staged().vector).for_each(|last| self.own.note_dependency(last));
         self.log.install(checkpoint, ancestry, floor);
         self.statistics.installations += 1;

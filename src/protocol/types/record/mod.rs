@@ -39,7 +39,7 @@ pub(crate) use number::Precision;
 pub use number::{Decimal, Number, whole_number};
 pub use part::{Part, Reset};
 pub use score::Score;
-pub use siblings::{Sibling, Siblings};
+pub use siblings::{RecordChange, Sibling, Siblings};
 pub(crate) use states::join;
 pub use states::{ElementRecords, KeyStates, ResetNeed, StringPart, Unreadable};
 pub use stream::{ConsumerGroup, EntryContent, PendingEntry, StreamId, StreamState};

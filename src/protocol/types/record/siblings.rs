@@ -312,3 +312,19 @@ impl Siblings {
         };
     }
 }
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordChange {
+    pub name: Name,
+    /// Without the long strings and names that are replaced. It may have values that its entry's bulk removals take.
+    pub before: Siblings,
+    /// Empty: the record is deleted.
+    pub after: Siblings,
+}
+
+/// A change whose earlier record does not exist.
+impl From<(Name, Siblings)> for RecordChange {
+    fn from((name, after): (Name, Siblings)) -> Self {
+        Self { name, before: Siblings::default(), after }
+    }
+}

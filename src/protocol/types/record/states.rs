@@ -92,15 +92,15 @@ pub trait KeyStates {
     }
 }
 
-/// A name, and what each of two series has for it.
-pub(crate) type Joined<A, B> = (Name, Option<A>, Option<B>);
+/// An address, and what each of two series has for it.
+pub(crate) type Joined<K, A, B> = (K, Option<A>, Option<B>);
 
-/// Joins two series that are in the order of a range.
-pub(crate) fn join<A, B>(
-    stored: impl Iterator<Item = Result<(Name, A), Unreadable>>,
-    others: impl Iterator<Item = (Name, B)>,
+/// Joins two series that are in the order of their addresses.
+pub(crate) fn join<K: Ord, A, B, E>(
+    stored: impl Iterator<Item = Result<(K, A), E>>,
+    others: impl Iterator<Item = (K, B)>,
     is_reverse: bool,
-) -> impl Iterator<Item = Result<Joined<A, B>, Unreadable>> {
+) -> impl Iterator<Item = Result<Joined<K, A, B>, E>> {
     let (mut stored, mut others) = (stored.peekable(), others.peekable());
     std::iter::from_fn(move || {
         let order = match (stored.peek(), others.peek()) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
-use super::draft::{Edit, Item};
+use super::draft::{Draft, Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings, Unreadable};
@@ -183,7 +183,7 @@ impl Keyspace<'_> {
     pub(super) fn remove_popped(&mut self, key: &str, end: End, element: &Element) -> Result<()> {
         let existed = self.remove_element_for(Some(Cause::Pop(end)), key, element.address.kind(), &element.name)?;
         debug_assert!(existed, "a walk and a lookup show the same elements");
-        if let Some(Edit::Elements(draft)) = self.edit_mut(key) {
+        if let Some(Draft { edit: Edit::Elements(draft), .. }) = self.drafts.get_mut(key) {
             draft.note_pop(end, element);
         }
         Ok(())

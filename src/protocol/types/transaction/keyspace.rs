@@ -10,7 +10,7 @@ use super::draft::{Draft, Edit, Item, Outline};
 use super::elements::NewElement;
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
 use super::list_search::SearchedLists;
-use super::meter::{Meter, OpSize, Supervisor};
+use super::meter::{OpSize, Supervisor};
 use super::ranks::LastCounts;
 use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::counted_bytes;
@@ -40,7 +40,8 @@ pub struct Keyspace<'a> {
     pub(crate) op: OpSettings,
     /// How many positions in lists and lanes in streams the commands have taken.
     pub(super) positions: u32,
-    meter: Meter<'a>,
+    pub(super) supervisor: Option<&'a dyn Supervisor>,
+    pub(super) steps: Cell<u64>,
     pub(super) drafts: BTreeMap<Key, Draft>,
     /// That of the present command.
     pub(super) cause: Option<KeyCause>,
@@ -63,7 +64,8 @@ impl<'a> Keyspace<'a> {
             now,
             op: OpSettings::default(),
             positions: 0,
-            meter: Meter::default(),
+            supervisor: None,
+            steps: Cell::default(),
             last_counts: LastCounts::default(),
             searched: SearchedLists::default(),
             drafts: BTreeMap::new(),
@@ -78,20 +80,6 @@ impl<'a> Keyspace<'a> {
     /// Names the [op](crate::replica::StagedState::op) that the changes will become. Only readers may omit it.
     pub fn for_op(self, op: OpSettings) -> Self {
         Self { op, ..self }
-    }
-
-    pub fn supervised_by(mut self, supervisor: &'a dyn Supervisor) -> Self {
-        self.meter.supervisor = Some(supervisor);
-        self
-    }
-
-    /// Counts a [step](super::meter) that reads so many bytes. The keyspace does that for all its own lookups and walks.
-    pub fn step(&self, bytes: usize) -> Result<()> {
-        self.meter.step(bytes)
-    }
-
-    pub fn steps(&self) -> u64 {
-        self.meter.steps()
     }
 
     /// Returns cluster time, which stands still during a transaction.
@@ -265,10 +253,6 @@ impl<'a> Keyspace<'a> {
         self.drafts.get(key).map_or(&Edit::Nothing, |draft| &draft.edit)
     }
 
-    pub(super) fn edit_mut(&mut self, key: &str) -> Option<&mut Edit> {
-        self.drafts.get_mut(key).map(|draft| &mut draft.edit)
-    }
-
     /// Takes the edit out of a key's draft. The caller must write the draft again.
     pub(super) fn take_edit(&mut self, key: &str) -> Edit {
         self.drafts.get_mut(key).map_or(Edit::Nothing, |draft| std::mem::replace(&mut draft.edit, Edit::Nothing))
@@ -307,12 +291,12 @@ impl<'a> Keyspace<'a> {
     fn check_op(&self) -> Result<()> {
         self.check(Limit::OpKeys, self.op_keys())?;
         self.check(Limit::OpBytes, self.size.bytes)?;
-        self.meter.check_op(self.size)
+        self.ask_supervisor(self.size)
     }
 
     /// Fails early if no op could write so many elements.
     pub fn check_room_for(&self, elements: usize) -> Result<()> {
-        self.meter.check_op(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
+        self.ask_supervisor(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
     }
 
     /// Takes the published messages, which belong into one op with the [changes](Self::into_changes).

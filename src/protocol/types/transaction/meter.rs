@@ -1,9 +1,9 @@
 //! Counts the work of a transaction. Each lookup, and each record of each walk, is a *step*. A [`Supervisor`] can stop a
 //! command at any of them; it has the clock that this crate lacks.
 
-use std::cell::Cell;
 use std::ops::{AddAssign, SubAssign};
 
+use super::keyspace::Keyspace;
 use super::limits::Result;
 
 /// Reading so many bytes of a value counts as one more step.
@@ -43,18 +43,18 @@ impl SubAssign for OpSize {
     }
 }
 
-#[derive(Default)]
-pub(super) struct Meter<'a> {
-    pub(super) supervisor: Option<&'a dyn Supervisor>,
-    steps: Cell<u64>,
-}
+impl<'a> Keyspace<'a> {
+    pub fn supervised_by(mut self, supervisor: &'a dyn Supervisor) -> Self {
+        self.supervisor = Some(supervisor);
+        self
+    }
 
-impl Meter<'_> {
-    pub(super) fn steps(&self) -> u64 {
+    pub fn steps(&self) -> u64 {
         self.steps.get()
     }
 
-    pub(super) fn step(&self, bytes: usize) -> Result<()> {
+    /// Counts a step that reads so many bytes. The keyspace does that for all its own lookups and walks.
+    pub fn step(&self, bytes: usize) -> Result<()> {
         let before = self.steps.get();
         let after = before + 1 + (bytes / BYTES_PER_STEP) as u64;
         self.steps.set(after);
@@ -64,7 +64,7 @@ impl Meter<'_> {
         }
     }
 
-    pub(super) fn check_op(&self, size: OpSize) -> Result<()> {
+    pub(super) fn ask_supervisor(&self, size: OpSize) -> Result<()> {
         self.supervisor.map_or(Ok(()), |supervisor| supervisor.check_op(size))
     }
 }

@@ -87,17 +87,9 @@ impl Collection {
         let records = tally.records_of(kind);
         let most = tally.values_since(kind, since) + legacy.len();
         let is_exact = records == 0 || !legacy.obscures_count(since);
-        let notes = tally.notes_since(kind, since);
-        (most > 0).then_some(Self {
-            kind,
-            since,
-            has_earlier_life: tally.values_before(kind, since) > 0,
-            count: is_exact.then_some(most),
-            notes,
-            records,
-            last_ordinal: 0,
-            legacy,
-        })
+        let count = is_exact.then_some(most);
+        let has_earlier_life = tally.values_before(kind, since) > 0;
+        (most > 0).then_some(Self { has_earlier_life, count, records, legacy, ..Self::whole(kind, since, tally) })
     }
 
     /// Returns the collection with the last ordinal of its heads.

@@ -36,6 +36,6 @@ pub use key_event::{KeyEvent, KeyTransition, ShownKey};
 pub(super) use number::precision_of;
 pub(super) use scores::ScoreChange;
 pub use scores::score_index_changes;
-pub(crate) use scores::{IndexChange, score_index_diff};
+pub(crate) use scores::score_index_diff;
 pub use shown::ShownValue;
 pub(super) use shown::{KeyValue, Port};

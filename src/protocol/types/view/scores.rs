@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use super::number::{RecordResets, WrittenNumber, newer};
 use crate::types::record::CollectionType::SortedSet;
-use crate::types::record::{Meta, Name, Number, Part, Score, Sibling, Siblings, Value};
+use crate::types::record::{Meta, Name, Number, Part, RecordChange, Score, Sibling, Siblings, Value};
 
 /// A sum of `f64` without rounding: an expansion, as in Shewchuk, "Adaptive Precision Floating-Point Arithmetic", 1997. Its
 /// terms don't overlap, and the least comes first.
@@ -163,29 +163,23 @@ pub fn score_index_changes(name: &Name, before: &Siblings, after: &Siblings) -> 
     score_index_diff(name, before, after).into_iter().map(|change| (change.name, change.after)).collect()
 }
 
-pub(crate) struct IndexChange {
-    pub(crate) name: Name,
-    pub(crate) before: Siblings,
-    pub(crate) after: Siblings,
-}
-
 /// Like [`score_index_changes`], but in any order, and with the earlier records.
-pub(crate) fn score_index_diff(member: &Name, before: &Siblings, after: &Siblings) -> Vec<IndexChange> {
-    let mut changes: Vec<IndexChange> = Vec::new();
+pub(crate) fn score_index_diff(member: &Name, before: &Siblings, after: &Siblings) -> Vec<RecordChange> {
+    let mut changes: Vec<RecordChange> = Vec::new();
     if member.element_type() != Some(SortedSet) {
         return changes;
     }
     let before = summed(for_index(member, before));
     for name in listings(member, &before) {
         if changes.iter().all(|change| change.name != name) {
-            changes.push(IndexChange { name, before: before.clone(), after: Siblings::default() });
+            changes.push(RecordChange { name, before: before.clone(), after: Siblings::default() });
         }
     }
     let after = summed(for_index(member, after));
     for name in listings(member, &after) {
         match changes.iter_mut().find(|change| change.name == name) {
             Some(change) => change.after = after.clone(),
-            None => changes.push(IndexChange { name, before: Siblings::default(), after: after.clone() }),
+            None => changes.push(RecordChange { name, before: Siblings::default(), after: after.clone() }),
         }
     }
     changes
