@@ -185,7 +185,6 @@ enum ReadPhase {
 }
 
 impl BackupReader {
-    /// Adds the next bytes of the backup.
     pub fn add(&mut self, bytes: &[u8]) {
         self.buffer.drain(..self.start);
         self.start = 0;

@@ -15,21 +15,18 @@ pub enum FormatError {
     /// The checksum does not match: something was changed or cut off.
     #[error("{what} does not match its checksum")]
     Checksum { what: &'static str },
-    /// The checksum matches, but this program can't read the version.
+    /// The checksum matches, but this program reads only the versions from `oldest` to `newest`.
     #[error("{what} has version {found}, {}", known(*found, *oldest, *newest))]
     Version {
         what: &'static str,
         found: u8,
-        /// The oldest readable version.
         oldest: u8,
-        /// The newest readable version.
         newest: u8,
     },
     /// The sender and this node have no version of the protocol in common.
     #[error("node {node} speaks {found} of the protocol, this node {}: upgrade the older of them", Protocol::OWN)]
     Protocol {
         node: NodeId,
-        /// The versions that the sender speaks.
         found: Protocol,
     },
     /// The checksum matches, but the payload is not a valid record of this kind.
@@ -38,7 +35,6 @@ pub enum FormatError {
     /// The payload is an op that breaks a rule for ops.
     #[error("op {dot} is not well formed: {problem}")]
     IllFormedOp {
-        /// The dot that the op contains.
         dot: Dot,
         problem: &'static str,
     },

@@ -236,13 +236,10 @@ pub struct LatencyReport {
     /// The number of measured writes.
     #[n(0)]
     pub ops: u64,
-    /// The median in microseconds.
     #[n(1)]
     pub p50_us: u64,
-    /// The 99th percentile.
     #[n(2)]
     pub p99_us: u64,
-    /// The maximum.
     #[n(3)]
     pub max_us: u64,
 }

@@ -60,7 +60,6 @@ pub enum Input {
     /// A push that [`Effect::Send`] requested could not be sent, got no answer in time, or was rejected.
     SendFailed {
         link: LinkId,
-        /// The peer's reason, if it gave one.
         rejection: Option<Rejection>,
     },
     /// A peer answered a chunk of this node's state that [`Effect::Send`] requested.
@@ -74,7 +73,6 @@ pub enum Input {
     },
     /// The log was trimmed. It no longer contains the ops that `floor` includes.
     Trimmed {
-        /// All ops before the first that is left in the log.
         floor: VersionVector,
     },
     /// The store merged a peer's state into its own and continues from the result. Valid only while all staged ops are
@@ -130,7 +128,6 @@ pub enum Effect {
     /// A peer stopped answering or answers again. Reported once for each change.
     Peer {
         link: LinkId,
-        /// The peer's id, if it is known.
         node: Option<NodeId>,
         change: PeerChange,
     },
@@ -273,7 +270,6 @@ pub enum WriteError {
     NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]
     KeyReused {
-        /// The op that used the key first.
         dot: Dot,
     },
     #[error(

@@ -12,7 +12,6 @@ use crate::causality::{Dot, NodeId, VersionVector, WallMs};
 /// other. Statements are never merged, because the vector of a restored node goes back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statement {
-    /// The node that makes the statement.
     pub node: NodeId,
     /// Random bits that identify this process among all starts of its node.
     pub boot: u64,
@@ -45,7 +44,6 @@ pub struct Push {
     pub cluster: Arc<str>,
     /// The intended receiver; `None` while the sender knows only the peer's address.
     pub to: Option<NodeId>,
-    /// The sender's statement.
     pub sender: Statement,
     pub ops: Vec<Arc<Op>>,
     /// Names the statement in the last answer that came from the receiver's address. It proves that the sender was
@@ -56,7 +54,6 @@ pub struct Push {
 /// Names a statement of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Echo {
-    /// The boot that made the statement.
     pub boot: u64,
     pub number: u64,
 }
@@ -86,7 +83,6 @@ pub enum Rejection {
     /// The address belongs to another node now.
     #[error("this is node {actual}, not the intended receiver")]
     Misdirected {
-        /// The node that answered.
         actual: NodeId,
     },
     #[error("this node belongs to cluster '{actual}'")]

@@ -8,7 +8,6 @@ use crate::types::{ElementEntry, Entry, Message, Value};
 /// One accepted write, as the log stores it and peers receive it. It never changes once it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// The name of the op.
     pub dot: Dot,
     /// Every entry of the op's own node in the writer's version vector. Set only on the first op of an incarnation
     /// (counter 1). A node that has this op also has its parents.

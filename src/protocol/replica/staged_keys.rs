@@ -46,7 +46,6 @@ impl StagedKeys {
         self.dot_cache.prefetch(keys);
     }
 
-    /// Returns the siblings of a key.
     pub(super) fn siblings(&self, key: &str, states: &dyn KeyStates) -> Result<Siblings, Unreadable> {
         match self.overlay.get(key) {
             Some(siblings) => Ok(siblings.clone()),
@@ -54,7 +53,6 @@ impl StagedKeys {
         }
     }
 
-    /// Returns the dots of a key's siblings.
     pub(super) fn dots(&self, key: &str, states: &dyn KeyStates) -> Result<SiblingDots, Unreadable> {
         self.dot_cache.get(key).map_or_else(|| Ok((&self.siblings(key, states)?).into()), Ok)
     }

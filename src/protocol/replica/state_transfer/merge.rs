@@ -50,7 +50,6 @@ impl StateMerge {
         self.arrival + LEAP / 2
     }
 
-    /// Returns the merged siblings of one key.
     pub fn merge(&self, own: &Siblings, theirs: &Siblings) -> Siblings {
         let has = |siblings: &Siblings, wanted: &Sibling| siblings.iter().any(|sibling| sibling.dot == wanted.dot);
         let kept = own.iter().filter(|sibling| has(theirs, sibling) || !self.theirs.covers(sibling.dot));

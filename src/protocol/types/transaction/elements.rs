@@ -93,7 +93,6 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns the value of an element.
     pub fn element(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<Arc<[u8]>>> {
         let Some(item) = self.collection(key, kind)? else { return Ok(None) };
         let mut stored = item.collection();

@@ -113,7 +113,6 @@ impl Collection {
         }
     }
 
-    /// Returns the value of an element.
     pub(crate) fn get(&self, key: &str, records: &dyn KeyStates, name: &[u8]) -> Result<Option<Arc<[u8]>>, Unreadable> {
         let record =
             if self.records > 0 { records.element(key, &Name::new(self.kind, name))? } else { Siblings::default() };
