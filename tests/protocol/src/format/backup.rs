@@ -8,7 +8,7 @@ use causeway_protocol::format::{FormatError, siblings};
 use causeway_protocol::types::{Address, Siblings};
 use proptest::prelude::*;
 
-use super::examples;
+use super::{examples, malformed};
 use super::strategies::{any_backup_head, any_keys};
 
 type Keys = Vec<(Address, Siblings)>;
@@ -92,10 +92,6 @@ proptest! {
     }
 }
 
-fn example() -> (BackupHead, Keys) {
-    examples::backup()
-}
-
 /// The error for a backup of these parts.
 fn refusal(parts: &[Vec<u8>]) -> String {
     read(&parts.concat(), 64).unwrap_err().to_string()
@@ -103,7 +99,7 @@ fn refusal(parts: &[Vec<u8>]) -> String {
 
 #[test]
 fn backup_errors_name_the_defect() {
-    let (head, keys) = example();
+    let (head, keys) = examples::backup();
     let whole = parts(&head, &keys, 1);
     let [first, one, two, end] = &whole[..] else { unreachable!() };
     let of = |parts: &[&Vec<u8>]| refusal(&parts.iter().map(|part| (*part).clone()).collect::<Vec<_>>());
@@ -126,7 +122,7 @@ fn backup_errors_name_the_defect() {
 #[test]
 fn oversized_part_is_refused_by_its_length() {
     let too_long = (MAX_PART_BYTES as u32 + 1).to_le_bytes();
-    let (head, keys) = example();
+    let (head, keys) = examples::backup();
     let first = &parts(&head, &keys, 1)[0];
     assert_eq!(refusal(&[too_long.to_vec()]), "backup is malformed: it does not begin with its head");
     assert_eq!(
@@ -138,20 +134,15 @@ fn oversized_part_is_refused_by_its_length() {
 #[test]
 fn invalid_backup_keys_are_refused() {
     let problem_of = |change: &dyn Fn(&mut Keys)| {
-        let (_, mut keys) = example();
+        let (_, mut keys) = examples::backup();
         change(&mut keys);
-        match decode_part(&encode_part(&BackupPart::Keys(keys))) {
-            Err(FormatError::Malformed { problem, .. }) => problem,
-            other => panic!("{other:?}"),
-        }
+        malformed(decode_part(&encode_part(&BackupPart::Keys(keys))))
     };
     assert_eq!(problem_of(&|keys| keys.reverse()), "its keys are not in order");
     assert_eq!(problem_of(&|keys| keys[1] = keys[0].clone()), "its keys are not in order");
     assert_eq!(problem_of(&|keys| keys[0].0 = "".into()), "a key is empty or too long");
-    assert_eq!(
-        problem_of(&|keys| keys[1].0 = "z".repeat(MAX_KEY_BYTES + 1).as_str().into()),
-        "a key is empty or too long"
-    );
+    let too_long = "z".repeat(MAX_KEY_BYTES + 1);
+    assert_eq!(problem_of(&|keys| keys[1].0 = too_long.as_str().into()), "a key is empty or too long");
     assert_eq!(problem_of(&|keys| keys.clear()), "it has no keys");
     assert_eq!(problem_of(&|keys| keys[0].1 = Siblings::default()), "it has no siblings");
 }

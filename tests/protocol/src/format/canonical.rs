@@ -6,10 +6,11 @@ use std::path::Path;
 
 use causeway_protocol::format::op::{self, NOT_EXACT};
 use causeway_protocol::format::{FormatError, frame};
+use causeway_protocol::replica::Op;
 use proptest::prelude::*;
 
-use super::examples;
 use super::strategies::any_op;
+use super::{examples, sealed};
 
 const UINT: u8 = 0;
 const TEXT: u8 = 3;
@@ -36,18 +37,13 @@ fn check(bytes: &[u8]) {
     }
 }
 
-fn sealed(payload: &[u8]) -> Vec<u8> {
-    frame::seal(1, |bytes| bytes.extend_from_slice(payload))
-}
-
 /// Seals a payload with the version of `op`.
-fn sealed_like(op: &causeway_protocol::replica::Op, payload: &[u8]) -> Vec<u8> {
+fn sealed_like(op: &Op, payload: &[u8]) -> Vec<u8> {
     frame::seal(op::encode(op)[0], |bytes| bytes.extend_from_slice(payload))
 }
 
-fn payload_of(op: &causeway_protocol::replica::Op) -> Vec<u8> {
-    let bytes = op::encode(op);
-    bytes[1..bytes.len() - 4].to_vec()
+fn payload_of(op: &Op) -> Vec<u8> {
+    super::payload_of(&op::encode(op)).to_vec()
 }
 
 /// Writes CBOR again with the same meaning, or nearly, in randomly picked forms.
@@ -168,6 +164,7 @@ proptest! {
         let at = at.index(payload.len());
         payload[at] = byte;
         check(&sealed_like(&op, &payload));
+        check(&sealed(&payload));
     }
 }
 

@@ -49,7 +49,7 @@ proptest! {
 }
 
 fn sealed(payload: &[u8]) -> String {
-    URL_SAFE_NO_PAD.encode(frame::seal(1, |bytes| bytes.extend_from_slice(payload)))
+    URL_SAFE_NO_PAD.encode(super::sealed(payload))
 }
 
 fn read_context(origins: u32) -> String {

@@ -18,7 +18,7 @@ use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, State
 use causeway_protocol::replica::{
     Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals, TraceContext,
 };
-use causeway_protocol::types::{Address, Entry, Expiry, LegacyValue, Map, Sibling, Siblings, Ttl, Value};
+use causeway_protocol::types::{Address, Entry, Expiry, LegacyValue, Map, Sibling, Siblings, StringDigest, Ttl, Value};
 
 use crate::builders::origin;
 
@@ -92,11 +92,8 @@ pub(super) fn key_record() -> KeyRecord {
 
 pub(super) fn key_record_with_digest() -> KeyRecord {
     let KeyRecord { siblings, pointers, .. } = key_record();
-    KeyRecord {
-        siblings,
-        pointers: Vec::new(),
-        digests: vec![(pointers[0].dot, causeway_protocol::types::StringDigest::of(b"123456789"))],
-    }
+    let digests = vec![(pointers[0].dot, StringDigest::of(b"123456789"))];
+    KeyRecord { siblings, pointers: Vec::new(), digests }
 }
 
 pub(super) fn checkpoint() -> Checkpoint {
@@ -122,17 +119,13 @@ pub(super) fn identity() -> StoredIdentity {
     }
 }
 
+pub(super) fn new_identity() -> StoredIdentity {
+    StoredIdentity { is_new: true, ..identity() }
+}
+
 fn statement(node: u32) -> Statement {
-    Statement {
-        node: NodeId(node),
-        boot: 0xb007_b007_b007_b007,
-        number: 300,
-        vector: vector(),
-        protocol: Protocol { oldest: 1, newest: 2 },
-        wants_state: false,
-        is_full: false,
-        clock: None,
-    }
+    let protocol = Protocol { oldest: 1, newest: 2 };
+    Statement { protocol, ..Statement::new(NodeId(node), 0xb007_b007_b007_b007, 300, vector()) }
 }
 
 pub(super) fn push() -> Push {
@@ -172,19 +165,11 @@ pub(super) fn chunk() -> TransferChunk {
     }
 }
 
-pub(super) fn backup_head() -> BackupHead {
-    let TransferChunk { head, .. } = chunk();
-    BackupHead {
-        cluster: "causeway".to_owned(),
-        node: NodeId(1),
-        taken: WallMs(1_764_000_000_000),
-        state: head.expect("it is the first chunk"),
-    }
-}
-
 /// The head and the keys of a backup.
 pub(super) fn backup() -> (BackupHead, Vec<(Address, Siblings)>) {
-    (backup_head(), chunk().keys)
+    let TransferChunk { head, keys, .. } = chunk();
+    let state = head.expect("it is the first chunk");
+    (BackupHead { cluster: "causeway".to_owned(), node: NodeId(1), taken: WallMs(1_764_000_000_000), state }, keys)
 }
 
 pub(super) fn state_answers() -> [ChunkAnswer; 4] {
@@ -256,14 +241,7 @@ pub(super) fn node_report() -> NodeReport {
             visible_ms: Some(1_795_000_000_001),
             waits_for: vec![dot(2, 0x5555_6666_7777_8888, 1)],
         }),
-        incoming_transfer: None,
-        log_ops: None,
-        duplicate_ids: vec![],
-        members: None,
-        damage: None,
-        primary: None,
-        ordered: None,
-        two_primaries: None,
+        ..NodeReport::default()
     }
 }
 
@@ -331,15 +309,7 @@ pub(super) fn extended_op() -> Op {
         touching(Entry::new("t".into(), None, vec![])),
     ];
     let request = Some(Box::new(RequestRecord { hash: 7, sums: vec![8] }));
-    Op {
-        dot: dot(4, 5, 7),
-        deps: vec![],
-        hlc: Hlc(99),
-        entries,
-        idempotency_key: Some("i".into()),
-        request,
-        ..plain_op()
-    }
+    Op { idempotency_key: Some("i".into()), request, ..Op::new(dot(4, 5, 7), Hlc(99), entries) }
 }
 
 pub(super) fn extended_siblings() -> Siblings {

@@ -10,9 +10,9 @@ use causeway_protocol::types::{
     RecordGroup, Reset, Score, Sibling, Siblings, Ttl, Value,
 };
 
-use super::examples::{chunk, dot, plain_op};
+use super::examples::{chunk, dot};
 
-fn times() -> Meta {
+pub(super) fn times() -> Meta {
     Meta { since: WallMs(1_000), written: WallMs(2_000), ..Meta::default() }
 }
 
@@ -23,13 +23,7 @@ fn full_meta() -> Meta {
 
 /// Every new kind of value but scores.
 pub(super) fn op_with_elements() -> Op {
-    let part = Part {
-        run: 6,
-        total: (-2).into(),
-        base: Some((Hlc(97), 10.into())),
-        continues: Some(dot(1, 2, 1)),
-        is_float: false,
-    };
+    let part = Part { base: Some((Hlc(97), 10.into())), continues: Some(dot(1, 2, 1)), ..Part::empty(6) };
     let element = |name, value, meta: Option<Meta>| ElementEntry {
         name,
         value,
@@ -47,12 +41,12 @@ pub(super) fn op_with_elements() -> Op {
     let expiry = Expiry::new(Hlc(99), WallMs(2_000), Ttl::Millis(500));
     let entries = vec![
         Entry { elements, ..entry("h", Value::Head(Hash)) },
-        entry("c", Value::Part(part.into())),
+        entry("c", Value::Part(part.plus((-2).into()).into())),
         Entry { expiry, touches: vec![dot(4, 5, 6)], ..entry("r", Value::Renewal(DataType::Counter)) },
         Entry { expiry, ..entry("s", Value::Renewal(DataType::Collection(Set))) },
         entry("t", Value::Tombstone),
     ];
-    Op { dot: dot(4, 5, 7), deps: vec![], hlc: Hlc(99), entries, ..plain_op() }
+    Op::new(dot(4, 5, 7), Hlc(99), entries)
 }
 
 /// Scores, and every cause.

@@ -1,25 +1,34 @@
-//! The examples of what protocol 5 adds to metas, entries and role reports.
+//! The examples of what protocol 5 adds: to metas, entries and role reports, and decimal parts, bulk removals and bundles.
 
-use causeway_protocol::causality::{Hlc, WallMs};
+use causeway_protocol::causality::{Hlc, MAX_SEEN_DOTS, SeenOps, WallMs};
+use causeway_protocol::format::forwarding::{
+    AwaitedKeys, BatchOutcome, BatchReplies, Bundle, BundleAnswer, ForwardedBatch, ForwardedRights, ForwardedStep,
+    WatchedKey,
+};
+use causeway_protocol::format::removal::Sweep;
 use causeway_protocol::format::role::{ClientAddress, OrderReport, OrderedSettings, RoleReport, Tenure};
+use causeway_protocol::format::{FormatError, op};
 use causeway_protocol::replica::Op;
-use causeway_protocol::types::{DataType, Entry, HyperLogLog, KeyCause, Meta, Sibling, Siblings, Value};
+use causeway_protocol::types::CollectionType::{Hash, List};
+use causeway_protocol::types::{
+    BulkRemoval, DataType, Decimal, Entry, Expiry, HyperLogLog, KeyCause, Meta, Name, Number, Part, Reset, Sibling, Siblings, Value,
+};
 
-use super::examples::dot;
+use super::examples::{self, dot};
+use super::examples_of_protocol_4::{role_report, times};
+
+fn sibling(counter: u64, value: Value, meta: Meta) -> Sibling {
+    Sibling { meta: Some(meta.into()), ..Sibling::new(dot(4, 5, counter), Hlc(99), 1, value) }
+}
 
 pub(super) fn field_with_ordinal() -> Siblings {
-    let meta = Meta { since: WallMs(1_000), written: WallMs(2_000), ordinal: 3, ..Meta::default() };
-    Sibling { meta: Some(meta.into()), ..Sibling::new(dot(4, 5, 7), Hlc(99), 1, "v".into()) }.into()
+    sibling(7, "v".into(), Meta { ordinal: 3, ..times() }).into()
 }
 
 pub(super) fn renewed_hyperloglog() -> Siblings {
-    let meta = Meta { since: WallMs(1_000), written: WallMs(2_000), is_hyperloglog: true, ..Meta::default() };
-    let sibling = |counter, value| Sibling {
-        meta: Some(meta.clone().into()),
-        ..Sibling::new(dot(4, 5, counter), Hlc(99), 1, value)
-    };
+    let meta = Meta { is_hyperloglog: true, ..times() };
     let string = Value::from_bytes(HyperLogLog::default().as_bytes());
-    Siblings::new(vec![sibling(7, string), sibling(8, Value::Renewal(DataType::String))])
+    Siblings::new(vec![sibling(7, string, meta.clone()), sibling(8, Value::Renewal(DataType::String), meta)])
 }
 
 /// Each key is the name of its cause.
@@ -34,7 +43,7 @@ pub(super) fn role_report_with_peers() -> RoleReport {
         last_primary: Some(1),
         is_read_only: Some(false),
         sentinel: Some(ClientAddress { host: "node1".to_owned(), port: 26379 }),
-        ..super::examples_of_protocol_4::role_report()
+        ..role_report()
     }
 }
 
@@ -47,4 +56,108 @@ pub(super) fn role_report_with_order() -> RoleReport {
         is_lagging: false,
     };
     RoleReport { order: Some(order), ..role_report_with_peers() }
+}
+
+fn decimal(text: &str) -> Number {
+    Number::Decimal(Decimal::parse(text).unwrap())
+}
+
+fn float_part() -> Part {
+    Part { base: Some((Hlc(97), decimal("10.5"))), continues: Some(dot(1, 2, 1)), ..Part::empty(6) }
+        .plus(decimal("-0.25"))
+}
+
+pub(super) fn op_with_float_part() -> Op {
+    let entry = Entry::new("c".into(), Some(Value::Part(float_part().into())), Vec::new());
+    Op::new(dot(4, 5, 7), Hlc(99), vec![Entry { meta: Some(times().into()), ..entry }])
+}
+
+pub(super) fn tombstone_with_decimal_reset() -> Siblings {
+    let resets = vec![Reset { part: dot(1, 2, 3), run: 2, total: decimal("0.5"), at: WallMs(1_500) }];
+    sibling(7, Value::Tombstone, Meta { resets, ..times() }).into()
+}
+
+#[test]
+fn decimal_parts_match_golden_fingerprint_texts() {
+    let text = |part: Part| Value::Part(part.into()).bytes().into_owned();
+    assert_eq!(text(float_part()), b"float 6 -0.25 97 10.5 1.0000000000000002.1");
+    assert_eq!(text(float_part().plus(1.into())), b"decimal 6 0.75 97 10.5 1.0000000000000002.1");
+}
+
+fn delete() -> BulkRemoval {
+    let seen = SeenOps { vector: [dot(1, 2, 3), dot(4, 5, 6)].into_iter().collect(), dots: vec![dot(1, 2, 9)] };
+    BulkRemoval { kind: Hash, seen, spared: None, is_total: true }
+}
+
+fn trim() -> BulkRemoval {
+    BulkRemoval { kind: List, spared: Some(Name::new(List, b"a")..=Name::new(List, b"z")), is_total: false, ..delete() }
+}
+
+fn op_with(removals: Vec<BulkRemoval>) -> Op {
+    Op::new(dot(4, 5, 7), Hlc(99), vec![Entry { removals, ..Entry::new("k".into(), None, vec![dot(4, 5, 6)]) }])
+}
+
+pub(super) fn op_with_bulk_removals() -> Op {
+    op_with(vec![delete(), trim()])
+}
+
+pub(super) fn sweep() -> Sweep {
+    Sweep { removal: Some(trim()), ranges: vec![b"a".to_vec()..b"b".to_vec(), b"c".to_vec()..b"d".to_vec()] }
+}
+
+#[test]
+fn ill_formed_removals_are_refused() {
+    let with_dots = |dots| BulkRemoval { seen: SeenOps { dots, ..delete().seen }, ..delete() };
+    let cases = [
+        vec![delete(), delete()],
+        vec![with_dots(vec![dot(4, 5, 7)])],
+        vec![with_dots(vec![dot(1, 2, 9); MAX_SEEN_DOTS + 1])],
+        vec![BulkRemoval { kind: Hash, ..trim() }],
+        vec![BulkRemoval { is_total: true, ..trim() }],
+        vec![BulkRemoval { spared: Some(Name::new(List, b"z")..=Name::new(List, b"a")), ..trim() }],
+    ];
+    for removals in cases {
+        let decoded = op::decode(&op::encode(&op_with(removals)));
+        assert!(matches!(decoded, Err(FormatError::IllFormedOp { .. })), "{decoded:?}");
+    }
+}
+
+pub(super) fn bundle() -> Bundle {
+    let command = || b"\x04\0\0\0INCR\x01\0\0\0n".to_vec().into();
+    let prefixes = Some(vec!["n".to_owned()]);
+    let batch = ForwardedBatch {
+        steps: vec![ForwardedStep::Command(command()), ForwardedStep::Queued, ForwardedStep::Exec(vec![command()])],
+        database: 2,
+        speaks_resp3: true,
+        rights: Some(ForwardedRights { name: "shop".to_owned(), scopes: vec!["write".to_owned()], prefixes }),
+        watched: vec![WatchedKey::new("n", &vec![(dot(4, 5, 7), Expiry::UNSET)])],
+        scripts: vec![b"return 1".to_vec().into()],
+        reply_bytes: 32_768,
+        is_alone: false,
+        trace: examples::op().trace,
+        wants_debugger: false,
+    };
+    let tenure = Tenure { node: 1, boot: 2, term: 3 };
+    Bundle { tenure, vector: [dot(4, 5, 7)].into_iter().collect(), batches: vec![batch] }
+}
+
+pub(super) fn bundle_answer() -> BundleAnswer {
+    let replies = BatchReplies {
+        finished: 2,
+        bytes: b":1\r\n-ERR no\r\n".to_vec().into(),
+        errors: vec!["ERR".to_owned()],
+        dot: Some(dot(1, 2, 3)),
+        database: 2,
+        watches: true,
+        awaited: Some(AwaitedKeys { keys: vec!["q".to_owned()], kind: 4, timeout_ms: 1_000, group: None }),
+    };
+    let outcomes = vec![
+        BatchOutcome::Ran(replies),
+        BatchOutcome::InDoubt,
+        BatchOutcome::Declined,
+        BatchOutcome::NeedsOwnBundle(65_536),
+        BatchOutcome::NeedsScripts(vec![vec![b'a'; 40].into()]),
+        BatchOutcome::NoMajority,
+    ];
+    BundleAnswer::Accepted([dot(1, 2, 3)].into_iter().collect(), outcomes)
 }

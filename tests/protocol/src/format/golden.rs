@@ -16,12 +16,9 @@ use causeway_protocol::replica::{Protocol, Push, PushAnswer, Statement};
 use causeway_protocol::types::{Siblings, Value};
 
 use super::backup::{parts as write_backup, read as read_backup};
-use super::examples;
-use super::examples_of_bundles as bundles;
-use super::examples_of_floats as floats;
+use super::{examples, write_push};
 use super::examples_of_protocol_4 as new;
 use super::examples_of_protocol_5 as fifth;
-use super::examples_of_removals as removals;
 use super::state_transfer::write_chunk;
 
 macro_rules! fixture {
@@ -60,30 +57,25 @@ golden!(extended_op, "protocol3", examples::extended_op(), op::encode, op::decod
 golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings::encode, stored_siblings_of);
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
-golden!(
-    new_identity,
-    identity::StoredIdentity { is_new: true, ..examples::identity() },
-    identity::encode,
-    identity::decode
-);
+golden!(new_identity, examples::new_identity(), identity::encode, identity::decode);
 golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), encode_answer, decode_answer);
-golden!(bundle, "protocol5", bundles::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
-golden!(bundle_answer, "protocol5", bundles::answer(), forwarding::encode_answer, forwarding::decode_answer);
+golden!(bundle, "protocol5", fifth::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
+golden!(bundle_answer, "protocol5", fifth::bundle_answer(), forwarding::encode_answer, forwarding::decode_answer);
 golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
 golden!(report_with_two_primaries, "protocol5", examples::report_with_two_primaries(), encode_report, decode_report);
-golden!(op_with_float_part, "protocol5", floats::op_with_float_part(), op::encode, op::decode);
+golden!(op_with_float_part, "protocol5", fifth::op_with_float_part(), op::encode, op::decode);
 golden!(
     tombstone_with_decimal_reset,
     "protocol5",
-    floats::tombstone_with_decimal_reset(),
+    fifth::tombstone_with_decimal_reset(),
     siblings::encode,
     siblings::decode
 );
-golden!(op_with_bulk_removals, "protocol5", removals::op_with_bulk_removals(), op::encode, op::decode);
+golden!(op_with_bulk_removals, "protocol5", fifth::op_with_bulk_removals(), op::encode, op::decode);
 golden!(field_with_ordinal, "protocol5", fifth::field_with_ordinal(), siblings::encode, siblings::decode);
 golden!(renewed_hyperloglog, "protocol5", fifth::renewed_hyperloglog(), siblings::encode, siblings::decode);
 golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
-golden!(sweep, "protocol5", removals::sweep(), Sweep::encode, Sweep::decode);
+golden!(sweep, "protocol5", fifth::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
 golden!(role_report_with_order, "protocol5", fifth::role_report_with_order(), role::encode, role::decode);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
@@ -113,25 +105,13 @@ golden!(report_with_members, "protocol2", examples::report_with_members(), encod
 golden!(report_with_duplicate_ids, "protocol2", examples::report_with_duplicate_ids(), encode_report, decode_report);
 golden!(report_with_damage, "protocol2", examples::report_with_damage(), encode_report, decode_report);
 golden!(answer_with_duplicate_id, "protocol2", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
-golden!(
-    push_with_echo,
-    "protocol2",
-    examples::push_with_echo(),
-    |push: &_| message::encode_push(push, &[] as &[&[u8]]),
-    message::decode_push
-);
+golden!(push_with_echo, "protocol2", examples::push_with_echo(), write_push, message::decode_push);
 golden!(answer, "protocol2", examples::answer(), encode_answer, decode_answer);
 golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
     examples::op().dot.origin,
     bytes
 ));
-golden!(
-    push,
-    "protocol2",
-    examples::push_with_ops(),
-    |_: &_| message::encode_push(&examples::push(), &[op::encode(&examples::op()), op::encode(&examples::plain_op())]),
-    message::decode_push
-);
+golden!(push, "protocol2", examples::push_with_ops(), write_push, message::decode_push);
 
 /// A statement of protocol version 1, which does not name its versions.
 fn of_version_1(statement: Statement) -> Statement {

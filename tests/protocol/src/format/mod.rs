@@ -4,24 +4,22 @@ mod backup;
 mod canonical;
 mod context;
 mod examples;
-mod examples_of_bundles;
-mod examples_of_floats;
 mod examples_of_protocol_4;
 mod examples_of_protocol_5;
-mod examples_of_removals;
 mod golden;
 mod state_transfer;
 mod strategies;
 mod versions;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use causeway_protocol::causality::Origin;
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::{
     self, FormatError, MAX_COUNTER, ancestry, base, checkpoint, forwarding, frame, identity, message, op, report, role,
     siblings,
 };
-use causeway_protocol::replica::Op;
+use causeway_protocol::replica::{Op, Push};
 use proptest::prelude::*;
 use strategies::{any_answer, any_base, any_checkpoint, any_op, any_push, any_rejection, any_siblings};
 
@@ -50,12 +48,36 @@ const DECODERS: [(&str, Decode); 17] = [
     ("answer to a chunk", |bytes| format::state_transfer::decode_answer(bytes).map(drop)),
 ];
 
+/// Returns a frame of version 1.
+fn sealed(payload: &[u8]) -> Vec<u8> {
+    frame::seal(1, |bytes| bytes.extend_from_slice(payload))
+}
+
+fn payload_of(frame: &[u8]) -> &[u8] {
+    &frame[1..frame.len() - 4]
+}
+
+/// Encodes a push as its sender does, from the bytes of its ops.
+fn write_push(push: &Push) -> Vec<u8> {
+    message::encode_push(push, &Vec::from_iter(push.ops.iter().map(|op| op::encode(op))))
+}
+
+/// Returns the problem of a record that must be malformed.
+fn malformed<T: Debug>(decoded: Result<T, FormatError>) -> String {
+    match decoded {
+        Err(FormatError::Malformed { problem, .. }) => problem,
+        other => panic!("{other:?}"),
+    }
+}
+
 proptest! {
     #![proptest_config(crate::cases::few())]
 
     #[test]
     fn an_op_is_read_as_written(op in any_op()) {
-        prop_assert_eq!(op::decode(&op::encode(&op)), Ok(op));
+        let bytes = op::encode(&op);
+        prop_assert_eq!(op::dot(&bytes), Ok(op.dot));
+        prop_assert_eq!(op::decode(&bytes), Ok(op));
     }
 
     #[test]
@@ -81,11 +103,6 @@ proptest! {
     }
 
     #[test]
-    fn dot_is_decoded_without_the_whole_op(op in any_op()) {
-        prop_assert_eq!(op::dot(&op::encode(&op)), Ok(op.dot));
-    }
-
-    #[test]
     fn no_op_with_an_idempotency_key_is_overlooked(mut op in any_op(), key in ".{1,64}") {
         let key: String = key.chars().scan(0, |bytes, c| { *bytes += c.len_utf8(); (*bytes <= 64).then_some(c) }).collect();
         op.idempotency_key = Some(key.into());
@@ -94,10 +111,8 @@ proptest! {
 
     #[test]
     fn a_push_is_read_as_written(mut push in any_push(), ops in proptest::collection::vec(any_op(), 0..4)) {
-        let bytes: Vec<Vec<u8>> = ops.iter().map(op::encode).collect();
-        let sent = message::encode_push(&push, &bytes);
         push.ops = ops.into_iter().map(Arc::new).collect();
-        prop_assert_eq!(message::decode_push(&sent), Ok(push));
+        prop_assert_eq!(message::decode_push(&write_push(&push)), Ok(push));
     }
 
     #[test]
@@ -121,7 +136,7 @@ proptest! {
 
     #[test]
     fn an_identity_is_read_as_written(format: u32, cluster: String, node: u32, log: u64, is_plain: bool, is_new: bool) {
-        let identity = identity::StoredIdentity { format, cluster, node: causeway_protocol::causality::NodeId(node), log, began_empty: false, peer_versions: Default::default(), is_plain, is_new };
+        let identity = identity::StoredIdentity { format, cluster, node: NodeId(node), log, is_plain, is_new, ..examples::identity() };
         prop_assert_eq!(identity::decode(&identity::encode(&identity)), Ok(identity));
     }
 
@@ -136,20 +151,7 @@ proptest! {
     #[test]
     fn random_payloads_never_panic(payload in proptest::collection::vec(any::<u8>(), 0..200)) {
         for (_, decode) in DECODERS {
-            let _ = decode(&frame::seal(1, |bytes| bytes.extend_from_slice(&payload)));
-        }
-    }
-
-    /// A valid op with one changed byte and a new checksum is refused, or it is the one encoding of another op.
-    #[test]
-    fn an_altered_op_never_panics_and_never_changes_silently(op in any_op(), at: prop::sample::Index, byte: u8) {
-        let sealed = op::encode(&op);
-        let mut payload = sealed[1..sealed.len() - 4].to_vec();
-        let at = at.index(payload.len());
-        payload[at] = byte;
-        let altered = frame::seal(1, |bytes| bytes.extend_from_slice(&payload));
-        if let Ok(other) = op::decode(&altered) {
-            prop_assert_eq!(op::encode(&other), altered);
+            let _ = decode(&sealed(&payload));
         }
     }
 
@@ -182,21 +184,9 @@ fn newer_version_is_not_reported_as_damage() {
     assert_eq!(error.to_string(), "op has version 9, the newest known here is 4");
 }
 
-/// For an older node, a rejection of an unknown kind is one that it can't read, and no more.
-#[test]
-fn unknown_rejection_kind_is_malformed() {
-    // The variant's number, and its fields.
-    let sealed = frame::seal(1, |bytes| bytes.extend_from_slice(&[0x82, 0x18, 99, 0x81, 1]));
-    assert!(matches!(message::decode_rejection(&sealed), Err(FormatError::Malformed { what: "rejection", .. })));
-}
-
 #[test]
 fn trailing_bytes_are_refused() {
-    let sealed = op::encode(&examples::op());
-    let longer = frame::seal(1, |bytes| {
-        bytes.extend_from_slice(&sealed[1..sealed.len() - 4]);
-        bytes.push(0);
-    });
+    let longer = sealed(&[payload_of(&op::encode(&examples::op())), &[0]].concat());
     assert!(matches!(op::decode(&longer), Err(FormatError::Malformed { what: "op", .. })));
 }
 
@@ -213,7 +203,7 @@ fn problem_of(change: impl FnOnce(&mut Op)) -> String {
 #[test]
 fn ill_formed_op_is_refused() {
     let own = examples::op().dot.origin;
-    let other = |incarnation: u64| Origin::new(own.node, causeway_protocol::causality::Incarnation(incarnation));
+    let other = |incarnation: u64| origin(own.node.0, incarnation);
     let too_high = MAX_COUNTER + 1;
     assert_eq!(problem_of(|op| op.dot.counter = 0), "a counter is out of range");
     assert_eq!(problem_of(|op| op.dot.counter = too_high), "a counter is out of range");
@@ -242,11 +232,9 @@ fn ill_formed_op_is_refused() {
 
 #[test]
 fn push_error_names_the_bad_op() {
-    let push = examples::push();
-    let good = op::encode(&examples::op());
-    let mut bad = examples::op();
-    bad.entries.clear();
-    let error = message::decode_push(&message::encode_push(&push, &[good, op::encode(&bad)])).unwrap_err();
+    let bad = Arc::new(Op { entries: Vec::new(), ..examples::op() });
+    let push = Push { ops: vec![examples::op().into(), bad.clone()], ..examples::push() };
+    let error = message::decode_push(&write_push(&push)).unwrap_err();
     assert_eq!(error.to_string(), format!("op {} is not well formed: it writes nothing", bad.dot));
 }
 

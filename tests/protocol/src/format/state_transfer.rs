@@ -1,6 +1,6 @@
 //! Chunks of a state and their answers are read as written. Damaged ones are refused.
 
-use causeway_protocol::format::op::MAX_KEY_BYTES;
+use causeway_protocol::format::op::{self, MAX_KEY_BYTES};
 use causeway_protocol::format::state_transfer::{
     TransferChunk, decode_answer, decode_chunk, encode_answer, encode_chunk,
 };
@@ -8,7 +8,7 @@ use causeway_protocol::format::{FormatError, siblings};
 use causeway_protocol::types::Siblings;
 use proptest::prelude::*;
 
-use super::examples;
+use super::{examples, malformed, payload_of, sealed};
 use super::strategies::{any_chunk, any_state_answer};
 
 /// Encodes a chunk as its sender does, from stored keys.
@@ -47,10 +47,7 @@ proptest! {
 fn problem_of(change: impl FnOnce(&mut TransferChunk)) -> String {
     let mut chunk = examples::chunk();
     change(&mut chunk);
-    match decode_chunk(&write_chunk(&chunk)) {
-        Err(FormatError::Malformed { problem, .. }) => problem,
-        other => panic!("{other:?}"),
-    }
+    malformed(decode_chunk(&write_chunk(&chunk)))
 }
 
 #[test]
@@ -81,17 +78,12 @@ fn a_state_without_keys_is_one_chunk() {
 
 #[test]
 fn a_chunk_has_no_ops() {
-    let (whole, one) = (write_chunk(&examples::chunk()), examples::push_with_ops());
+    let whole = write_chunk(&examples::chunk());
+    let payload = payload_of(&whole);
     // The last field of the push is the empty list of ops; the id of the transfer follows.
-    let payload = &whole[1..whole.len() - 4];
     let at = payload.windows(3).position(|bytes| bytes == [3, 0x80, 1]).unwrap() + 1;
-    let op = causeway_protocol::format::op::encode(&one.ops[1]);
-    let altered = causeway_protocol::format::frame::seal(1, |bytes| {
-        bytes.extend_from_slice(&payload[..at]);
-        bytes.extend_from_slice(&[0x81, 0x58, op.len() as u8]);
-        bytes.extend_from_slice(&op);
-        bytes.extend_from_slice(&payload[at + 1..]);
-    });
+    let op = op::encode(&examples::plain_op());
+    let altered = sealed(&[&payload[..at], &[0x81, 0x58, op.len() as u8], &op, &payload[at + 1..]].concat());
     let refused = decode_chunk(&altered).unwrap_err();
     assert_eq!(refused.to_string(), "chunk of a state is malformed: it carries ops");
 }
