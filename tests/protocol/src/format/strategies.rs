@@ -13,8 +13,8 @@ use causeway_protocol::replica::{
     TraceContext,
 };
 use causeway_protocol::types::{
-    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, LegacyValue, Map,
-    Message, Meta, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
+    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, KeyCause, LegacyValue, Map,
+    Message, Meta, MinProtocol, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -24,6 +24,18 @@ use crate::builders::origin;
 
 fn any_counter() -> impl Strategy<Value = u64> {
     prop_oneof![1u64..5, 1..=MAX_COUNTER]
+}
+
+fn any_node() -> impl Strategy<Value = NodeId> {
+    any::<u32>().prop_map(NodeId)
+}
+
+fn any_hlc() -> impl Strategy<Value = Hlc> {
+    any::<u64>().prop_map(Hlc)
+}
+
+fn any_time() -> impl Strategy<Value = WallMs> {
+    any::<u64>().prop_map(WallMs)
 }
 
 fn any_origin() -> impl Strategy<Value = Origin> {
@@ -78,29 +90,15 @@ fn any_new_form() -> impl Strategy<Value = Value> {
 }
 
 fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
-    let reset = (any_dot(), any_amount(), any::<(u64, u64)>()).prop_map(|(part, total, (run, at))| Reset {
-        part,
-        run,
-        total,
-        at: WallMs(at),
+    let reset = (any_dot(), any::<u64>(), any_amount(), any_time());
+    let resets = vec(reset.prop_map(|(part, run, total, at)| Reset { part, run, total, at }), 0..2);
+    let name = option::of(vec(any::<u8>(), 0..4).prop_map(Arc::<[u8]>::from));
+    let ordinal = any::<Option<u64>>().prop_map(Option::unwrap_or_default);
+    let fields = (any_time(), any_time(), resets, name, any::<bool>(), any_hlc(), ordinal, any::<bool>());
+    let meta = fields.prop_map(|(since, written, resets, name, is_apart, over, ordinal, is_hyperloglog)| {
+        Arc::new(Meta { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog })
     });
-    let meta = (any::<([u64; 3], [bool; 2], Option<u64>)>(), vec(reset, 0..2), option::of(vec(any::<u8>(), 0..4)));
-    option::weighted(
-        0.1,
-        meta.prop_map(|(([since, written, over], [is_apart, is_hyperloglog], ordinal), resets, name)| {
-            let (since, written, name, over) = (WallMs(since), WallMs(written), name.map(Into::into), Hlc(over));
-            Arc::new(Meta {
-                since,
-                written,
-                resets,
-                name,
-                is_apart,
-                over,
-                ordinal: ordinal.unwrap_or(0),
-                is_hyperloglog,
-            })
-        }),
-    )
+    option::weighted(0.1, meta)
 }
 
 fn any_name() -> impl Strategy<Value = Name> {
@@ -111,13 +109,9 @@ fn any_name() -> impl Strategy<Value = Name> {
 fn any_elements() -> impl Strategy<Value = Vec<ElementEntry>> {
     let end = proptest::sample::select(&[End::First, End::Last][..]);
     let cause = option::of(prop_oneof![end.clone().prop_map(Cause::Push), end.prop_map(Cause::Pop), Just(Cause::Trim)]);
-    let elements =
-        btree_map(any_name(), (option::of(any_value()), any_dots(), any_meta(), cause), 1..3).prop_map(|elements| {
-            elements
-                .into_iter()
-                .map(|(name, (value, replaces, meta, cause))| ElementEntry { name, value, replaces, meta, cause })
-                .collect()
-        });
+    let element = |(name, (value, replaces, meta, cause))| ElementEntry { name, value, replaces, meta, cause };
+    let elements = btree_map(any_name(), (option::of(any_value()), any_dots(), any_meta(), cause), 1..3)
+        .prop_map(move |elements| elements.into_iter().map(element).collect());
     option::weighted(0.1, elements).prop_map(Option::unwrap_or_default)
 }
 
@@ -143,11 +137,8 @@ fn any_map() -> impl Strategy<Value = Value> {
 }
 
 fn any_expiry() -> impl Strategy<Value = Expiry> {
-    let set = (1_u64.., any::<[u64; 2]>()).prop_map(|(stamp, [at, ttl_ms])| Expiry {
-        stamp: Hlc(stamp),
-        at: WallMs(at),
-        ttl_ms,
-    });
+    let stamp = (1_u64..).prop_map(Hlc);
+    let set = (stamp, any_time(), any::<u64>()).prop_map(|(stamp, at, ttl_ms)| Expiry { stamp, at, ttl_ms });
     prop_oneof![4 => Just(Expiry::UNSET), 1 => set]
 }
 
@@ -163,12 +154,10 @@ fn any_trace() -> impl Strategy<Value = TraceContext> {
 }
 
 fn any_publication() -> impl Strategy<Value = Publication> {
-    let message = any::<(Vec<u8>, Vec<u8>, bool)>().prop_map(|(channel, payload, is_sharded)| Message {
-        channel: channel.into(),
-        payload: payload.into(),
-        is_sharded,
-    });
-    (any::<Option<u64>>(), vec(message, 1..4)).prop_map(|(at, messages)| Publication { at: at.map(WallMs), messages })
+    let bytes = || any::<Vec<u8>>().prop_map(Arc::<[u8]>::from);
+    let message = (bytes(), bytes(), any::<bool>())
+        .prop_map(|(channel, payload, is_sharded)| Message { channel, payload, is_sharded });
+    (option::of(any_time()), vec(message, 1..4)).prop_map(|(at, messages)| Publication { at, messages })
 }
 
 pub(super) fn any_op() -> impl Strategy<Value = Op> {
@@ -196,68 +185,39 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
             replaces.retain(|replaced| *replaced != dot);
             let kept = if value.is_some() { replaces.len() / 2 } else { 0 };
             let touches = if expiry.is_set() { replaces.split_off(kept) } else { Vec::new() };
-            Entry {
-                key: key.into(),
-                value,
-                replaces,
-                expiry,
-                touches,
-                meta,
-                elements,
-                removals: removals.take().into_iter().collect(),
-                cause: causeway_protocol::types::KeyCause::of_number(hlc as u8),
-            }
+            let removals = removals.take().into_iter().collect();
+            let cause = KeyCause::of_number(hlc as u8);
+            Entry { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause }
         });
         let is_ordered = hlc % 7 == 0;
         let op = Op { parents, deps, trace, idempotency_key, is_ordered, ..Op::new(dot, Hlc(hlc), entries.collect()) };
         let sums = op.entries.iter().filter(|entry| entry.is_add()).map(|_| hlc.into()).collect();
-        let is_recorded = op.min_protocol() > causeway_protocol::types::MinProtocol::V1 && op.idempotency_key.is_some();
+        let is_recorded = op.min_protocol() > MinProtocol::V1 && op.idempotency_key.is_some();
         Op { request: is_recorded.then(|| Box::new(RequestRecord { hash: hlc.into(), sums })), ..op }
     })
 }
 
 pub(super) fn any_siblings() -> impl Strategy<Value = Siblings> {
-    btree_map(any_dot(), (any::<u64>(), any::<u64>(), any_value(), any_expiry(), any_meta()), 1..5).prop_map(
-        |siblings| {
-            let sibling = |(dot, (hlc, arrival, value, expiry, meta))| Sibling {
-                dot,
-                hlc: Hlc(hlc),
-                arrival,
-                value,
-                expiry,
-                meta,
-            };
-            Siblings::new(siblings.into_iter().map(sibling).collect())
-        },
-    )
+    let sibling = |(dot, (hlc, arrival, value, expiry, meta))| Sibling { dot, hlc, arrival, value, expiry, meta };
+    btree_map(any_dot(), (any_hlc(), any::<u64>(), any_value(), any_expiry(), any_meta()), 1..5)
+        .prop_map(move |siblings| Siblings::new(siblings.into_iter().map(sibling).collect()))
 }
 
 pub(super) fn any_checkpoint() -> impl Strategy<Value = Checkpoint> {
-    (any_vector(), any::<[u64; 5]>()).prop_map(|(vector, [position, hlc, keys, conflicts, siblings])| Checkpoint {
-        vector,
-        position,
-        hlc: Hlc(hlc),
-        totals: Totals { keys, conflicts, siblings },
-    })
+    let totals = any::<[u64; 3]>().prop_map(|[keys, conflicts, siblings]| Totals { keys, conflicts, siblings });
+    (any_vector(), any::<u64>(), any_hlc(), totals)
+        .prop_map(|(vector, position, hlc, totals)| Checkpoint { vector, position, hlc, totals })
 }
 
 pub(super) fn any_base() -> impl Strategy<Value = Base> {
-    (any_vector(), any_vector(), any::<(u64, u64, bool)>()).prop_map(|(vector, floor, (generation, hlc, leaped))| {
-        Base { generation, vector, floor, hlc: Hlc(hlc), leaped }
-    })
+    (any::<u64>(), any_vector(), any_vector(), any_hlc(), any::<bool>())
+        .prop_map(|(generation, vector, floor, hlc, leaped)| Base { generation, vector, floor, hlc, leaped })
 }
 
 fn any_statement() -> impl Strategy<Value = Statement> {
-    let said = (any::<(u32, u64, u64, bool, bool, Option<u64>)>(), any_vector(), any_protocol());
-    said.prop_map(|((node, boot, number, wants_state, is_full, clock), vector, protocol)| Statement {
-        node: NodeId(node),
-        boot,
-        number,
-        vector,
-        protocol,
-        wants_state,
-        is_full,
-        clock: clock.map(WallMs),
+    let fields = (any_node(), any::<(u64, u64, bool, bool)>(), any_vector(), any_protocol(), option::of(any_time()));
+    fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| {
+        Statement { protocol, wants_state, is_full, clock, ..Statement::new(node, boot, number, vector) }
     })
 }
 
@@ -269,27 +229,14 @@ fn any_protocol() -> impl Strategy<Value = Protocol> {
 
 /// Without ops.
 pub(super) fn any_push() -> impl Strategy<Value = Push> {
-    let echo = option::of(any::<(u64, u64)>());
-    (any_text(), option::of(any::<u32>()), any_statement(), echo).prop_map(|(cluster, to, sender, echo)| Push {
-        cluster,
-        to: to.map(NodeId),
-        sender,
-        ops: vec![],
-        echo: echo.map(|(boot, number)| Echo { boot, number }),
-    })
+    let echo = any::<(u64, u64)>().prop_map(|(boot, number)| Echo { boot, number });
+    (any_text(), option::of(any_node()), any_statement(), option::of(echo))
+        .prop_map(|(cluster, to, sender, echo)| Push { cluster, to, sender, ops: vec![], echo })
 }
 
 pub(super) fn any_answer() -> impl Strategy<Value = PushAnswer> {
-    let numbers = (any::<u64>(), option::of(any::<u64>()));
-    (any_statement(), any_dots(), vec(any_dot(), 0..4), numbers).prop_map(
-        |(receiver, implied, missing, (redundant, duplicate_ms))| PushAnswer {
-            receiver,
-            implied,
-            missing,
-            redundant,
-            duplicate_ms,
-        },
-    )
+    let fields = (any_statement(), any_dots(), vec(any_dot(), 0..4), any::<u64>(), option::of(any::<u64>()));
+    fields.prop_map(|(receiver, implied, missing, redundant, duplicate_ms)| PushAnswer { receiver, implied, missing, redundant, duplicate_ms })
 }
 
 fn any_ancestry() -> impl Strategy<Value = Ancestry> {
@@ -304,35 +251,31 @@ fn any_ancestry() -> impl Strategy<Value = Ancestry> {
     })
 }
 
+fn any_state_head() -> impl Strategy<Value = StateHead> {
+    (any_vector(), any_ancestry(), any::<u64>()).prop_map(|(vector, ancestry, keys)| StateHead { vector, ancestry, keys })
+}
+
 pub(super) fn any_chunk() -> impl Strategy<Value = TransferChunk> {
-    let head = (any_vector(), any_ancestry(), any::<u64>());
-    let keys = btree_map(any_address(), any_siblings(), 0..5);
-    (any_push(), any::<u64>(), head, any::<(bool, bool)>(), keys).prop_map(|(push, transfer, head, is, keys)| {
-        let (is_first, is_last) = is;
-        let mut keys: Vec<_> = keys.into_iter().collect();
-        let (vector, ancestry, all) = head;
+    let fields = (any_push(), any::<u64>(), any_state_head(), any_keys(), any::<bool>(), any::<bool>());
+    fields.prop_map(|(push, transfer, head, mut keys, is_first, is_last)| {
         let after = (!is_first && !keys.is_empty()).then(|| keys.remove(0).0);
-        let head = after.is_none().then_some(StateHead { vector, ancestry, keys: all });
+        let head = after.is_none().then_some(head);
         TransferChunk { push, transfer, after, head, is_last: is_last || keys.is_empty(), keys }
     })
 }
 
 pub(super) fn any_backup_head() -> impl Strategy<Value = BackupHead> {
-    let state = (any_vector(), any_ancestry(), any::<u64>());
-    (any_text(), any::<u32>(), any::<u64>(), state).prop_map(|(cluster, node, taken, (vector, ancestry, keys))| {
-        let state = StateHead { vector, ancestry, keys };
-        BackupHead { cluster: cluster.to_string(), node: NodeId(node), taken: WallMs(taken), state }
-    })
+    (any::<String>(), any_node(), any_time(), any_state_head())
+        .prop_map(|(cluster, node, taken, state)| BackupHead { cluster, node, taken, state })
 }
 
 pub(super) fn any_keys() -> impl Strategy<Value = Vec<(Address, Siblings)>> {
-    let keys = btree_map(any_address(), any_siblings(), 0..5);
-    keys.prop_map(|keys| keys.into_iter().collect())
+    btree_map(any_address(), any_siblings(), 0..5).prop_map(Vec::from_iter)
 }
 
 pub(super) fn any_state_answer() -> impl Strategy<Value = ChunkAnswer> {
     let outcome = prop_oneof![
-        any::<u32>().prop_map(|with| ChunkOutcome::Busy { with: NodeId(with) }),
+        any_node().prop_map(|with| ChunkOutcome::Busy { with }),
         option::of(any_address()).prop_map(ChunkOutcome::UpTo),
         Just(ChunkOutcome::All),
     ];
@@ -341,10 +284,10 @@ pub(super) fn any_state_answer() -> impl Strategy<Value = ChunkAnswer> {
 
 pub(super) fn any_rejection() -> impl Strategy<Value = Rejection> {
     prop_oneof![
-        any::<u32>().prop_map(|node| Rejection::Misdirected { actual: NodeId(node) }),
+        any_node().prop_map(|actual| Rejection::Misdirected { actual }),
         any_text().prop_map(|actual| Rejection::WrongCluster { actual }),
         Just(Rejection::ReadOnly),
-        any::<u32>().prop_map(|node| Rejection::Removed { by: NodeId(node) }),
+        any_node().prop_map(|by| Rejection::Removed { by }),
         (any_dot(), any::<String>()).prop_map(|(dot, text)| Rejection::Malformed { dot, problem: text.into() }),
         any::<String>().prop_map(Rejection::Unreadable),
     ]
