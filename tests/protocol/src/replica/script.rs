@@ -9,7 +9,7 @@ use causeway_protocol::causality::{CausalContext, Dot, Origin};
 use causeway_protocol::replica::*;
 use causeway_protocol::types::Siblings;
 
-use super::world::{Message, World};
+use super::world::{Content, Message, World};
 
 #[test]
 fn scripts() {
@@ -59,18 +59,18 @@ impl Names {
         format!("{{{}}}", dots.join(" "))
     }
 
+    /// Returns the dots after a blank and their label; nothing if there are none.
+    fn labelled(&mut self, label: &str, dots: &[Dot]) -> String {
+        if dots.is_empty() { String::new() } else { format!(" {label} {}", self.dots(dots.iter().copied())) }
+    }
+
     fn op(&mut self, op: &Op) -> String {
         let mut text = self.dot(op.dot);
-        if !op.parents.is_empty() {
-            write!(text, " parents {}", self.dots(op.parents.iter().copied())).unwrap();
-        }
+        text += &self.labelled("parents", &op.parents);
         write!(text, " deps {}", self.dots(op.deps.iter().copied())).unwrap();
         for entry in &op.entries {
-            write!(text, " {}={}", entry.key, entry.value.as_ref().and_then(|value| value.text()).unwrap_or("null"))
-                .unwrap();
-            if !entry.replaces.is_empty() {
-                write!(text, " replaces {}", self.dots(entry.replaces.iter().copied())).unwrap();
-            }
+            let value = entry.value.as_ref().and_then(|value| value.text()).unwrap_or("null");
+            write!(text, " {}={value}{}", entry.key, self.labelled("replaces", &entry.replaces)).unwrap();
         }
         text
     }
@@ -144,14 +144,14 @@ impl Names {
         }
     }
 
+    fn holds(&mut self, statement: &Statement) -> String {
+        format!("holds {}", self.dots(statement.vector.entries()))
+    }
+
     fn answer(&mut self, answer: &PushAnswer) -> String {
-        let mut text = format!("holds {}", self.dots(answer.receiver.vector.entries()));
-        if !answer.implied.is_empty() {
-            write!(text, " implied {}", self.dots(answer.implied.iter().copied())).unwrap();
-        }
-        if !answer.missing.is_empty() {
-            write!(text, " missing {}", self.dots(answer.missing.iter().copied())).unwrap();
-        }
+        let mut text = self.holds(&answer.receiver);
+        text += &self.labelled("implied", &answer.implied);
+        text += &self.labelled("missing", &answer.missing);
         if answer.redundant > 0 {
             write!(text, " redundant {}", answer.redundant).unwrap();
         }
@@ -159,27 +159,18 @@ impl Names {
     }
 
     fn message(&mut self, message: &Message) -> String {
-        match message {
-            Message::Push { from, to, push, .. } if push.ops.is_empty() => {
-                format!("n{from} → n{to} digest, holds {}", self.dots(push.sender.vector.entries()))
-            }
-            Message::Push { from, to, push, .. } => {
+        let content = match &message.content {
+            Content::Push(push) if push.ops.is_empty() => format!("digest, {}", self.holds(&push.sender)),
+            Content::Push(push) => {
                 let ops: Vec<String> = push.ops.iter().map(|op| self.dot(op.dot)).collect();
-                format!("n{from} → n{to} push {}, holds {}", ops.join(" "), self.dots(push.sender.vector.entries()))
+                format!("push {}, {}", ops.join(" "), self.holds(&push.sender))
             }
-            Message::Answer { from, to, outcome: Ok(answer), .. } => {
-                format!("n{from} → n{to} answer, {}", self.answer(answer))
-            }
-            Message::Answer { from, to, outcome: Err(rejection), .. } => {
-                format!("n{from} → n{to} rejection: {rejection}")
-            }
-            Message::State { from, to, push, .. } => {
-                format!("n{from} → n{to} state, holds {}", self.dots(push.sender.vector.entries()))
-            }
-            Message::ChunkAnswer { from, to, answer, .. } => {
-                format!("n{from} → n{to} answer to state, {}", self.answer(answer))
-            }
-        }
+            Content::Answer(_, Ok(answer)) => format!("answer, {}", self.answer(answer)),
+            Content::Answer(_, Err(rejection)) => format!("rejection: {rejection}"),
+            Content::State(push, _) => format!("state, {}", self.holds(&push.sender)),
+            Content::ChunkAnswer(answer) => format!("answer to state, {}", self.answer(answer)),
+        };
+        format!("n{} → n{} {content}", message.from, message.to)
     }
 }
 

@@ -6,7 +6,7 @@ use causeway_protocol::causality::{CausalContext, Dot, MAX_SEEN_DOTS, VersionVec
 use causeway_protocol::replica::*;
 use proptest::prelude::*;
 
-use super::world::{Message, World};
+use super::world::{Content, World};
 
 pub(super) const KEYS: [&str; 2] = ["a", "b"];
 
@@ -116,8 +116,7 @@ impl Client {
             return;
         }
         let held = world.nodes[node].records.of(key);
-        let mut replaced: Vec<Dot> =
-            held.iter().map(|sibling| sibling.dot).filter(|dot| self.seen.contains(dot)).collect();
+        let mut replaced: Vec<Dot> = held.dots().filter(|dot| self.seen.contains(dot)).collect();
         world.write(node, &[(key, Some(value))], Replaces::Seen(self.context.clone()));
         world.persist(node);
         let written = world.effects.iter().rev().find_map(|(_, effect)| match effect {
@@ -139,8 +138,8 @@ impl Client {
 
 /// Delivers a copy of a push. Nobody waits for the answer.
 fn duplicate(world: &mut World, pick: usize) {
-    let pushes = world.messages.iter().filter_map(|message| match message {
-        Message::Push { to, push, .. } => Some((*to, push.clone())),
+    let pushes = world.messages.iter().filter_map(|message| match &message.content {
+        Content::Push(push) => Some((message.to, push.clone())),
         _ => None,
     });
     let pushes: Vec<_> = pushes.collect();
@@ -169,5 +168,5 @@ pub(super) fn expected(world: &World) -> BTreeMap<String, BTreeSet<Dot>> {
 
 pub(super) fn held(world: &World, node: usize) -> BTreeMap<String, BTreeSet<Dot>> {
     let keys = world.nodes[node].records.keys.iter();
-    keys.map(|(key, siblings)| (key.to_string(), siblings.iter().map(|sibling| sibling.dot).collect())).collect()
+    keys.map(|(key, siblings)| (key.to_string(), siblings.dots().collect())).collect()
 }

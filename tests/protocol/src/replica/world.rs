@@ -14,35 +14,22 @@ use crate::node::{DiskImage, TestNode};
 
 /// A message between two nodes.
 #[derive(Clone, Debug)]
-pub(super) enum Message {
-    Push {
-        from: usize,
-        to: usize,
-        link: LinkId,
-        carried: Vec<Dot>,
-        push: Push,
-    },
+pub(super) struct Message {
+    pub(super) from: usize,
+    pub(super) to: usize,
+    /// The link on which the push was sent; for an answer, that of its push.
+    link: LinkId,
+    pub(super) content: Content,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Content {
+    Push(Push),
     /// A whole state at once. Transfer in chunks is tested with the stores.
-    State {
-        from: usize,
-        to: usize,
-        link: LinkId,
-        push: Push,
-        state: Box<State>,
-    },
-    ChunkAnswer {
-        from: usize,
-        to: usize,
-        link: LinkId,
-        answer: PushAnswer,
-    },
-    Answer {
-        from: usize,
-        to: usize,
-        link: LinkId,
-        carried: Vec<Dot>,
-        outcome: Result<PushAnswer, Rejection>,
-    },
+    State(Push, Box<State>),
+    ChunkAnswer(PushAnswer),
+    /// With the last op of each origin that the push carried.
+    Answer(Vec<Dot>, Result<PushAnswer, Rejection>),
 }
 
 /// A node's state, as another node gets it.
@@ -53,20 +40,11 @@ pub(super) struct State {
 }
 
 impl Message {
-    pub(super) fn ends(&self) -> (usize, usize) {
-        match self {
-            Message::Push { from, to, .. }
-            | Message::Answer { from, to, .. }
-            | Message::State { from, to, .. }
-            | Message::ChunkAnswer { from, to, .. } => (*from, *to),
-        }
-    }
-
     /// Returns the node that sent this message, or the push that it answers, and the link that it used.
     fn sender(&self) -> (usize, LinkId) {
-        match self {
-            Message::Push { from, link, .. } | Message::State { from, link, .. } => (*from, *link),
-            Message::Answer { to, link, .. } | Message::ChunkAnswer { to, link, .. } => (*to, *link),
+        match self.content {
+            Content::Push(_) | Content::State(..) => (self.from, self.link),
+            Content::Answer(..) | Content::ChunkAnswer(_) => (self.to, self.link),
         }
     }
 }
@@ -114,7 +92,7 @@ impl World {
     /// answered.
     pub(super) fn restart(&mut self, id: usize) {
         self.nodes[id].restart();
-        let is_lost = |message: &Message| message.ends().0 == id || message.ends().1 == id;
+        let is_lost = |message: &Message| message.from == id || message.to == id;
         let mut failed: Vec<_> = self.messages.iter().filter(|message| is_lost(message)).map(Message::sender).collect();
         self.messages.retain(|message| !is_lost(message));
         let unanswered = self.open.extract_if(.., |(receiver, _), (sender, ..)| *receiver == id || *sender == id);
@@ -224,39 +202,33 @@ impl World {
     /// Delivers the message at `index`, or loses it if its connection is cut.
     pub(super) fn deliver(&mut self, index: usize) -> Option<Message> {
         let message = self.messages.remove(index)?;
-        if self.cut.contains(&message.ends()) {
+        let Message { from, to, link, content } = message.clone();
+        if self.cut.contains(&(from, to)) {
             // The sender of the push gives up after a while.
             let (sender, link) = message.sender();
             self.feed(sender, Input::SendFailed { link, rejection: None });
             return None;
         }
-        let delivered = message.clone();
-        match message {
-            Message::Push { from, to, link, carried, push } => {
+        match content {
+            Content::Push(push) => {
                 let request = self.name_request();
-                self.open.insert((to, request), (from, link, carried));
+                let carried: VersionVector = push.ops.iter().map(|op| op.dot).collect();
+                self.open.insert((to, request), (from, link, carried.entries().collect()));
                 self.feed(to, Input::Push { request, push });
             }
-            Message::State { from, to, link, push, state } => {
+            Content::State(push, state) => {
                 self.install(to, *state);
                 let before = self.effects.len();
                 self.push_again(to, push);
                 let effects: Vec<_> = self.effects[before..].iter().map(|(_, effect)| effect.clone()).collect();
                 let answer = pushed(&effects).expect("it is not a push with ops").unwrap();
-                self.messages.push_back(Message::ChunkAnswer { from: to, to: from, link, answer });
+                self.messages.push_back(Message { from: to, to: from, link, content: Content::ChunkAnswer(answer) });
             }
-            Message::ChunkAnswer { to, link, answer, .. } => {
-                self.feed(to, Input::ChunkAnswered { link, answer, accepted: true });
-            }
-            Message::Answer { to, link, carried, outcome, .. } => self.feed(
-                to,
-                match outcome {
-                    Ok(answer) => Input::Answered { link, carried, answer },
-                    Err(rejection) => Input::SendFailed { link, rejection: Some(rejection) },
-                },
-            ),
+            Content::ChunkAnswer(answer) => self.feed(to, Input::ChunkAnswered { link, answer, accepted: true }),
+            Content::Answer(carried, Ok(answer)) => self.feed(to, Input::Answered { link, carried, answer }),
+            Content::Answer(_, Err(rejection)) => self.feed(to, Input::SendFailed { link, rejection: Some(rejection) }),
         }
-        Some(delivered)
+        Some(message)
     }
 
     /// Gives a node another copy of a push. Nobody waits for the answer.
@@ -277,8 +249,8 @@ impl World {
                 Effect::Send(send) => self.post(id, send.clone()),
                 Effect::Pushed { request, outcome } => {
                     if let Some((sender, link, carried)) = self.open.remove(&(id, *request)) {
-                        let outcome = outcome.clone();
-                        self.messages.push_back(Message::Answer { from: id, to: sender, link, carried, outcome });
+                        let content = Content::Answer(carried, outcome.clone());
+                        self.messages.push_back(Message { from: id, to: sender, link, content });
                     }
                 }
                 Effect::DuplicateId { seen: true, .. } => {
@@ -297,9 +269,8 @@ impl World {
         if send.state && !send.probe {
             let TestNode { records, recovered, .. } = &self.nodes[from];
             let peer = PeerState { vector: recovered.checkpoint.vector.clone(), ancestry: recovered.ancestry.clone() };
-            let state = State { keys: records.keys.clone(), peer };
-            let (link, push, state) = (send.link, send.push, Box::new(state));
-            self.messages.push_back(Message::State { from, to, link, push, state });
+            let content = Content::State(send.push, Box::new(State { keys: records.keys.clone(), peer }));
+            self.messages.push_back(Message { from, to, link: send.link, content });
             return;
         }
         let ranges: BTreeMap<Origin, OpRange> = send.ops.iter().map(|range| (range.origin, *range)).collect();
@@ -314,10 +285,8 @@ impl World {
             self.nodes[from].log.iter().rev().filter(wanted).take(count as usize).cloned().collect();
         ops.reverse();
         ops.truncate(limit);
-        let carried: VersionVector = ops.iter().map(|op| op.dot).collect();
-        let push = Push { ops, ..send.push };
-        let carried = carried.entries().collect();
-        self.messages.push_back(Message::Push { from, to, link: send.link, carried, push });
+        let content = Content::Push(Push { ops, ..send.push });
+        self.messages.push_back(Message { from, to, link: send.link, content });
     }
 
     /// Delivers, persists and ticks until nothing changes any more, for a limited number of rounds.
