@@ -262,13 +262,6 @@ fn vector_inclusion_requires_every_entry() {
 }
 
 #[test]
-fn an_ancestry_lists_the_incarnations_that_have_parents() {
-    let ancestry = restored();
-    let listed: Vec<_> = ancestry.iter().map(|(origin, parents)| (origin, parents.len())).collect();
-    assert_eq!(listed, [(origin(0, 2), 1), (origin(0, 3), 2)]);
-}
-
-#[test]
 fn nearest_incarnations_are_limited_per_node() {
     let mut ancestry = restored();
     let vector: VersionVector = [origin(0, 3).dot(2), origin(1, 90).dot(1)].into_iter().collect();

@@ -260,8 +260,7 @@ mod tests {
     fn op(key: &str, counter: u64, wall: WallMs) -> Op {
         let entries = vec![Entry::new("k".into(), Some("v".into()), vec![])];
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(counter);
-        let (parents, deps, idempotency_key) = (vec![], vec![], Some(key.into()));
-        Op { parents, deps, idempotency_key, ..Op::new(dot, Hlc::at(wall), entries) }
+        Op { idempotency_key: Some(key.into()), ..Op::new(dot, Hlc::at(wall), entries) }
     }
 
     fn found(idempotency: &mut IdempotencyCache, now: Now, key: &str) -> Option<u64> {

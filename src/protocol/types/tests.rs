@@ -116,13 +116,8 @@ fn size_of_an_entry_counts_each_byte_once() {
     let mut entry = Entry::new("key".into(), Some("value".into()), Vec::new());
     assert_eq!(entry.size(), 3 + 5);
     let name = Name::new(Hash, b"field");
-    entry.elements.push(ElementEntry {
-        name,
-        value: Some("1234".into()),
-        replaces: Vec::new(),
-        meta: None,
-        cause: None,
-    });
+    let element = ElementEntry { name, value: Some("1234".into()), replaces: Vec::new(), meta: None, cause: None };
+    entry.elements.push(element);
     assert_eq!(entry.size(), 3 + 5 + size_of::<ElementEntry>() + 6 + 4);
 }
 

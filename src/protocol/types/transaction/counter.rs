@@ -91,6 +91,3 @@ impl Keyspace<'_> {
         self.change_element(field, NewElement { value: Some(sum.to_string().as_bytes().into()), edit, cause: None })
     }
 }
-
-#[cfg(test)]
-mod tests;

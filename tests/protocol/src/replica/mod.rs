@@ -1,10 +1,8 @@
 //! Tests of the replica as a whole: scripts that show every message and effect, and random schedules.
 
 mod crowd;
-mod damaged;
 mod duplicate_ids;
 mod faults;
-mod full_disks;
 mod members;
 mod mesh;
 mod messages;
@@ -12,6 +10,7 @@ mod random;
 mod restarts;
 mod script;
 mod single;
+mod state_requests;
 mod steps;
 mod two_primaries;
 mod window;

@@ -1,4 +1,4 @@
-//! The forms of earlier releases.
+//! The forms of earlier releases, and the order of the fields of a hash across an upgrade.
 
 use causeway_protocol::types::CollectionType::{Hash, Set};
 use causeway_protocol::types::MinProtocol;
@@ -42,4 +42,29 @@ fn clearing_hides_the_earlier_members_of_a_set_that_lives_on() {
     b.run(|keys| keys.put_element(KEY, Set, b"later", b""));
     exchange(a, b);
     assert_eq!(Vec::from_iter(a.elements(Set).iter().map(|member| &*member.name)), [b"later"]);
+}
+
+/// Writes a field for each letter. Returns the protocol that the op needs.
+fn write(node: &mut TestNode, names: &str) -> MinProtocol {
+    node.run(|keys| names.bytes().try_for_each(|name| keys.put_element(KEY, Hash, &[name], b"v").map(drop)))
+        .min_protocol()
+}
+
+fn names(node: &TestNode) -> String {
+    node.keys().elements_in_redis_order(KEY, Hash).unwrap().map(|field| char::from(field.unwrap().name[0])).collect()
+}
+
+#[test]
+fn fields_of_older_protocols_stay_first_and_by_name() {
+    for older in [MinProtocol::V3, MinProtocol::V4] {
+        let [node, _] = &mut pair();
+        node.replica.set_writable(older);
+        assert_eq!(write(node, "zxy"), older);
+        assert_eq!(names(node), "xyz");
+        node.replica.set_writable(MinProtocol::V5);
+        assert_eq!(write(node, "cxb"), MinProtocol::V5);
+        node.run(|keys| keys.remove_element(KEY, Hash, b"y"));
+        write(node, "ya");
+        assert_eq!(names(node), "xzcbya");
+    }
 }

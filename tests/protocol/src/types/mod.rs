@@ -2,11 +2,11 @@
 
 mod collisions;
 mod events;
+mod floats;
 mod garbage;
 mod hyperloglogs;
 mod legacy;
 mod node;
-mod redis_order;
 mod removals;
 mod streams;
 mod transactions;

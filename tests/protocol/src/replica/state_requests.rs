@@ -1,13 +1,17 @@
-//! A node whose stored keys are damaged gets the state of a healthy node.
+//! Nodes that want the state of a peer: their stored keys are damaged, or their disk has no room for its ops.
 
-use causeway_protocol::replica::{Input, RequestId, Statement, TICK_MS, Write};
+use causeway_protocol::replica::{DiskShortage, Effect, Input, RequestId, Statement, TICK_MS, Write};
 
 use super::single::{LINK, PEER, sent};
-use crate::builders::{answer, statement};
+use crate::builders::{answer, origin, statement};
 use crate::node::TestNode;
 
 fn wants(number: u64) -> Statement {
     Statement { wants_state: true, ..statement(PEER, 7, number, &[]) }
+}
+
+fn sends_chunk(effects: &[Effect]) -> bool {
+    sent(effects).is_some_and(|send| send.state)
 }
 
 #[test]
@@ -20,7 +24,7 @@ fn peer_gets_state_while_requesting_it() {
         Input::ChunkAnswered { link: LINK, answer, accepted }
     };
     let effects = single.feed(answered(2, true, true));
-    assert!(sent(&effects).is_some_and(|send| send.state), "the next chunk: {effects:?}");
+    assert!(sends_chunk(&effects), "the next chunk: {effects:?}");
     // The peer is busy with another node's state. It still gets ops, and is offered a chunk again later.
     assert!(sent(&single.feed(answered(3, false, true))).is_none());
     let write = Write::new(vec![("k".into(), None.into())]);
@@ -32,9 +36,9 @@ fn peer_gets_state_while_requesting_it() {
     let has = |number| Statement { wants_state: true, ..statement(PEER, 7, number, &[had]) };
     assert!(sent(&single.answered_with(&[had], answer(has(4)))).is_none(), "it is left in peace");
     let effects = single.after(1_000 + TICK_MS).feed(Input::Tick);
-    assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
+    assert!(sends_chunk(&effects), "{effects:?}");
     let effects = single.feed(answered(6, true, false));
-    assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
+    assert!(!sends_chunk(&effects), "{effects:?}");
 }
 
 #[test]
@@ -42,7 +46,7 @@ fn damaged_node_requests_state_and_sends_none() {
     let mut single = TestNode::with_peer(Some(PEER));
     single.feed(Input::WantsState(true));
     let effects = single.answered(wants(1));
-    assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
+    assert!(!sends_chunk(&effects), "{effects:?}");
     let effects = single.after(600).feed(Input::Tick);
     assert!(sent(&effects).is_some_and(|send| send.push.sender.wants_state && !send.state), "{effects:?}");
     single.feed(Input::WantsState(false));
@@ -55,11 +59,47 @@ fn damaged_node_requests_state_and_sends_none() {
 fn failed_state_transfer_is_retried_after_a_pause() {
     let mut single = TestNode::with_peer(Some(PEER));
     let effects = single.answered(wants(1));
-    assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
+    assert!(sends_chunk(&effects), "{effects:?}");
     let effects = single.feed(Input::SendFailed { link: LINK, rejection: None });
     assert!(sent(&effects).is_some_and(|send| send.probe), "{effects:?}");
     let effects = single.answered(wants(2));
-    assert!(sent(&effects).is_none_or(|send| !send.state), "{effects:?}");
+    assert!(!sends_chunk(&effects), "{effects:?}");
     let effects = single.after(1_000 + TICK_MS).feed(Input::Tick);
-    assert!(sent(&effects).is_some_and(|send| send.state), "{effects:?}");
+    assert!(sends_chunk(&effects), "{effects:?}");
+}
+
+/// Returns whether a node may remove anything while it lacks an op of its only peer.
+fn may_remove(shortage: DiskShortage, peer_is_full: bool) -> bool {
+    let mut single = TestNode::with_peer(Some(PEER));
+    let lacked = origin(PEER.0, 7).dot(1);
+    let clock = Some(single.now.wall);
+    let answer = Statement { wants_state: true, is_full: peer_is_full, clock, ..statement(PEER, 7, 1, &[lacked]) };
+    single.answered(answer);
+    single.replica.set_disk_shortage(shortage);
+    single.feed(Input::Tick);
+    single.replica.view().horizon.is_some()
+}
+
+#[test]
+fn only_a_deadlock_allows_removals_without_the_ops_of_a_peer() {
+    assert!(may_remove(DiskShortage::PeerOps, true));
+    assert!(!may_remove(DiskShortage::PeerOps, false), "a peer with damaged keys still renews values");
+    assert!(!may_remove(DiskShortage::ClientWrites, true), "this node can get the ops");
+}
+
+#[test]
+fn refused_ops_do_not_slow_down_a_state_transfer() {
+    let mut single = TestNode::with_peer(Some(PEER));
+    single.answered(statement(PEER, 7, 1, &[]));
+    single.write_value();
+    let has_nothing = |number, wants_state| Statement { wants_state, ..statement(PEER, 7, number, &[]) };
+    let mut effects = Vec::new();
+    for number in 2..=5 {
+        single.answered(has_nothing(number, number == 5));
+        effects = single.after(1_000).feed(Input::Tick);
+    }
+    assert!(sends_chunk(&effects), "the first chunk: {effects:?}");
+    let answer = answer(has_nothing(6, true));
+    let effects = single.feed(Input::ChunkAnswered { link: LINK, answer, accepted: true });
+    assert!(sends_chunk(&effects), "the next one follows at once: {effects:?}");
 }

@@ -1,26 +1,19 @@
-//! Float increments of one key or one field, at nodes that exchange entries.
-
-#![allow(clippy::unwrap_used)]
+//! Float increments of one key or one field, at three nodes.
 
 use std::collections::BTreeMap;
 
+use causeway_protocol::replica::Write;
+use causeway_protocol::types::CollectionType::Hash;
+use causeway_protocol::types::{Change, Decimal, ExpiryChange, Keyspace, MinProtocol, Ttl, whole_number};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use self::NumberCommand::{Delete, Expire, Float, Set, Whole};
-use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
-use crate::types::record::CollectionType::Hash;
-use crate::types::record::{
-    Decimal, ElementRecords, Entry, Horizon, KeyStates, Name, NameRange, Siblings, Ttl, Unreadable, whole_number,
-};
-use crate::types::transaction::{Keyspace, KeyspaceLimits, OpSettings};
-use crate::types::versions::MinProtocol;
-use crate::types::write::{Change, ClientKnowledge, EntryWriter, ExpiryChange, NextOp};
+use super::node::{KEY, TestNode};
+use crate::builders::options;
 
-const KEY: &str = "k";
 const FIELD: &[u8] = b"f";
-const LIMITS: KeyspaceLimits = KeyspaceLimits { key_bytes: 10, value_bytes: 1_000, op_keys: 10, op_bytes: 10_000 };
 
 #[derive(Clone, Copy, Debug)]
 enum NumberPlace {
@@ -78,96 +71,48 @@ impl NumberPlace {
     }
 }
 
-#[derive(Default)]
-struct NumberNode {
-    key: Siblings,
-    elements: BTreeMap<Name, Siblings>,
-    log: Vec<(Dot, Hlc, Entry)>,
-}
-
-impl KeyStates for NumberNode {
-    fn siblings(&self, _: &str) -> Result<Siblings, Unreadable> {
-        Ok(self.key.clone())
-    }
-
-    fn element(&self, _: &str, name: &Name) -> Result<Siblings, Unreadable> {
-        Ok(self.elements.get(name).cloned().unwrap_or_default())
-    }
-
-    fn elements(&self, _: &str, range: &NameRange) -> ElementRecords<'_> {
-        Box::new(range.select(&self.elements).map(|(name, record)| Ok((name.clone(), record.clone()))))
-    }
-}
-
-impl NumberNode {
-    fn apply(&mut self, dot: Dot, hlc: Hlc, entry: Entry) {
-        if self.log.iter().any(|(known, ..)| *known == dot) {
-            return;
-        }
-        let names = entry.elements.iter().map(|element| element.name.clone());
-        let mut records: Vec<_> = names.clone().map(|name| self.elements.remove(&name).unwrap_or_default()).collect();
-        self.key.apply_entry(dot, hlc, self.log.len() as u64, &entry, &mut records);
-        self.elements.extend(names.zip(records).filter(|(_, record)| !record.is_empty()));
-        self.log.push((dot, hlc, entry));
-    }
-}
-
 struct NumberCluster {
     place: NumberPlace,
-    nodes: [NumberNode; 3],
-    now: WallMs,
+    /// They have no configured peers, so each has its own time as its horizon.
+    nodes: [TestNode; 3],
     writable: MinProtocol,
 }
 
 impl NumberCluster {
     fn new(place: NumberPlace) -> Self {
-        Self { place, nodes: Default::default(), now: WallMs(1_000), writable: MinProtocol::V5 }
+        let nodes = [0, 1, 2].map(|id| TestNode::new(options(id, 0), id.into()));
+        Self { place, nodes, writable: MinProtocol::V5 }
     }
 
-    fn keys(&self, node: usize) -> Keyspace<'_> {
-        Keyspace::new(&self.nodes[node], LIMITS, self.now).for_op(OpSettings {
-            id: 0,
-            writable: self.writable,
-            max_trimmed: 0,
-            ..OpSettings::default()
-        })
+    fn pass(&mut self, ms: u64) {
+        self.nodes.iter_mut().for_each(|node| _ = node.after(ms));
     }
 
     fn read(&self, node: usize) -> Option<String> {
-        self.place.read(&self.keys(node))
+        self.place.read(&self.nodes[node].keys())
     }
 
-    /// Runs the commands as one op. The node must then show what the last of them saw.
+    /// Runs the commands as one op, which is newer than all others. The node must then show what the last of them saw.
     fn run(&mut self, node: usize, commands: &[NumberCommand]) {
-        let mut keys = self.keys(node);
+        self.pass(1);
+        let writer = &mut self.nodes[node];
+        writer.replica.set_writable(self.writable);
+        let op = writer.replica.staged_state(writer.now).op();
+        let mut keys = writer.keys().for_op(op);
         for command in commands {
             self.place.run(&mut keys, *command);
         }
         let drafted = self.place.read(&keys);
-        for (_, change) in keys.into_changes().unwrap() {
-            let (change, _) = change.without_cause();
-            self.write(node, change);
+        let write = Write::new(keys.into_changes().unwrap());
+        if !write.is_empty() {
+            assert!(writer.write(write).min_protocol() <= self.writable);
         }
         assert_eq!(self.read(node), drafted, "{:?} after {commands:?}", self.place);
     }
 
-    fn write(&mut self, node: usize, change: Change) {
-        self.now.0 += 1;
-        let Self { now, writable, .. } = *self;
-        let dot = Origin::new(NodeId(node as u32), Incarnation(1)).dot(now.0);
-        let next = NextOp { origin: Some(dot.origin), counter: dot.counter, hlc: Hlc::at(now), now };
-        let records = &self.nodes[node];
-        let seen = ClientKnowledge { context: None, held: &Default::default(), ancestry: &Default::default() };
-        let mut writer = EntryWriter { next, records, seen, writable, budgets: Default::default() };
-        let horizon = || Some(Horizon::new(now, Some(now)));
-        let prepared = writer.entry(KEY.into(), change, &records.key, horizon).ok().flatten().unwrap();
-        assert!(prepared.entry.min_protocol() <= writable);
-        self.nodes[node].apply(dot, next.hlc, prepared.entry);
-    }
-
     fn send(&mut self, from: usize, to: usize) {
-        for (dot, hlc, entry) in self.nodes[from].log.clone() {
-            self.nodes[to].apply(dot, hlc, entry);
+        if let Ok([sender, receiver]) = self.nodes.get_disjoint_mut([from, to]) {
+            receiver.receive(sender);
         }
     }
 
@@ -267,12 +212,12 @@ fn whole_increment_keeps_the_base_of_a_removed_float() {
 fn removal_of_an_expired_float_changes_nothing() {
     let mut cluster = NumberCluster::new(NumberPlace::Key);
     cluster.run(0, &[Float("0.25"), Expire(100)]);
-    cluster.now.0 += 1_000;
+    cluster.pass(1_000);
     cluster.run(1, &[Set("10.5")]);
     cluster.run(2, &[Whole(1)]);
     assert_eq!(cluster.converge(), "1");
-    cluster.now.0 += 1_000_000_000;
-    cluster.write(0, Change::RemoveExpired(Vec::new()));
+    cluster.pass(1_000_000_000);
+    cluster.nodes[0].write(Write::new(vec![(KEY.into(), Change::RemoveExpired(Vec::new()))]));
     assert_eq!(cluster.converge(), "1");
 }
 
