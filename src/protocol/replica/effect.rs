@@ -12,7 +12,7 @@ use super::protocol::Protocol;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, Name, NameRange, Number, RemovalMask, Siblings,
+    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, NameRange, Number, RecordChange, RemovalMask, Siblings,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -60,7 +60,6 @@ pub enum Input {
     /// A push that [`Effect::Send`] requested could not be sent, got no answer in time, or was rejected.
     SendFailed {
         link: LinkId,
-        /// The peer's reason, if it gave one.
         rejection: Option<Rejection>,
     },
     /// A peer answered a chunk of this node's state that [`Effect::Send`] requested.
@@ -74,7 +73,6 @@ pub enum Input {
     },
     /// The log was trimmed. It no longer contains the ops that `floor` includes.
     Trimmed {
-        /// All ops before the first that is left in the log.
         floor: VersionVector,
     },
     /// The store merged a peer's state into its own and continues from the result. Valid only while all staged ops are
@@ -130,7 +128,6 @@ pub enum Effect {
     /// A peer stopped answering or answers again. Reported once for each change.
     Peer {
         link: LinkId,
-        /// The peer's id, if it is known.
         node: Option<NodeId>,
         change: PeerChange,
     },
@@ -141,7 +138,7 @@ pub enum Effect {
     UnknownMember { node: NodeId },
     /// A peer has popped an element that this node had popped too. Reported once for each key.
     DoublePop { key: Key },
-    /// A write of a peer has revealed a [lost update](super::lost_updates). Reported each time.
+    /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
     /// This node has removed more incremented elements of a key than one op can [give resets](crate::types::RemovalBudgets).
     ResetsLeftOut { key: Key },
@@ -273,7 +270,6 @@ pub enum WriteError {
     NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]
     KeyReused {
-        /// The op that used the key first.
         dot: Dot,
     },
     #[error(
@@ -334,22 +330,6 @@ pub struct KeyUpdate {
     /// After an add, a delete or a reset, the sum that this node shows, if any. It depends on the order of arrival, so the log keeps
     /// it beside the op, for watches.
     pub sum: Option<Number>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordChange {
-    pub name: Name,
-    /// Without the long strings and names that are replaced. It may have values that the entry's bulk removals take.
-    pub before: Siblings,
-    /// Empty: the record is deleted.
-    pub after: Siblings,
-}
-
-/// A change whose earlier record does not exist.
-impl From<(Name, Siblings)> for RecordChange {
-    fn from((name, after): (Name, Siblings)) -> Self {
-        Self { name, before: Siblings::default(), after }
-    }
 }
 
 /// A bulk removal, and where it has met this node's records.
@@ -542,7 +522,7 @@ pub struct View {
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
     pub double_pops: u64,
-    /// How many [lost updates](super::lost_updates) this node has noticed since the start.
+    /// How many [lost updates](super::statistics) this node has noticed since the start.
     pub lost_updates: u64,
     /// How many entries of streams have arrived after one with a greater id, since the start.
     pub late_entries: u64,

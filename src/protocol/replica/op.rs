@@ -8,7 +8,6 @@ use crate::types::{ElementEntry, Entry, Message, Value};
 /// One accepted write, as the log stores it and peers receive it. It never changes once it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// The name of the op.
     pub dot: Dot,
     /// Every entry of the op's own node in the writer's version vector. Set only on the first op of an incarnation
     /// (counter 1). A node that has this op also has its parents.
@@ -53,11 +52,10 @@ pub struct RequestRecord {
 impl Op {
     /// Returns an op that has only entries, and no dependencies.
     pub fn new(dot: Dot, hlc: Hlc, entries: Vec<Entry>) -> Self {
-        let (parents, deps) = Default::default();
         Self {
             dot,
-            parents,
-            deps,
+            parents: Parents::new(),
+            deps: Vec::new(),
             hlc,
             entries,
             trace: None,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
-use super::draft::{Edit, Item};
+use super::draft::{Draft, Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings, Unreadable};
@@ -93,7 +93,6 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns the value of an element.
     pub fn element(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<Arc<[u8]>>> {
         let Some(item) = self.collection(key, kind)? else { return Ok(None) };
         let mut stored = item.collection();
@@ -183,7 +182,7 @@ impl Keyspace<'_> {
     pub(super) fn remove_popped(&mut self, key: &str, end: End, element: &Element) -> Result<()> {
         let existed = self.remove_element_for(Some(Cause::Pop(end)), key, element.address.kind(), &element.name)?;
         debug_assert!(existed, "a walk and a lookup show the same elements");
-        if let Some(Edit::Elements(draft)) = self.edit_mut(key) {
+        if let Some(Draft { edit: Edit::Elements(draft), .. }) = self.drafts.get_mut(key) {
             draft.note_pop(end, element);
         }
         Ok(())
