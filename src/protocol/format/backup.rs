@@ -103,7 +103,9 @@ pub fn encode_part(part: &BackupPart) -> Vec<u8> {
             let stored = keys.iter().map(|(key, found)| (key.clone(), siblings::encode(found)));
             encode_keys(&stored.collect::<Vec<_>>())
         }
-        BackupPart::End(end) => dto::seal(VERSION, &PartDto::End(EndDto { keys: end.keys, hash: end.hash.to_be_bytes().into() })),
+        BackupPart::End(end) => {
+            dto::seal(VERSION, &PartDto::End(EndDto { keys: end.keys, hash: end.hash.to_be_bytes().into() }))
+        }
     }
 }
 

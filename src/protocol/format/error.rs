@@ -17,27 +17,16 @@ pub enum FormatError {
     Checksum { what: &'static str },
     /// The checksum matches, but this program reads only the versions from `oldest` to `newest`.
     #[error("{what} has version {found}, {}", known(*found, *oldest, *newest))]
-    Version {
-        what: &'static str,
-        found: u8,
-        oldest: u8,
-        newest: u8,
-    },
+    Version { what: &'static str, found: u8, oldest: u8, newest: u8 },
     /// The sender and this node have no version of the protocol in common.
     #[error("node {node} speaks {found} of the protocol, this node {}: upgrade the older of them", Protocol::OWN)]
-    Protocol {
-        node: NodeId,
-        found: Protocol,
-    },
+    Protocol { node: NodeId, found: Protocol },
     /// The checksum matches, but the payload is not a valid record of this kind.
     #[error("{what} is malformed: {problem}")]
     Malformed { what: &'static str, problem: String },
     /// The payload is an op that breaks a rule for ops.
     #[error("op {dot} is not well formed: {problem}")]
-    IllFormedOp {
-        dot: Dot,
-        problem: &'static str,
-    },
+    IllFormedOp { dot: Dot, problem: &'static str },
 }
 
 /// The newest or oldest readable version, whichever is nearer to `found`.

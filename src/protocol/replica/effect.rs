@@ -12,7 +12,8 @@ use super::protocol::Protocol;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, NameRange, Number, RecordChange, RemovalMask, Siblings,
+    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, NameRange, Number, RecordChange, RemovalMask,
+    Siblings,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -58,10 +59,7 @@ pub enum Input {
         answer: PushAnswer,
     },
     /// A push that [`Effect::Send`] requested could not be sent, got no answer in time, or was rejected.
-    SendFailed {
-        link: LinkId,
-        rejection: Option<Rejection>,
-    },
+    SendFailed { link: LinkId, rejection: Option<Rejection> },
     /// A peer answered a chunk of this node's state that [`Effect::Send`] requested.
     ChunkAnswered {
         link: LinkId,
@@ -72,9 +70,7 @@ pub enum Input {
         accepted: bool,
     },
     /// The log was trimmed. It no longer contains the ops that `floor` includes.
-    Trimmed {
-        floor: VersionVector,
-    },
+    Trimmed { floor: VersionVector },
     /// The store merged a peer's state into its own and continues from the result. Valid only while all staged ops are
     /// persisted.
     Installed(Box<InstalledState>),
@@ -126,11 +122,7 @@ pub enum Effect {
         by_state: bool,
     },
     /// A peer stopped answering or answers again. Reported once for each change.
-    Peer {
-        link: LinkId,
-        node: Option<NodeId>,
-        change: PeerChange,
-    },
+    Peer { link: LinkId, node: Option<NodeId>, change: PeerChange },
     /// A duplicate node id, this node's or another's, was detected or is gone. Reported once for each change.
     DuplicateId { node: NodeId, seen: bool },
     /// A node that is not configured here, but of the same cluster, pushed for the first time since the start. The push was
@@ -269,9 +261,7 @@ pub enum WriteError {
     #[error("no value is due for removal")]
     NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]
-    KeyReused {
-        dot: Dot,
-    },
+    KeyReused { dot: Dot },
     #[error(
         "this node's id has had {limit} incarnations, one for each start that was followed by a write, and may have no \
          more: replace it with a node that has another id"

@@ -82,9 +82,7 @@ pub struct PushAnswer {
 pub enum Rejection {
     /// The address belongs to another node now.
     #[error("this is node {actual}, not the intended receiver")]
-    Misdirected {
-        actual: NodeId,
-    },
+    Misdirected { actual: NodeId },
     #[error("this node belongs to cluster '{actual}'")]
     WrongCluster { actual: Arc<str> },
     /// The receiver's configuration names the sender as removed.

@@ -126,8 +126,8 @@ use duplicate_ids::DuplicateIds;
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
     AcceptedWrite, Append, AppliedRemoval, Checkpoint, Effect, Gap, IdempotentRequest, Input, InstalledState,
-    KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId,
-    SendOrder, Totals, View, Visible, Write, WriteError, WriteResults,
+    KeyUpdate, LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals,
+    View, Visible, Write, WriteError, WriteResults,
 };
 use idempotency::IdempotencyCache;
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};

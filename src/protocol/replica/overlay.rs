@@ -13,8 +13,8 @@ use siphasher::sip::SipHasher13;
 use super::effect::{AppliedRemoval, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
-    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings, RecordChange, ResetNeed,
-    Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
+    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings,
+    RecordChange, ResetNeed, Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
 };
 
 #[derive(Debug)]

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use super::effect::{AppliedRemoval, Gap, KeyUpdate};
 use crate::causality::Ancestry;
 use crate::types::{
-    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordChange, RecordClass, RecordGroup, RemovalMask, Siblings,
-    Tally, Unreadable,
+    BulkRemoval, CollectionType, Key, KeyStates, Name, NameRange, RecordChange, RecordClass, RecordGroup, RemovalMask,
+    Siblings, Tally, Unreadable,
 };
 
 /// With more gaps, a scan drops the shorter half.

@@ -6,9 +6,9 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::removal::RemovalBudgets;
 use super::legacy;
 use super::next_op::{NextOp, Replacement};
+use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
 use crate::causality::Dot;
 use crate::types::record::{

@@ -21,7 +21,10 @@ pub(super) fn set(
 }
 
 /// The string has all that its node shows, so it replaces all siblings.
-pub(super) fn set_hyperloglog(mut entry: EntryBuilder<'_>, write: HyperLogLogWrite) -> Result<PreparedEntry, Unreadable> {
+pub(super) fn set_hyperloglog(
+    mut entry: EntryBuilder<'_>,
+    write: HyperLogLogWrite,
+) -> Result<PreparedEntry, Unreadable> {
     let next = entry.next;
     let (times, expiry) = match entry.value_on_redis()?.filter(|_| write.is_continued) {
         Some(value) => (entry.times_after(&value), entry.expiry_after(&value, write.expiry.ttl())),

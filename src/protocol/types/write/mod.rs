@@ -12,11 +12,11 @@ mod removal;
 mod seen;
 mod writer;
 
-pub use removal::{NamingBudget, RemovalBudgets};
 pub(crate) use builder::{PreparedEntry, RemovalNotes};
 pub(crate) use change::ChangeError;
 pub use change::{Add, Change, ElementChanges, ExpiryChange, HyperLogLogWrite, Restart};
 pub(super) use change::{ElementChange, ElementEdit, ListTrim};
 pub(crate) use next_op::NextOp;
+pub use removal::{NamingBudget, RemovalBudgets};
 pub(crate) use seen::ClientKnowledge;
 pub(crate) use writer::EntryWriter;

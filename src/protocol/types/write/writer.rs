@@ -1,9 +1,9 @@
 //! Chooses how a change becomes an entry.
 
-use super::removal::RemovalBudgets;
 use super::builder::{EntryBuilder, PreparedEntry, RemovalNotes};
 use super::change::{Change, ChangeError};
 use super::next_op::NextOp;
+use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
 use super::{collection, counter, garbage, key, legacy};
 use crate::types::record::{Horizon, Key, KeyStates, Siblings};

@@ -8,8 +8,8 @@ use causeway_protocol::format::{FormatError, siblings};
 use causeway_protocol::types::{Address, Siblings};
 use proptest::prelude::*;
 
-use super::{examples, malformed};
 use super::strategies::{any_backup_head, any_keys};
+use super::{examples, malformed};
 
 type Keys = Vec<(Address, Siblings)>;
 

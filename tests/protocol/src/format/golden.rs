@@ -16,10 +16,10 @@ use causeway_protocol::replica::{Protocol, Push, PushAnswer, Statement};
 use causeway_protocol::types::{Siblings, Value};
 
 use super::backup::{parts as write_backup, read as read_backup};
-use super::{examples, write_push};
 use super::examples_of_protocol_4 as new;
 use super::examples_of_protocol_5 as fifth;
 use super::state_transfer::write_chunk;
+use super::{examples, write_push};
 
 macro_rules! fixture {
     ($($part:expr),+) => {

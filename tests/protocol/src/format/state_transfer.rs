@@ -8,8 +8,8 @@ use causeway_protocol::format::{FormatError, siblings};
 use causeway_protocol::types::Siblings;
 use proptest::prelude::*;
 
-use super::{examples, malformed, payload_of, sealed};
 use super::strategies::{any_chunk, any_state_answer};
+use super::{examples, malformed, payload_of, sealed};
 
 /// Encodes a chunk as its sender does, from stored keys.
 pub(super) fn write_chunk(chunk: &TransferChunk) -> Vec<u8> {

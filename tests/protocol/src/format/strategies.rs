@@ -13,8 +13,8 @@ use causeway_protocol::replica::{
     TraceContext,
 };
 use causeway_protocol::types::{
-    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, KeyCause, LegacyValue, Map,
-    Message, Meta, MinProtocol, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
+    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, KeyCause,
+    LegacyValue, Map, Message, Meta, MinProtocol, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -155,8 +155,11 @@ fn any_trace() -> impl Strategy<Value = TraceContext> {
 
 fn any_publication() -> impl Strategy<Value = Publication> {
     let bytes = || any::<Vec<u8>>().prop_map(Arc::<[u8]>::from);
-    let message = (bytes(), bytes(), any::<bool>())
-        .prop_map(|(channel, payload, is_sharded)| Message { channel, payload, is_sharded });
+    let message = (bytes(), bytes(), any::<bool>()).prop_map(|(channel, payload, is_sharded)| Message {
+        channel,
+        payload,
+        is_sharded,
+    });
     (option::of(any_time()), vec(message, 1..4)).prop_map(|(at, messages)| Publication { at, messages })
 }
 
@@ -205,8 +208,12 @@ pub(super) fn any_siblings() -> impl Strategy<Value = Siblings> {
 
 pub(super) fn any_checkpoint() -> impl Strategy<Value = Checkpoint> {
     let totals = any::<[u64; 3]>().prop_map(|[keys, conflicts, siblings]| Totals { keys, conflicts, siblings });
-    (any_vector(), any::<u64>(), any_hlc(), totals)
-        .prop_map(|(vector, position, hlc, totals)| Checkpoint { vector, position, hlc, totals })
+    (any_vector(), any::<u64>(), any_hlc(), totals).prop_map(|(vector, position, hlc, totals)| Checkpoint {
+        vector,
+        position,
+        hlc,
+        totals,
+    })
 }
 
 pub(super) fn any_base() -> impl Strategy<Value = Base> {
@@ -216,8 +223,12 @@ pub(super) fn any_base() -> impl Strategy<Value = Base> {
 
 fn any_statement() -> impl Strategy<Value = Statement> {
     let fields = (any_node(), any::<(u64, u64, bool, bool)>(), any_vector(), any_protocol(), option::of(any_time()));
-    fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| {
-        Statement { protocol, wants_state, is_full, clock, ..Statement::new(node, boot, number, vector) }
+    fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| Statement {
+        protocol,
+        wants_state,
+        is_full,
+        clock,
+        ..Statement::new(node, boot, number, vector)
     })
 }
 
@@ -236,7 +247,13 @@ pub(super) fn any_push() -> impl Strategy<Value = Push> {
 
 pub(super) fn any_answer() -> impl Strategy<Value = PushAnswer> {
     let fields = (any_statement(), any_dots(), vec(any_dot(), 0..4), any::<u64>(), option::of(any::<u64>()));
-    fields.prop_map(|(receiver, implied, missing, redundant, duplicate_ms)| PushAnswer { receiver, implied, missing, redundant, duplicate_ms })
+    fields.prop_map(|(receiver, implied, missing, redundant, duplicate_ms)| PushAnswer {
+        receiver,
+        implied,
+        missing,
+        redundant,
+        duplicate_ms,
+    })
 }
 
 fn any_ancestry() -> impl Strategy<Value = Ancestry> {
@@ -252,7 +269,11 @@ fn any_ancestry() -> impl Strategy<Value = Ancestry> {
 }
 
 fn any_state_head() -> impl Strategy<Value = StateHead> {
-    (any_vector(), any_ancestry(), any::<u64>()).prop_map(|(vector, ancestry, keys)| StateHead { vector, ancestry, keys })
+    (any_vector(), any_ancestry(), any::<u64>()).prop_map(|(vector, ancestry, keys)| StateHead {
+        vector,
+        ancestry,
+        keys,
+    })
 }
 
 pub(super) fn any_chunk() -> impl Strategy<Value = TransferChunk> {
@@ -265,8 +286,12 @@ pub(super) fn any_chunk() -> impl Strategy<Value = TransferChunk> {
 }
 
 pub(super) fn any_backup_head() -> impl Strategy<Value = BackupHead> {
-    (any::<String>(), any_node(), any_time(), any_state_head())
-        .prop_map(|(cluster, node, taken, state)| BackupHead { cluster, node, taken, state })
+    (any::<String>(), any_node(), any_time(), any_state_head()).prop_map(|(cluster, node, taken, state)| BackupHead {
+        cluster,
+        node,
+        taken,
+        state,
+    })
 }
 
 pub(super) fn any_keys() -> impl Strategy<Value = Vec<(Address, Siblings)>> {
