@@ -3,32 +3,19 @@
 use std::sync::Arc;
 
 use causeway_testkit::redis::{Client, RedisNode, assert_error, is_error};
-use causeway_testkit::tokens::{self, Issued, issue};
 use causeway_testkit::{Authority, TlsFiles, until};
 use rustix::process::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::json;
-use tempfile::{NamedTempFile, TempDir};
-
-pub(super) async fn node_with(issued: &[&Issued]) -> (RedisNode, NamedTempFile) {
-    let file = NamedTempFile::new().unwrap();
-    tokens::write(file.path(), issued);
-    (RedisNode::start(&[("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap())]).await, file)
-}
-
-pub(super) fn client_with(node: &RedisNode, issued: &Issued) -> Client {
-    let mut client = node.client();
-    client.call(&format!("AUTH {}", issued.token));
-    client
-}
+use tempfile::TempDir;
 
 #[tokio::test]
 async fn every_command_needs_a_valid_token() {
-    let [kept, revoked] = ["kept", "revoked"].map(|name| issue(&[name, "--scope", "read,write"]));
-    let (node, file) = node_with(&[&kept, &revoked]).await;
-    let (mut client, mut other) = (node.client(), client_with(&node, &kept));
+    let (node, [kept, revoked]) =
+        RedisNode::with_tokens(["kept --scope read,write", "revoked --scope read,write"]).await;
+    let (mut client, mut other) = (node.client(), node.client_with(&kept));
     for command in other.call("COMMAND").as_array().unwrap() {
         let (name, words) = (command[0].as_str().unwrap(), command[1].as_i64().unwrap().unsigned_abs() as usize);
         if !["auth", "reset", "quit"].contains(&name) {
@@ -40,7 +27,7 @@ async fn every_command_needs_a_valid_token() {
     node.client().expect_error(&format!("AUTH {}", "x".repeat(20_000)), "Protocol error");
     assert_eq!(client.call(&format!("HELLO 3 AUTH default {}; SET a 1; GET b", revoked.token)), "_");
 
-    tokens::write(file.path(), &[&kept]);
+    node.keep_tokens(&[&kept]);
     let refused = async || client.pipeline("GET a").pop().filter(is_error);
     assert_error(&until(refused, async || "the token still works".into()).await, "-NOAUTH");
     assert_eq!(client.next_reply(), None);
@@ -65,9 +52,8 @@ async fn a_password_at_a_node_without_tokens_gets_one_warning() {
 
 #[tokio::test]
 async fn a_pipeline_can_reset_and_authenticate_again() {
-    let all = issue(&["all", "--scope", "read,write"]);
-    let (node, _file) = node_with(&[&all]).await;
-    let mut client = client_with(&node, &all);
+    let (node, [all]) = RedisNode::with_tokens(["all --scope read,write"]).await;
+    let mut client = node.client_with(&all);
     for (refused, sum) in [("DBSIZE", 1), ("MULTI", 2)] {
         let replies = json!(["+RESET", "-NOAUTH Authentication required.", "+OK", sum]);
         client.expect(&format!("RESET; {refused}; AUTH {}; INCR n", all.token), replies);
@@ -77,10 +63,9 @@ async fn a_pipeline_can_reset_and_authenticate_again() {
 
 #[tokio::test]
 async fn scopes_and_prefixes_hold() {
-    let shop = issue(&["shop", "--scope", "read,write", "--prefix", "cart/", "--prefix", "db2/"]);
-    let [reader, writer] = ["read", "write"].map(|scope| issue(&[scope, "--scope", scope]));
-    let (node, _file) = node_with(&[&shop, &reader, &writer]).await;
-    let [mut shop, mut reader, mut writer] = [shop, reader, writer].map(|issued| client_with(&node, &issued));
+    let shop = "shop --scope read,write --prefix cart/ --prefix db2/";
+    let (node, issued) = RedisNode::with_tokens([shop, "read --scope read", "write --scope write"]).await;
+    let [mut shop, mut reader, mut writer] = issued.map(|issued| node.client_with(&issued));
     writer.call("MSET a 1 cart/1 tea; HSET h f 1");
     let outside = "GET a, MGET cart/1 a, MSET cart/2 x a x, DEL cart/1 a, RENAME cart/1 b, COPY a cart/2, \
         COPY cart/1 cart/1 DB 1, MOVE cart/1 1, HGETALL h, HSCAN h 0, TTL a, WATCH a, KEYS *, KEYS cart?1, SCAN 0, \
@@ -96,10 +81,9 @@ async fn scopes_and_prefixes_hold() {
 
 #[tokio::test]
 async fn set_commands_need_all_their_keys_and_scopes() {
-    let shop = issue(&["shop", "--scope", "read,write", "--prefix", "in/"]);
-    let [reader, writer] = ["read", "write"].map(|scope| issue(&[scope, "--scope", scope]));
-    let (node, _file) = node_with(&[&shop, &reader, &writer]).await;
-    let [mut shop, mut reader, mut writer] = [shop, reader, writer].map(|issued| client_with(&node, &issued));
+    let shop = "shop --scope read,write --prefix in/";
+    let (node, issued) = RedisNode::with_tokens([shop, "read --scope read", "write --scope write"]).await;
+    let [mut shop, mut reader, mut writer] = issued.map(|issued| node.client_with(&issued));
     writer.call("SADD in/a x y; SADD in/b y z; SADD out x y; SREM out y");
     let reads = "SCARD #, SISMEMBER # x, SMISMEMBER # x y, SMEMBERS #, SRANDMEMBER #, SSCAN # 0, SINTER # # #, \
         SUNION # # #, SDIFF # # #, SINTERCARD 3 # # # LIMIT 1";
@@ -143,15 +127,14 @@ async fn a_node_with_a_certificate_speaks_only_tls() {
 
 #[tokio::test]
 async fn prefixes_hold_for_patterns_and_subcommands() {
-    let [shop, reader] = [("shop", "read,write"), ("reader", "read")]
-        .map(|(name, scope)| issue(&[name, "--scope", scope, "--prefix", "in/"]));
-    let (node, _file) = node_with(&[&shop, &reader]).await;
-    let mut client = client_with(&node, &shop);
+    let tokens = ["shop --scope read,write --prefix in/", "reader --scope read --prefix in/"];
+    let (node, [shop, reader]) = RedisNode::with_tokens(tokens).await;
+    let mut client = node.client_with(&shop);
     client.call("RPUSH in/list a b; MSET in/a 2 in/b 1");
     let refused = "SORT in/list BY out/*, SORT in/list ALPHA GET *, SORT_RO in/list ALPHA GET out/*->f, \
         SORT in/list ALPHA STORE out, BITOP OR in/c out, BITOP OR out in/a, MEMORY USAGE out, OBJECT ENCODING out";
     refused.split(", ").for_each(|command| client.expect_error(command, "-NOPERM"));
-    let mut reader = client_with(&node, &reader);
+    let mut reader = node.client_with(&reader);
     assert_eq!(reader.call("SORT in/list BY in/* GET # GET in/* GET store"), json!(["b", "1", null, "a", "2", null]));
     reader.expect_error("SORT in/list ALPHA STORE in/sorted", "lacks the scope 'write'");
 }

@@ -1,13 +1,8 @@
 //! Pops that wait for an element.
 
-use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG_BYTES, cluster, encode, heal_by_state_transfer, until_blocked,
-};
-use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG, cluster, encode, heal_by_state_transfer, until_blocked};
 use causeway_testkit::until;
 use serde_json::json;
-
-use super::access::{client_with, node_with};
 
 /// Returns a client for each command. They begin to wait in this order.
 pub(super) async fn waiters<const N: usize>(port: u16, commands: [&str; N]) -> [Client; N] {
@@ -80,12 +75,12 @@ async fn waiter_ignores_other_types_and_fails_on_its_target() {
 
 #[tokio::test]
 async fn waiter_ends_with_its_token() {
-    let [kept, revoked] = ["kept", "revoked"].map(|name| issue(&[name, "--scope", "read,write,status"]));
-    let (node, file) = node_with(&[&kept, &revoked]).await;
-    let [mut client, mut waiter, mut probe] = [&kept, &revoked, &revoked].map(|token| client_with(&node, token));
+    let tokens = ["kept --scope read,write,status", "revoked --scope read,write,status"];
+    let (node, [kept, revoked]) = RedisNode::with_tokens(tokens).await;
+    let [mut client, mut waiter, mut probe] = [&kept, &revoked, &revoked].map(|token| node.client_with(token));
     waiter.send(&encode("BLPOP q 0"));
     until_blocked(&mut client, 1).await;
-    tokens::write(file.path(), &[&kept]);
+    node.keep_tokens(&[&kept]);
     until(async || (probe.pipeline("PING") != ["+PONG"]).then_some(()), async || "the token works".into()).await;
     client.call("RPUSH q a");
     assert_eq!((waiter.next_reply(), client.call("LLEN q")), (None, json!(1)));
@@ -93,7 +88,7 @@ async fn waiter_ends_with_its_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_get_elements_of_peers_also_by_state_transfer() {
-    let (cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (cluster, ports) = cluster(&[SHORT_LOG]).await;
     let [mut first, mut second] = waiters(ports[2], ["BRPOP q 0", "BRPOP q 0"]).await;
     Client::connect(ports[0]).call("LPUSH q a");
     assert_eq!(first.reply(), json!(["q", "a"]));

@@ -3,13 +3,12 @@
 mod messages;
 mod readiness;
 
+use causeway_testkit::Api;
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
+    Client, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
 };
-use causeway_testkit::{Api, back_up};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_undoes_neither_a_delete_nor_a_change() {
@@ -127,7 +126,7 @@ async fn totals_count_a_collection_once_and_a_tombstone_never() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_types_survive_transfer_restart_and_backup() {
-    let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (mut cluster, ports) = cluster(&[SHORT_LOG]).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     let (large, long) = ("v".repeat(700_000), "n".repeat(2_000));
     here.call("HSET small gone 1; HSET large gone 1; SET based 10; HSET deleted a 1 b 2");
@@ -141,20 +140,19 @@ async fn all_types_survive_transfer_restart_and_backup() {
     there.call("SREM many 2; SADD many 1; INCR based; INCR reset; HINCRBY fields n 1; HSET deleted c 3");
     heal_by_state_transfer(&cluster, ports).await;
 
-    let (reads, replies): (Vec<_>, Vec<_>) = [
+    let members = format!("SMISMEMBER many 0 1 2 2999 {long}");
+    let cases = [
         ("HGETALL small", json!(["there", "1"])),
         ("EXPIRETIME small", json!(9_000_000_000_u64)),
         ("HMGET large gone here there", json!([null, large, large])),
         ("HLEN large", json!(2)),
         ("SCARD many", json!(2_999)),
-        (&format!("SMISMEMBER many 0 1 2 2999 {long}"), json!([0, 1, 0, 1, 1])),
+        (&members, json!([0, 1, 0, 1, 1])),
         ("MGET based reset", json!(["12", "1"])),
         ("HGET fields n", json!("51")),
         ("HGETALL deleted", json!(["c", "3"])),
-    ]
-    .map(|(read, reply)| (read.to_owned(), reply))
-    .into_iter()
-    .unzip();
+    ];
+    let (reads, replies): (Vec<_>, Vec<_>) = cases.into_iter().unzip();
     let (reads, replies) = (reads.join("; "), json!(replies));
     expect_everywhere(&cluster, ports, &reads, replies.clone()).await;
     cluster.nodes[0].signal(Signal::TERM);
@@ -170,11 +168,42 @@ async fn all_types_survive_transfer_restart_and_backup() {
     let report = cluster.verify(&[]);
     assert!(report.starts_with("equal: 3 nodes, 8 keys"), "{report}");
 
-    let directory = TempDir::new().unwrap();
-    let file = directory.path().join("backup");
-    back_up(cluster.launches[2].port, &file);
-    let restored = RedisNode::restored_from(&file).await;
+    let restored = RedisNode::restored_copy_of(&cluster.launches[2]).await;
     restored.client().expect(&reads, replies);
     assert_eq!(totals(&restored.process.api).await, json!([8, 8, 0]));
     restored.client().expect("SADD many 0 1; SCARD many; INCR reset; HINCRBY fields n 1", json!([1, 3_000, 2, 52]));
+}
+
+/// The amounts are quarters, so their sums are exact.
+#[tokio::test(flavor = "multi_thread")]
+async fn float_increments_of_all_nodes_add_up() {
+    let (mut cluster, ports) = cluster(&[]).await;
+    Client::connect(ports[0]).call("SET set 10.5; INCRBY counted 10; HSET h set 10.5; HINCRBY h counted 10; WAIT 2 0");
+    cluster.cut_off(0);
+    cluster.cut_off(1);
+    for (port, amount) in ports.into_iter().zip([0.25, -1.5, 4.0]) {
+        let mut client = Client::connect(port);
+        for name in ["new", "set", "counted"].repeat(2) {
+            client.call(&format!("INCRBYFLOAT {name} {amount}; HINCRBYFLOAT h {name} {amount}"));
+        }
+    }
+    let reads = "MGET new set counted; HMGET h new set counted";
+    let sums = ["5.5", "16", "15.5"];
+    expect_everywhere(&cluster, ports, reads, json!([sums, sums])).await;
+    cluster.restart(1).await;
+    expect_everywhere(&cluster, ports, reads, json!([sums, sums])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removal_takes_only_the_float_increments_that_it_saw() {
+    let (cluster, ports) = cluster(&[]).await;
+    let [mut here, mut there, _] = ports.map(Client::connect);
+    let increments = "INCRBYFLOAT deleted #; INCRBYFLOAT set #; HINCRBYFLOAT h deleted #; HINCRBYFLOAT h set #";
+    there.call(&increments.replace('#', "100.5"));
+    there.call("WAIT 2 0");
+    cluster.cut_off(0);
+    here.call("DEL deleted; SET set 7.5; HDEL h deleted; HSET h set 7.5");
+    there.call(&increments.replace('#', "0.25"));
+    let sums = ["0.25", "7.75"];
+    expect_everywhere(&cluster, ports, "MGET deleted set; HMGET h deleted set", json!([sums, sums])).await;
 }

@@ -73,15 +73,12 @@ async fn increments_of_all_nodes_count_on_top_of_a_set() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expire_is_not_lost_to_a_concurrent_write() {
-    const END: u64 = 9_000_000_000;
+    const END: i64 = 9_000_000_000;
     let (cluster, ports) = cluster(&[]).await;
     let [mut here, mut there, _] = ports.map(Client::connect);
     there.call(&for_all_keys("HSET h# a 1; INCR n#; SADD s# x"));
     // Sessions get an expiry, a later one, and none.
-    for (renewal, end) in [(format!("EXPIREAT @ {END}"), END as i64), (format!("EXPIREAT @ {END}0"), END as i64 * 10)]
-        .into_iter()
-        .chain([("PERSIST @".to_owned(), -1)])
-    {
+    for (renewal, end) in [("EXPIREAT @ 9000000000", END), ("EXPIREAT @ 90000000000", 10 * END), ("PERSIST @", -1)] {
         cluster.until_converged().await;
         let renewals = ["h#", "n#", "s#"].map(|key| renewal.replace('@', key)).join("; ");
         race_for_each_key(&mut here, &renewals, &mut there, "HSET h# b 2; INCR n#; SADD s# y");

@@ -1,21 +1,15 @@
 //! `causeway copy` between nodes. tests/system compares copies with a real Redis.
 
-mod clusters;
-mod streams;
-
-use causeway_testkit::free_ports;
-use causeway_testkit::redis::copy::{copy, copy_with, linked_cluster, url};
+use causeway_testkit::redis::copy::{add_entries, assert_stale, copy, copy_with, linked_cluster, until_info, url};
 use causeway_testkit::redis::{Client, RedisNode, expect_everywhere};
-use causeway_testkit::tokens::issue;
+use causeway_testkit::{Run, free_ports, until};
 use serde_json::json;
-
-use super::access::{client_with, node_with};
 
 #[tokio::test]
 async fn source_that_hides_keys_is_no_empty_source() {
-    let narrow = issue(&["narrow", "--scope", "read,write", "--prefix", "db1/"]);
-    let ((from, _file), to) = (node_with(&[&narrow]).await, RedisNode::start(&[]).await);
-    client_with(&from, &narrow).call("SELECT 1; SET k v");
+    let (from, [narrow]) = RedisNode::with_tokens(["narrow --scope read,write --prefix db1/"]).await;
+    let to = RedisNode::start(&[]).await;
+    from.client_with(&narrow).call("SELECT 1; SET k v");
     let (from, to) = (format!("redis://:{}@127.0.0.1:{}", narrow.token, from.port), url(to.port));
     assert!(copy_with(&[&from, &to]).failed(3).contains("NOPERM"));
     assert!(copy_with(&[&format!("{from}/99"), &to]).failed(3).contains("out of range"));
@@ -38,4 +32,34 @@ async fn copy_within_one_cluster_needs_another_database() {
     assert!(copy_with(&[&format!("{from}/0"), &format!("{to}/3")]).failed(3).contains("READONLY"));
     assert!(copy(free_ports::<1>()[0], ports[0]).failed(3).contains("refused"));
     assert!(copy(cluster.launches[0].port, ports[0]).failed(3).contains("does not speak the Redis protocol"));
+}
+
+/// Both clusters have the same name and ids.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_is_cut_off_is_copied_only_to_another_cluster() {
+    let ((mut cluster, ports), (_other, other_ports)) = tokio::join!(linked_cluster(), linked_cluster());
+    cluster.cut_off(2);
+    Client::connect(ports[2]).call("RPUSH list a b");
+    assert!(copy(ports[2], ports[0]).failed(2).contains("they belong to one cluster"));
+    until_info(ports[2], "causeway_sync", |sync| sync == "cut-off").await;
+    assert_stale(&copy(ports[2], other_ports[0]), 1, "reaches none of its peers");
+
+    // The new process has heard no peer, and none has heard it.
+    cluster.restart(2).await;
+    assert!(copy(ports[2], ports[0]).failed(3).contains("may belong to one cluster"));
+    let proven = async || Some(copy(ports[2], other_ports[0])).filter(|run| run.code != Some(3));
+    assert_stale(&until(proven, async || "the other cluster confirms no write".into()).await, 1, "its peers");
+    expect_everywhere(&cluster, ports, "KEYS *; LRANGE list 0 -1", json!([["list"], ["a", "b"]])).await;
+}
+
+#[tokio::test]
+async fn stream_over_a_limit_is_named_and_leaves_no_part() {
+    let (from, to) = (RedisNode::start(&[]).await, RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "1000")]).await);
+    for (key, count) in [("short", 1), ("paged", 300)] {
+        add_entries(&mut from.client(), key, count);
+        from.client().call(&format!("XADD {key} * f {}; XADD fine * f v", "v".repeat(1_001)));
+    }
+    let Run { code, out, .. } = copy(from.port, to.port);
+    assert!(code == Some(1) && out.contains("left out 'short'") && out.contains("left out 'paged'"), "{out}");
+    to.client().expect("KEYS *; XLEN fine", json!([["fine"], 2]));
 }

@@ -4,10 +4,9 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use causeway_testkit::redis::{Client, EMPTY, RedisNode, SMALL_CACHE, cluster, measured};
-use causeway_testkit::{back_up, send};
+use causeway_testkit::send;
 use reqwest::Method;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 const VALUE_BYTES: usize = 256 << 10;
 const KEYS: usize = 24;
@@ -21,37 +20,32 @@ fn write_large(client: &mut Client) {
 }
 
 /// Returns a node that has the same keys in its tables.
-async fn restored(source: &RedisNode, directory: &TempDir) -> RedisNode {
-    restored_with(source, directory, SMALL_CACHE).await
-}
-
-async fn restored_with(source: &RedisNode, directory: &TempDir, (setting, value): (&str, &str)) -> RedisNode {
-    let backup = directory.path().join("backup");
-    back_up(source.launch.port, &backup);
-    let mut node = RedisNode::restored_from(&backup).await;
+async fn restored(source: &RedisNode, (setting, value): (&str, &str)) -> RedisNode {
+    let mut node = RedisNode::restored_copy_of(&source.launch).await;
     node.process.crash();
     node.process = node.launch.clone().with(setting, value).start_ready().await;
     node
+}
+
+/// Expects these replies, for which the node must read less than one large value.
+async fn expect_cheap(node: &RedisNode, commands: &str, replies: Value) {
+    let ((), bytes) = measured(&node.process, async || node.client().expect(commands, replies)).await;
+    assert!(bytes < VALUE_BYTES, "{commands:.60} read {bytes} bytes");
 }
 
 /// Runs all that needs no value, and so deletes the keys.
 async fn check_reads_no_value(node: &RedisNode) {
     let (mut client, api) = (node.client(), &node.process.api);
     let other = "x".repeat(600);
-    let commands = [
-        ("DBSIZE; EXISTS k0 k1 no; TOUCH k0; TYPE k0; TTL k0".to_owned(), json!([KEYS, 2, 1, "+string", -1])),
-        ("STRLEN k0; KEYS k0*; SCAN 0 MATCH k0* TYPE string".to_owned(), json!([VALUE_BYTES, ["k0"], ["0", ["k0"]]])),
-        ("EXPIRE k1 1000; EXPIRE k1 9 GT; PERSIST k1; TTL k1".to_owned(), json!([1, 0, 1, -1])),
-        ("SET k2 v NX; SETNX k2 v; MSETNX k2 v; SET k2 v XX KEEPTTL".to_owned(), json!([null, 0, 0, "+OK"])),
-        (format!("SET k3 v; SET k4 {other} EX 1000; MSET k5 v"), json!(["+OK", "+OK", "+OK"])),
-        ("RENAMENX k3 k6; COPY k3 k6; RENAME k3 k6".to_owned(), json!([0, 0, "+OK"])),
-        ("WATCH k7; MULTI; DEL k7; EXEC".to_owned(), json!(["+OK", "+OK", "+QUEUED", [1]])),
-        ("DEL k8 k9; UNLINK k10; EXPIRE k11 0".to_owned(), json!([2, 1, 1])),
-    ];
-    for (commands, replies) in commands {
-        let ((), bytes) = measured(&node.process, async || client.expect(&commands, replies)).await;
-        assert!(bytes < VALUE_BYTES, "{commands:.60} read {bytes} bytes");
-    }
+    expect_cheap(node, "DBSIZE; EXISTS k0 k1 no; TOUCH k0; TYPE k0; TTL k0", json!([KEYS, 2, 1, "+string", -1])).await;
+    let replies = json!([VALUE_BYTES, ["k0"], ["0", ["k0"]]]);
+    expect_cheap(node, "STRLEN k0; KEYS k0*; SCAN 0 MATCH k0* TYPE string", replies).await;
+    expect_cheap(node, "EXPIRE k1 1000; EXPIRE k1 9 GT; PERSIST k1; TTL k1", json!([1, 0, 1, -1])).await;
+    expect_cheap(node, "SET k2 v NX; SETNX k2 v; MSETNX k2 v; SET k2 v XX KEEPTTL", json!([null, 0, 0, "+OK"])).await;
+    expect_cheap(node, &format!("SET k3 v; SET k4 {other} EX 1000; MSET k5 v"), json!(["+OK", "+OK", "+OK"])).await;
+    expect_cheap(node, "RENAMENX k3 k6; COPY k3 k6; RENAME k3 k6", json!([0, 0, "+OK"])).await;
+    expect_cheap(node, "WATCH k7; MULTI; DEL k7; EXEC", json!(["+OK", "+OK", "+QUEUED", [1]])).await;
+    expect_cheap(node, "DEL k8 k9; UNLINK k10; EXPIRE k11 0", json!([2, 1, 1])).await;
     let routes = [
         (Method::GET, "/keys?limit=100", 200),
         (Method::GET, "/elements?key=k0", 409),
@@ -73,9 +67,9 @@ async fn check_reads_no_value(node: &RedisNode) {
 
 #[tokio::test]
 async fn what_needs_no_value_reads_none() {
-    let (node, directory) = (RedisNode::start(&[SMALL_CACHE]).await, TempDir::new().unwrap());
+    let node = RedisNode::start(&[SMALL_CACHE]).await;
     write_large(&mut node.client());
-    let with_tables = restored(&node, &directory).await;
+    let with_tables = restored(&node, SMALL_CACHE).await;
     check_reads_no_value(&node).await;
     check_reads_no_value(&with_tables).await;
 }
@@ -95,31 +89,24 @@ const MARKS: [usize; 3] = [0, (1 << 20) - 2, (4 << 20) + 96];
 
 #[tokio::test]
 async fn a_part_of_a_large_string_is_read_without_the_rest() {
-    let ((source, bitmap), directory) = (with_bitmap().await, TempDir::new().unwrap());
-    let with_tables = restored_with(&source, &directory, ("CAUSEWAY_CACHE_BYTES", "64MiB")).await;
+    let (source, bitmap) = with_bitmap().await;
+    let with_tables = restored(&source, ("CAUSEWAY_CACHE_BYTES", "64MiB")).await;
     let [_, middle, last] = MARKS;
     let bit = middle * 8;
     for node in [&source, &with_tables] {
         let mut client = node.client();
         assert_eq!(client.call("BITCOUNT bitmap"), 3 * 13);
-        let commands = [
-            (format!("GETBIT bitmap {}; GETBIT bitmap {}; GETBIT bitmap 99999999", bit + 1, bit + 2), json!([0, 1, 0])),
-            (format!("GETRANGE bitmap {middle} {}; GETRANGE bitmap -3 9999999", middle + 3), json!(["<$$>", "$$>"])),
-            (
-                format!("BITFIELD_RO bitmap GET u16 {} GET u8 4 GET u16 {}", bit + 8, last * 8 + 24),
-                json!([[0x2424, 0xc2, 0x3e00]]),
-            ),
-            (format!("BITCOUNT bitmap -4 -1; BITCOUNT bitmap {} {} BIT", bit + 3, bit + 26), json!([13, 8])),
-            (format!("BITPOS bitmap 1; BITPOS bitmap 1 {}", middle - 9_000), json!([2, bit + 2])),
-            (
-                "EVAL return(redis.call('GETRANGE','bitmap',1,2)) 0; EXPIRE bitmap 999; GETBIT bitmap 2".into(),
-                json!(["$$", 1, 1]),
-            ),
-        ];
-        for (commands, replies) in commands {
-            let ((), bytes) = measured(&node.process, async || client.expect(&commands, replies)).await;
-            assert!(bytes < VALUE_BYTES, "{commands:.60} read {bytes} bytes");
-        }
+        let bits = format!("GETBIT bitmap {}; GETBIT bitmap {}; GETBIT bitmap 99999999", bit + 1, bit + 2);
+        expect_cheap(node, &bits, json!([0, 1, 0])).await;
+        let ranges = format!("GETRANGE bitmap {middle} {}; GETRANGE bitmap -3 9999999", middle + 3);
+        expect_cheap(node, &ranges, json!(["<$$>", "$$>"])).await;
+        let fields = format!("BITFIELD_RO bitmap GET u16 {} GET u8 4 GET u16 {}", bit + 8, last * 8 + 24);
+        expect_cheap(node, &fields, json!([[0x2424, 0xc2, 0x3e00]])).await;
+        let counts = format!("BITCOUNT bitmap -4 -1; BITCOUNT bitmap {} {} BIT", bit + 3, bit + 26);
+        expect_cheap(node, &counts, json!([13, 8])).await;
+        expect_cheap(node, &format!("BITPOS bitmap 1; BITPOS bitmap 1 {}", middle - 9_000), json!([2, bit + 2])).await;
+        let others = "EVAL return(redis.call('GETRANGE','bitmap',1,2)) 0; EXPIRE bitmap 999; GETBIT bitmap 2";
+        expect_cheap(node, others, json!(["$$", 1, 1])).await;
         assert!(client.call("GETRANGE bitmap 0 -1").as_str().unwrap().as_bytes() == bitmap);
         client.expect("SETBIT bitmap 2 0; GETBIT bitmap 2", json!([1, 0]));
         client.expect("GETBIT bitmap 2; BITCOUNT bitmap", json!([0, 3 * 13 - 1]));
@@ -145,9 +132,9 @@ async fn a_damaged_part_of_a_large_string_is_an_error() {
 
 #[tokio::test]
 async fn a_value_that_was_not_read_is_not_lost() {
-    let (source, directory) = (RedisNode::start(&[SMALL_CACHE]).await, TempDir::new().unwrap());
+    let source = RedisNode::start(&[SMALL_CACHE]).await;
     write_large(&mut source.client());
-    for node in [&restored(&source, &directory).await, &source] {
+    for node in [&restored(&source, SMALL_CACHE).await, &source] {
         let mut client = node.client();
         client.call("MULTI; EXPIRE k0 1000; APPEND k0 x; EXPIRE k1 1000; RENAME k1 moved; PERSIST moved; EXEC");
         assert!(client.call("GET k0") == large(0) + "x" && client.call("GET moved") == large(1));
@@ -202,18 +189,16 @@ async fn a_page_reads_at_most_one_value_more_than_it_shows() {
 
 #[tokio::test]
 async fn dbsize_reads_no_keys_not_even_in_a_transaction() {
-    let (source, directory) = (RedisNode::start(&[]).await, TempDir::new().unwrap());
+    let source = RedisNode::start(&[]).await;
     source.client().call_in_batches("MSET", (0..4_000).map(|key| format!("{key} {}", "v".repeat(1_000))));
     source.client().call("SELECT 3; SET a 1 EX 1000; HSET h f v; INCR n");
-    let node = restored(&source, &directory).await;
+    let node = restored(&source, SMALL_CACHE).await;
     let mut client = node.client();
     assert_eq!(client.call("DBSIZE"), 4_000);
     let ends = client.time_ms() + 500;
     let work = async || {
-        assert_eq!(
-            client.call("MULTI; DEL 1 2; DBSIZE; SET 3 v; SET new v; DBSIZE; EXEC"),
-            json!([2, 3_998, "+OK", "+OK", 3_999])
-        );
+        let replies = client.call("MULTI; DEL 1 2; DBSIZE; SET 3 v; SET new v; DBSIZE; EXEC");
+        assert_eq!(replies, json!([2, 3_998, "+OK", "+OK", 3_999]));
         client.call(&format!("PEXPIREAT 4 {ends}"));
         client.until_after(ends).await;
         client.expect("DBSIZE; SELECT 3; DBSIZE; HDEL h f; DBSIZE", json!([3_998, "+OK", 3, 1, 2]));

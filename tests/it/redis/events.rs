@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 
 use causeway_testkit::redis::events::{CASES, Listener};
 use causeway_testkit::redis::{Client, Generator, RedisNode, cluster, next_message, until_newer};
-use causeway_testkit::tokens::issue;
 use causeway_testkit::{Random, sized};
 use serde_json::json;
-
-use super::access::{client_with, node_with};
 
 const ALL_EVENTS: [(&str, &str); 1] = [("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "KEAn")];
 
@@ -86,9 +83,9 @@ async fn flags_choose_channels_and_classes() {
 
 #[tokio::test]
 async fn readers_turn_events_on_and_only_admins_turn_them_off() {
-    let issued = ["write", "read", "admin"].map(|scope| issue(&[scope, "--scope", scope]));
-    let (node, _file) = node_with(&issued.each_ref()).await;
-    let [mut writer, mut reader, mut admin] = issued.each_ref().map(|issued| client_with(&node, issued));
+    let tokens = ["write --scope write", "read --scope read", "admin --scope admin"];
+    let (node, issued) = RedisNode::with_tokens(tokens).await;
+    let [mut writer, mut reader, mut admin] = issued.each_ref().map(|issued| node.client_with(issued));
     writer.expect_error("CONFIG SET notify-keyspace-events KEA", "lacks the scope 'read'");
     reader.call("CONFIG SET notify-keyspace-events Egx; CONFIG SET notify-keyspace-events KEA");
     reader.expect_error("CONFIG SET notify-keyspace-events Egx", "lacks the scope 'admin'");

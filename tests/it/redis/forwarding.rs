@@ -1,16 +1,17 @@
 //! Ordered databases: the whole Redis port at a node that is not the primary.
 
 mod blocking;
-mod faults;
 mod limits;
 mod patience;
 
 use std::collections::BTreeSet;
 use std::thread;
 
-use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
-use causeway_testkit::redis::{Client, RedisNode, assert_error};
+use causeway_testkit::redis::ordered::{ALL, ORDERED, OrderedNodes};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, encode};
 use causeway_testkit::tokens::{self, issue};
+use causeway_testkit::until;
+use rustix::process::Signal;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -45,7 +46,7 @@ async fn ids_locks_pops_and_watches_are_exact_at_all_nodes() {
 
 #[tokio::test]
 async fn only_steps_that_may_write_to_an_ordered_database_are_forwarded() {
-    let nodes = OrderedNodes::start(&[("CAUSEWAY_REDIS_ORDERED", "0,2")]).await;
+    let nodes = OrderedNodes::start(&[ORDERED]).await;
     let local = [
         "GET a; MULTI; GET a; EXEC; EVAL_RO return(1) 0; PUBLISH channel text",
         "SELECT 1; MSET a 1 b 2 c 3; MOVE c 3; EVAL return(1) 0",
@@ -118,4 +119,21 @@ async fn node_without_peers_orders_its_writes_itself() {
     let node = RedisNode::start(&[ALL]).await;
     node.client().expect("INCR id; INCR id", json!([1, 2]));
     assert!(node.process.terminate().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_stops_still_takes_the_ops_that_its_clients_wait_for() {
+    let mut nodes = OrderedNodes::linked(&[ALL]).await;
+    let [stopping, other] = nodes.followers;
+    let (mut client, mut reader) = (nodes.follower(), nodes.client(nodes.primary));
+    nodes.cluster.links[&(nodes.primary, stopping)].cut();
+    nodes.cluster.links[&(other, stopping)].cut();
+    client.send(&encode("SET a 1"));
+    until(async || (reader.call("GET a") == "1").then_some(()), async || "the write has not run".into()).await;
+    let process = &nodes.cluster.nodes[stopping];
+    process.signal(Signal::TERM);
+    process.until_logged("stopping").await;
+    nodes.cluster.heal();
+    assert_eq!(client.reply(), "+OK");
+    assert!(nodes.cluster.nodes[stopping].ended().await.success());
 }

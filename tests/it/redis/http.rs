@@ -73,7 +73,7 @@ async fn the_body_of_an_http_request_is_not_run() {
     for method in ["POST", "PUT", "GET"] {
         let mut client = node.client();
         client.send(format!("{method} / HTTP/1.1\r\nHost: localhost\r\n\r\nSET a 1\r\n").as_bytes());
-        assert_error(&std::iter::from_fn(|| client.next_reply()).last().unwrap(), "not HTTP");
+        assert_error(client.last_replies().last().unwrap(), "not HTTP");
     }
     assert_eq!(node.client().call("DBSIZE"), 0);
 }

@@ -6,7 +6,7 @@ use causeway_testkit::causeway;
 use causeway_testkit::corpus::damaged_values;
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add, add_concurrently};
 use causeway_testkit::redis::ordered::OrderedNodes;
-use causeway_testkit::redis::{Client, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::redis::{Client, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer};
 use serde_json::json;
 
 use crate::repo::corpus::targets;
@@ -34,7 +34,7 @@ async fn hyperloglogs_conflict_only_with_other_values() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_count_as_one_redis_across_a_partition() {
     const END: u64 = 9_000_000_000;
-    let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (mut cluster, ports) = cluster(&[SHORT_LOG]).await;
     let add_sixths = |sixths: Range<u64>| {
         std::thread::scope(|scope| {
             for (port, sixth) in ports.into_iter().zip(sixths) {

@@ -1,11 +1,8 @@
 //! `INFO`, `CLIENT INFO` and `CLIENT LIST`.
 
 use causeway_testkit::redis::{Fields, RedisNode, clients, encode, fields, info};
-use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
 use serde_json::json;
-
-use super::access::{client_with, node_with};
 
 fn number(fields: &Fields, name: &str) -> u64 {
     fields[name].parse().unwrap()
@@ -86,10 +83,8 @@ async fn client_list_shows_what_each_connection_does() {
     assert_has(&own, &format!("{settings} id={} flags=N multi=-1 cmd=client|info", other.call("CLIENT ID")));
     let by_id = format!("CLIENT LIST ID {} 999", own["id"]);
     assert_eq!(clients(&mut client, "CLIENT LIST").len(), 2);
-    assert_eq!(
-        ["normal", "pubsub"].map(|kind| clients(&mut client, &format!("CLIENT LIST TYPE {kind}")).len()),
-        [2, 0]
-    );
+    let by_type = ["normal", "pubsub"].map(|kind| clients(&mut client, &format!("CLIENT LIST TYPE {kind}")).len());
+    assert_eq!(by_type, [2, 0]);
     let mut until_listed = async |what: &str, holds: &dyn Fn(&Fields) -> bool| {
         until(async || clients(&mut client, &by_id).pop().filter(holds), async || format!("not listed: {what}")).await
     };
@@ -112,10 +107,10 @@ async fn client_list_shows_what_each_connection_does() {
 
 #[tokio::test]
 async fn info_and_client_list_show_only_what_the_token_covers() {
-    let shop = issue(&["shop", "--scope", "read,write", "--prefix", "db2/", "--prefix", "cart/"]);
-    let [monitor, reader, writer] = ["status", "read", "write"].map(|scope| issue(&[scope, "--scope", scope]));
-    let (node, _file) = node_with(&[&shop, &monitor, &reader, &writer]).await;
-    let mut all = [&shop, &shop, &monitor, &reader, &writer].map(|issued| client_with(&node, issued));
+    let shop = "shop --scope read,write --prefix db2/ --prefix cart/";
+    let tokens = [shop, "status --scope status", "read --scope read", "write --scope write"];
+    let (node, [shop, monitor, reader, writer]) = RedisNode::with_tokens(tokens).await;
+    let mut all = [&shop, &shop, &monitor, &reader, &writer].map(|issued| node.client_with(issued));
     let mut stranger = node.client();
     stranger.expect_error("CLIENT LIST", "-NOAUTH");
     let [shop, _, monitor, reader, writer] = &mut all;

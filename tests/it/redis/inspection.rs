@@ -1,10 +1,7 @@
 //! What a node tells of its keys, and of commands that it lacks.
 
 use causeway_testkit::redis::{RealRedis, RedisNode};
-use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
-
-use super::access::{client_with, node_with};
 
 #[tokio::test]
 async fn memory_usage_grows_with_the_value() {
@@ -38,10 +35,9 @@ async fn encodings_change_at_the_sizes_of_redis() {
 
 #[tokio::test]
 async fn each_missing_command_is_logged_once_up_to_a_limit() {
-    let issued = issue(&["all", "--scope", "read,write"]);
-    let (node, _file) = node_with(&[&issued]).await;
+    let (node, [issued]) = RedisNode::with_tokens(["all --scope read,write"]).await;
     node.client().expect_error("STRANGER", "unknown command");
-    let mut client = client_with(&node, &issued);
+    let mut client = node.client_with(&issued);
     client.pipeline("GEOADD private; geoadd private; CLIENT TRACKING on; EVAL redis.pcall('FCALL') 0; GET");
     client.pipeline(&issued.token);
     for (first, second) in ('a'..='z').flat_map(|first| ('a'..='e').map(move |second| (first, second))) {

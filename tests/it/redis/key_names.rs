@@ -4,13 +4,10 @@ use std::collections::BTreeSet;
 
 use causeway_protocol::types::key_name::{DATABASES, counted_bytes, database_of, name_of, stored_key, stored_prefix};
 use causeway_testkit::redis::{RedisNode, assert_error, strings};
-use causeway_testkit::tokens::issue;
 use causeway_testkit::{Random, send, send_ok};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::json;
-
-use super::access::{client_with, node_with};
 
 /// What Spring's default `RedisTemplate` makes of the key `cart`.
 const SPRING: &[u8] = b"\xac\xed\x00\x05t\x00\x04cart";
@@ -124,10 +121,8 @@ async fn the_limit_counts_the_bytes_of_the_name() {
     let path = format!("/keys/{}", in_url(&key));
     assert_eq!(api.get(&path).await.body, "v");
     assert_eq!(api.get(&format!("/keys?after={}", in_url(&key))).await.json()["keys"], json!([]));
-    assert_eq!(
-        send(api.request(Method::PUT, &format!("{path}k"))).await.unwrap().json()["type"],
-        "/problems/key-too-long"
-    );
+    let refusal = send(api.request(Method::PUT, &format!("{path}k"))).await.unwrap();
+    assert_eq!(refusal.problem(), "key-too-long");
     send_ok(api.request(Method::DELETE, &path)).await;
     assert_eq!(client.call("DBSIZE"), 0);
 }
@@ -149,10 +144,9 @@ async fn a_name_that_escapes_beyond_the_engines_limit_is_refused() {
 
 #[tokio::test]
 async fn prefixes_of_tokens_apply_to_escaped_keys() {
-    let shop =
-        issue(&["shop", "--scope", "read,write", "--prefix", "cart/", "--prefix", "db1/", "--prefix", "\u{1a}AC"]);
-    let (node, _file) = node_with(&[&shop]).await;
-    let mut client = client_with(&node, &shop);
+    let shop = "shop --scope read,write --prefix cart/ --prefix db1/ --prefix \u{1a}AC";
+    let (node, [shop]) = RedisNode::with_tokens([shop]).await;
+    let mut client = node.client_with(&shop);
     for (name, pattern) in [(&b"cart/\xff"[..], &b"cart/*"[..]), (SPRING, b"\xac\xed*")] {
         assert_eq!(client.ask(&[b"SET", name, b"v"]), "+OK");
         assert_eq!(client.ask(&[b"KEYS", pattern]), json!([name.escape_ascii().to_string()]));

@@ -1,27 +1,23 @@
 //! Each limit admits what is within it, and tells the operator what it has refused.
 
 use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster_with, expect_everywhere, fill, strings};
-use causeway_testkit::until;
+use causeway_testkit::{send, until};
+use reqwest::Method;
 use serde_json::json;
 
+const MIB: usize = 1 << 20;
 const RESULT: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 
 #[tokio::test]
 async fn refusals_are_counted_and_logged_with_command_key_and_setting() {
     let cases = [
-        ("CAUSEWAY_MAX_KEY_BYTES", "20", "incr", "a-key-of-21-bytes-xxx", "INCR #".to_owned()),
-        (
-            "CAUSEWAY_MAX_VALUE_BYTES",
-            "999",
-            "hset",
-            "in-script",
-            "EVAL redis.pcall('HSET','#',1,('x'):rep(1e3)) 0".into(),
-        ),
-        ("CAUSEWAY_MAX_REQUEST_BYTES", "9999", "set", "skipped", format!("SET # {}", "v".repeat(20_000))),
-        ("CAUSEWAY_MAX_ENTRIES", "2", "del", "in-exec", "MULTI; PING; DEL # b c; EXEC".into()),
-        (RESULT, "65536", "rpush", "queue", format!("RPUSH #{}", " j".repeat(400))),
-        ("CAUSEWAY_MAX_SCRIPT_BYTES", "1048576", "eval", "hungry", "EVAL ('x'):rep(1e7) 1 #".into()),
-        ("CAUSEWAY_MAX_SCRIPT_MS", "1000", "eval", "endless", "EVAL repeat\tuntil(false) 1 #".into()),
+        ("CAUSEWAY_MAX_KEY_BYTES", "20", "incr", "a-key-of-21-bytes-xxx", "INCR #"),
+        ("CAUSEWAY_MAX_VALUE_BYTES", "999", "hset", "in-script", "EVAL redis.pcall('HSET','#',1,('x'):rep(1e3)) 0"),
+        ("CAUSEWAY_MAX_REQUEST_BYTES", "9999", "set", "skipped", &format!("SET # {}", "v".repeat(20_000))),
+        ("CAUSEWAY_MAX_ENTRIES", "2", "del", "in-exec", "MULTI; PING; DEL # b c; EXEC"),
+        (RESULT, "65536", "rpush", "queue", &format!("RPUSH #{}", " j".repeat(400))),
+        ("CAUSEWAY_MAX_SCRIPT_BYTES", "1048576", "eval", "hungry", "EVAL ('x'):rep(1e7) 1 #"),
+        ("CAUSEWAY_MAX_SCRIPT_MS", "1000", "eval", "endless", "EVAL repeat\tuntil(false) 1 #"),
     ];
     let node = RedisNode::start(&cases.each_ref().map(|(setting, value, ..)| (*setting, *value))).await;
     for (setting, _, name, key, command) in cases {
@@ -168,4 +164,30 @@ async fn push_follows_a_raised_limit_and_a_peer_without_it_gets_a_state_transfer
     let transfers = "causeway_state_transfer_adoptions_total";
     cluster.api(2).until_metric(transfers, |count| count > 0.0).await;
     assert_eq!(cluster.api(1).metric(transfers).await, Some(0.0));
+}
+
+/// The default limits admit what caches bring.
+#[tokio::test]
+async fn the_largest_key_and_value_pass_both_ports() {
+    let node = RedisNode::start(&[]).await;
+    let (mut client, key, value) = (node.client(), "é".repeat(4 << 10), "v".repeat(8 * MIB));
+    assert_eq!(client.call(&format!("SET {key} {value}; STRLEN {key}")), value.len());
+    assert!(node.process.api.read(&key).await == Some(value.clone()));
+    node.process.api.set(&key, &value.replace('v', "w")).await;
+    assert_eq!(client.call(&format!("GETRANGE {key} -2 -1")), "ww");
+    client.expect_error(&format!("APPEND {key} w"), "8388608 bytes in a value");
+    client.expect_error(&format!("SET {key}k v"), "8192 bytes in a key");
+}
+
+#[tokio::test]
+async fn large_values_have_fewer_siblings() {
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_SIBLINGS", "4")]).await;
+    let empty = node.process.api.get("/read?key=k").await;
+    let put = async |bytes| {
+        let request = node.process.api.request(Method::PUT, "/keys/k").body(vec![b'v'; bytes]);
+        send(request.header("causal-context", empty.context())).await.unwrap()
+    };
+    assert_eq!([put(2 * MIB).await.status, put(2 * MIB).await.status], [200, 200]);
+    assert_eq!(put(2 * MIB).await.json()["limit"], 2);
+    assert_eq!(put(MIB).await.status, 200);
 }

@@ -3,11 +3,8 @@
 use std::io::{ErrorKind, Read};
 
 use causeway_testkit::redis::{RedisNode, assert_error, clients, encode, info, next_message};
-use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::until;
 use serde_json::{Value, json};
-
-use super::access::{client_with, node_with};
 
 const SLOW: &str = r#"causeway_redis_dropped_subscribers_total{reason="slow"}"#;
 
@@ -81,10 +78,8 @@ async fn subscriptions_are_bounded_and_end_with_their_connection() {
     first.call("PSUBSCRIBE a*");
     second.expect_error(&format!("SUBSCRIBE {name}"), "CAUSEWAY_MAX_PUBSUB_BYTES");
     let listed = clients(&mut second, "CLIENT LIST TYPE pubsub");
-    assert_eq!(
-        listed.iter().map(|it| ["flags", "sub", "psub"].map(|name| &it[name])).collect::<Vec<_>>(),
-        [["P", "1", "1"]]
-    );
+    let counts = Vec::from_iter(listed.iter().map(|it| ["flags", "sub", "psub"].map(|name| &it[name])));
+    assert_eq!(counts, [["P", "1", "1"]]);
     assert_eq!(info(&mut second, "INFO stats")["pubsub_channels"], "1");
     drop(first);
     until(async || (second.call("PUBSUB NUMPAT") == 0).then_some(()), async || "the pattern stays".into()).await;
@@ -93,11 +88,9 @@ async fn subscriptions_are_bounded_and_end_with_their_connection() {
 
 #[tokio::test]
 async fn the_prefixes_and_scopes_of_a_token_hold_for_channels() {
-    let all = issue(&["all", "--scope", "read,write"]);
-    let cart = issue(&["cart", "--scope", "read,write", "--prefix", "cart/"]);
-    let reader = issue(&["reader", "--scope", "read"]);
-    let (node, file) = node_with(&[&all, &cart, &reader]).await;
-    let [mut listener, mut limited, mut revoked] = [&all, &cart, &reader].map(|token| client_with(&node, token));
+    let tokens = ["all --scope read,write", "cart --scope read,write --prefix cart/", "reader --scope read"];
+    let (node, [all, cart, reader]) = RedisNode::with_tokens(tokens).await;
+    let [mut listener, mut limited, mut revoked] = [&all, &cart, &reader].map(|token| node.client_with(token));
     listener.pipeline("SUBSCRIBE secret; SUBSCRIBE cart/1");
     let refused = "PUBLISH secret m; SPUBLISH cart m; SUBSCRIBE cart/1 secret; SSUBSCRIBE secret; PSUBSCRIBE *; \
         PSUBSCRIBE cart*; PSUBSCRIBE cart[/x]*; PUBSUB NUMSUB secret";
@@ -106,11 +99,11 @@ async fn the_prefixes_and_scopes_of_a_token_hold_for_channels() {
     revoked.expect_error("PUBLISH cart/1 m", "-NOPERM");
     revoked.call("SUBSCRIBE cart/1");
 
-    tokens::write(file.path(), &[&all, &cart]);
+    node.keep_tokens(&[&all, &cart]);
     let is_removed =
         async || Some(node.client().pipeline(&format!("AUTH {}", reader.token))).filter(|it| it[0] != "+OK");
     until(is_removed, async || "the token still works".into()).await;
-    client_with(&node, &all).call("PUBLISH cart/1 m");
+    node.client_with(&all).call("PUBLISH cart/1 m");
     assert_eq!(next_message(&mut limited), json!(["cart/1", "m"]));
     assert_eq!(revoked.next_reply(), None);
 }

@@ -24,19 +24,14 @@ async fn long_walks_and_trims_of_several_ops_are_exact() {
     let mut node = RedisNode::start(&SMALL_OPS).await;
     let mut client = node.client();
     fill(&mut client, 10_000);
-    client.expect(
-        "LINDEX l 5001; LPOS l 7 RANK -9; ZRANK z 04999; ZCOUNT z 1 (9000; ZRANGE z 0 inf BYSCORE LIMIT 7000 1",
-        json!(["1", 1_007, 4_999, 8_999, ["07000"]]),
-    );
+    let walks = "LINDEX l 5001; LPOS l 7 RANK -9; ZRANK z 04999; ZCOUNT z 1 (9000; ZRANGE z 0 inf BYSCORE LIMIT 7000 1";
+    client.expect(walks, json!(["1", 1_007, 4_999, 8_999, ["07000"]]));
     client.expect_error("MULTI; ZREMRANGEBYRANK z 0 -2; EXEC", "bytes in one write");
-    client.expect(
-        "LTRIM l 500 -501; LTRIM l 1000 -1001; LLEN l; LRANGE l 0 0; LRANGE l -1 -1; LREM l -2 499; LREM l 0 500",
-        json!(["+OK", "+OK", 7_000, ["500"], ["499"], 2, 7]),
-    );
-    client.expect(
-        "ZREMRANGEBYRANK z 1 2000; ZREMRANGEBYSCORE z (7000 +inf; ZREMRANGEBYLEX z [02002 (07000",
-        json!([2_000, 2_999, 4_998]),
-    );
+    let list_trims =
+        "LTRIM l 500 -501; LTRIM l 1000 -1001; LLEN l; LRANGE l 0 0; LRANGE l -1 -1; LREM l -2 499; LREM l 0 500";
+    client.expect(list_trims, json!(["+OK", "+OK", 7_000, ["500"], ["499"], 2, 7]));
+    let set_trims = "ZREMRANGEBYRANK z 1 2000; ZREMRANGEBYSCORE z (7000 +inf; ZREMRANGEBYLEX z [02002 (07000";
+    client.expect(set_trims, json!([2_000, 2_999, 4_998]));
     // The start derives the order by score from the log.
     node.process.crash();
     node.process = node.launch.start_ready().await;

@@ -6,28 +6,21 @@ use causeway_testkit::redis::{Client, cluster, expect_everywhere, names, write_u
 use serde_json::json;
 
 /// Counts and deletes lists in one transaction, while another node pushes to each.
-async fn check_harvest_of_lists(lists: usize, jobs: usize, job_bytes: usize) {
+#[tokio::test(flavor = "multi_thread")]
+async fn harvest_of_lists_keeps_unseen_jobs() {
     let (cluster, ports) = cluster(&[]).await;
     let mut here = Client::connect(ports[0]);
-    let keys = Vec::from_iter((0..lists).map(|list| format!("q{list}")));
-    let for_each_list = |commands: &str| Vec::from_iter(keys.iter().map(|key| commands.replace('#', key))).join("; ");
-    for key in &keys {
-        here.call_in_batches(&format!("RPUSH {key}"), vec!["j".repeat(job_bytes); jobs]);
+    for (name, lists, jobs, job_bytes) in [("small", 30, 500, 8), ("large", 1, 2_000, 10_000)] {
+        let keys = Vec::from_iter((0..lists).map(|list| format!("{name}{list}")));
+        let for_each = |commands: &str| Vec::from_iter(keys.iter().map(|key| commands.replace('#', key))).join("; ");
+        for key in &keys {
+            here.call_in_batches(&format!("RPUSH {key}"), vec!["j".repeat(job_bytes); jobs]);
+        }
+        write_unseen(&cluster, ports, &for_each("RPUSH # unseen")).await;
+        let harvest = here.call(&format!("MULTI; {}; EXEC", for_each("LLEN #; DEL #")));
+        assert_eq!(harvest, json!([jobs, 1].repeat(lists)), "{name}");
+        expect_everywhere(&cluster, ports, &for_each("LRANGE # 0 -1"), json!(vec![["unseen"]; lists])).await;
     }
-    write_unseen(&cluster, ports, &for_each_list("RPUSH # unseen")).await;
-    let harvest = here.call(&format!("MULTI; {}; EXEC", for_each_list("LLEN #; DEL #")));
-    assert_eq!(harvest, json!([jobs, 1].repeat(lists)));
-    expect_everywhere(&cluster, ports, &for_each_list("LRANGE # 0 -1"), json!(vec![["unseen"]; lists])).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn harvest_of_many_small_lists_keeps_unseen_jobs() {
-    check_harvest_of_lists(30, 500, 8).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn harvest_of_large_jobs_keeps_unseen_jobs() {
-    check_harvest_of_lists(1, 2_000, 10_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,6 @@ use std::thread;
 
 use causeway_net::listen::WireProtocol;
 use causeway_testkit::redis::{Client, RedisNode, assert_error, encode, is_error, with_port};
-use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::{Launch, free_ports, send, until};
 use causeway_util::budget::Budget;
 use reqwest::Method;
@@ -13,7 +12,6 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, duplex};
 use tokio::sync::oneshot;
 
-use super::access::{client_with, node_with};
 use super::faults::{connect, line};
 use crate::local::{Node, Setup};
 use crate::repo::corpus::redis::{IN_MEMORY, WIDE, exchange, server, server_with};
@@ -66,10 +64,8 @@ async fn a_large_reply_waits_until_another_is_read() {
     waiting.write_all(b"GET large\nINCR n\n").await.unwrap();
     assert_eq!(exchange(&server, &b"INCR n\n"[..]).await, ":1\r\n");
     assert_eq!(line(&mut slow).await, value);
-    assert_eq!(
-        [line(&mut waiting).await, line(&mut waiting).await, line(&mut waiting).await],
-        ["$60000", &value, ":2"]
-    );
+    let replies = [line(&mut waiting).await, line(&mut waiting).await, line(&mut waiting).await];
+    assert_eq!(replies, ["$60000", &value, ":2"]);
 }
 
 #[tokio::test]
@@ -145,13 +141,13 @@ async fn a_closing_connection_finishes_a_pipeline_that_has_written() {
 
 #[tokio::test]
 async fn a_removed_token_does_not_close_a_pipeline_that_has_written() {
-    let [kept, revoked] = ["kept", "revoked"].map(|name| issue(&[name, "--scope", "read,write"]));
-    let (node, file) = node_with(&[&kept, &revoked]).await;
-    let (mut client, mut probe) = (client_with(&node, &revoked), client_with(&node, &revoked));
+    let (node, [kept, revoked]) =
+        RedisNode::with_tokens(["kept --scope read,write", "revoked --scope read,write"]).await;
+    let (mut client, mut probe) = (node.client_with(&revoked), node.client_with(&revoked));
     assert_eq!(begin_pipeline(&mut client), 1);
-    tokens::write(file.path(), &[&kept]);
+    node.keep_tokens(&[&kept]);
     until(async || probe.pipeline("GET n").pop().filter(is_error), async || "the token still works".into()).await;
     assert_error(&end_pipeline(&mut client), "-NOPERM");
     client.expect_error("INCR n", "-NOAUTH");
-    assert_eq!(client_with(&node, &kept).call("GET n"), "1");
+    assert_eq!(node.client_with(&kept).call("GET n"), "1");
 }

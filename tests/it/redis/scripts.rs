@@ -2,15 +2,15 @@
 
 mod cache;
 mod language;
-pub(super) mod libraries;
+mod libraries;
 mod limits;
 
 use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, expect_everywhere};
-use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};
 
-use super::access::{client_with, node_with};
-
+const MIB: usize = 1 << 20;
+/// A busy machine must not end a script that should reach another limit, or none.
+const ENOUGH_TIME: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "5000");
 /// Takes longer than a trial, on any machine.
 const SLOW: &str = "for _ = 1, 3e5 do end";
 
@@ -55,7 +55,7 @@ async fn an_error_keeps_earlier_writes_and_a_refusal_keeps_none() {
 
 #[tokio::test]
 async fn slow_scripts_write_once_in_pipelines_and_transactions() {
-    let node = RedisNode::start(&[("CAUSEWAY_MAX_SCRIPT_MS", "5000")]).await;
+    let node = RedisNode::start(&[ENOUGH_TIME]).await;
     let mut client = node.client();
     let slow = client.loaded(&format!("local n = redis.call('INCR', 'n') {SLOW} return n"));
     client.expect(&format!("INCR n; {slow}; {slow}; INCR n; {slow}"), json!([1, 2, 3, 4, 5]));
@@ -76,12 +76,10 @@ async fn walks_over_keys_see_the_writes_of_their_script() {
 
 #[tokio::test]
 async fn a_token_holds_for_each_command_of_a_script() {
-    let tenant = issue(&["tenant", "--scope", "read,write", "--prefix", "a:"]);
-    let [reader, monitor, all] = [("reader", "read"), ("monitor", "status"), ("all", "read,write")]
-        .map(|(name, scopes)| issue(&[name, "--scope", scopes]));
-    let (node, _file) = node_with(&[&tenant, &reader, &monitor, &all]).await;
-    let [mut tenant, mut reader, mut monitor, mut all] =
-        [tenant, reader, monitor, all].map(|it| client_with(&node, &it));
+    let tenant = "tenant --scope read,write --prefix a:";
+    let tokens = [tenant, "reader --scope read", "monitor --scope status", "all --scope read,write"];
+    let (node, issued) = RedisNode::with_tokens(tokens).await;
+    let [mut tenant, mut reader, mut monitor, mut all] = issued.map(|issued| node.client_with(&issued));
     assert_eq!(tenant.script("return redis.call('INCR', 'a:n')"), 1);
     assert_error(&tenant.script("redis.call('INCR', 'a:n') return redis.pcall('GET', 'b:n')"), "-NOPERM");
     assert_error(&tenant.script("redis.call('SELECT', 1) return redis.call('GET', 'a:n')"), "-NOPERM");

@@ -1,14 +1,13 @@
 //! Nodes as Redis Sentinels. tests/redis has the libraries of other languages.
 
-use causeway_testkit::redis::{Client, RedisNode, cluster, encode, with_port};
-use causeway_testkit::tokens::issue;
+use causeway_testkit::redis::{Client, RedisNode, cluster, with_port};
 use causeway_testkit::{Cluster, ask, free_ports, until};
 use redis::TypedCommands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::access::{client_with, node_with};
+use super::blocking::waiters;
 
 struct Sentinels {
     cluster: Cluster,
@@ -78,10 +77,7 @@ impl Sentinels {
 
     /// Returns a connection that waits for a job.
     async fn consumer(&self, node: usize) -> Client {
-        let mut client = self.client(node);
-        client.send(&encode("BLPOP jobs 0"));
-        let is_blocked = async || self.client(node).call("INFO clients").as_str()?.find("blocked_clients:1");
-        until(is_blocked, async || "the pop does not wait".into()).await;
+        let [client] = waiters(self.ports[node], ["BLPOP jobs 0"]).await;
         client
     }
 
@@ -106,10 +102,8 @@ async fn without_an_address_there_is_only_nearest() {
     );
     let masters = client.call("HELLO 3; SENTINEL masters");
     assert_eq!(masters, json!([client.call("SENTINEL master nearest")]));
-    assert_eq!(
-        ["name", "ip", "port", "flags"].map(|field| &masters[0][field]),
-        ["nearest", "127.0.0.1", &port, "master"]
-    );
+    let fields = ["name", "ip", "port", "flags"].map(|field| &masters[0][field]);
+    assert_eq!(fields, ["nearest", "127.0.0.1", &port, "master"]);
     client.expect_error("SENTINEL get-master-addr-by-name primary", "CAUSEWAY_REDIS_ADVERTISE");
     client.expect_error("SENTINEL master mymaster", "'nearest' and 'primary'");
     client.expect_error("SENTINEL get-master-addr-by-name", "wrong number of arguments");
@@ -136,17 +130,16 @@ async fn first_question_waits_for_the_first_primary() {
 
 #[tokio::test]
 async fn any_token_hears_sentinel_events_and_none_can_forge_them() {
-    let narrow = issue(&["narrow", "--scope", "read,write", "--prefix", "shop/"]);
-    let wide = issue(&["wide", "--scope", "read,write"]);
-    let (node, _file) = node_with(&[&narrow, &wide]).await;
-    client_with(&node, &narrow).call("SENTINEL masters; SUBSCRIBE +switch-master; PSUBSCRIBE [-+]sdown");
-    client_with(&node, &narrow).expect_error("PSUBSCRIBE +*", "-NOPERM");
+    let tokens = ["narrow --scope read,write --prefix shop/", "wide --scope read,write"];
+    let (node, [narrow, wide]) = RedisNode::with_tokens(tokens).await;
+    node.client_with(&narrow).call("SENTINEL masters; SUBSCRIBE +switch-master; PSUBSCRIBE [-+]sdown");
+    node.client_with(&narrow).expect_error("PSUBSCRIBE +*", "-NOPERM");
     let of_rueidis = "+sentinel +slave -sdown +sdown +switch-master +reboot";
     let of_lettuce = "failover-end failover-end-for-timeout fix-slave-config +convert-to-slave +role-change \
                       +elected-leader +reset-master -odown";
     for channel in of_rueidis.split(' ').chain(of_lettuce.split(' ')) {
-        client_with(&node, &narrow).call(&format!("SUBSCRIBE {channel}"));
-        client_with(&node, &wide).expect_error(&format!("PUBLISH {channel} forged"), "reserved");
+        node.client_with(&narrow).call(&format!("SUBSCRIBE {channel}"));
+        node.client_with(&wide).expect_error(&format!("PUBLISH {channel} forged"), "reserved");
     }
 }
 
@@ -162,7 +155,7 @@ async fn primary_moves_after_a_crash_or_a_stop_and_stays() {
         let new = sentinels.until_primary_among(&others(old)).await;
         assert_eq!(listener.reply(), sentinels.switch("primary", old, new));
 
-        sentinels.cluster.nodes[old] = sentinels.cluster.launches[old].start_ready().await;
+        sentinels.cluster.restart(old).await;
         assert_eq!(sentinels.until_primary_among(&[0, 1, 2]).await, new);
         assert_eq!(sentinels.named(old, "nearest"), Some(old));
     }

@@ -1,11 +1,8 @@
 //! No command holds up other clients for longer than it must, and the slow log shows those that did.
 
 use causeway_testkit::redis::{DELETE_SCANNED, RedisNode, assert_error, encode, fill, read_long_array, strings};
-use causeway_testkit::tokens::issue;
 use causeway_testkit::until;
 use serde_json::json;
-
-use super::access::{client_with, node_with};
 
 const NO_TIME_LIMIT: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "60000");
 
@@ -92,20 +89,18 @@ async fn slow_log_shows_a_refused_script_and_the_commands_of_a_transaction() {
 
 #[tokio::test]
 async fn only_an_admin_sees_the_arguments_or_ends_the_connections_of_other_tokens() {
-    let issued = [("app", "read,write"), ("other", "read,write"), ("monitor", "status"), ("admin", "admin")]
-        .map(|(name, scopes)| issue(&[name, "--scope", scopes]));
-    let (node, _file) = node_with(&issued.each_ref()).await;
-    let [mut app, mut other, mut monitor, mut admin] = issued.each_ref().map(|token| client_with(&node, token));
+    let tokens =
+        ["app --scope read,write", "other --scope read,write", "monitor --scope status", "admin --scope admin"];
+    let (node, issued) = RedisNode::with_tokens(tokens).await;
+    let [mut app, mut other, mut monitor, mut admin] = issued.each_ref().map(|token| node.client_with(token));
     admin.call("CONFIG SET slowlog-log-slower-than 0");
     app.call(&format!("AUTH {}; APPEND k secret", issued[0].token));
     for (client, sees_name, sees_value) in
         [(&mut app, true, true), (&mut other, false, false), (&mut monitor, true, false), (&mut admin, true, true)]
     {
         let log = client.call("SLOWLOG GET -1").to_string();
-        assert_eq!(
-            ["APPEND", "secret", &issued[0].token].map(|text| log.contains(text)),
-            [sees_name, sees_value, false]
-        );
+        let sees = ["APPEND", "secret", &issued[0].token].map(|text| log.contains(text));
+        assert_eq!(sees, [sees_name, sees_value, false]);
     }
     for client in [&mut other, &mut monitor] {
         client.expect_error("SLOWLOG RESET", "NOPERM");

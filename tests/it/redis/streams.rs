@@ -4,10 +4,8 @@ mod cluster;
 
 use causeway_testkit::redis::{Client, RedisNode, assert_error, until_blocked};
 use causeway_testkit::sized;
-use causeway_testkit::tokens::issue;
 use serde_json::{Value, json};
 
-use super::access::{client_with, node_with};
 use super::blocking::waiters;
 
 /// With it, a command for a group changes or skips 205 records in one op.
@@ -170,9 +168,8 @@ async fn entry_has_the_limit_of_a_value() {
 
 #[tokio::test]
 async fn token_covers_the_keys_of_all_stream_commands() {
-    let token = issue(&["app", "--scope", "read,write", "--prefix", "app:"]);
-    let (node, _file) = node_with(&[&token]).await;
-    let mut client = client_with(&node, &token);
+    let (node, [token]) = RedisNode::with_tokens(["app --scope read,write --prefix app:"]).await;
+    let mut client = node.client_with(&token);
     for command in [
         "XGROUP CREATE # g 0 MKSTREAM",
         "XINFO GROUPS #",

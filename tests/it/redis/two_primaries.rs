@@ -4,18 +4,18 @@ use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
 use causeway_testkit::redis::{Client, cluster, cluster_with, encode, with_all};
-use causeway_testkit::{Cluster, ask, until};
+use causeway_testkit::{Cluster, Process, ask, until};
 use serde_json::{Value, json};
 
 const CONCURRENT: &str = "causeway_ordered_concurrent_writes_total";
 
-fn lines_with(cluster: &Cluster, node: usize, text: &str) -> Vec<String> {
-    cluster.nodes[node].log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
-}
-
-async fn until_logged(cluster: &Cluster, node: usize, text: &str) -> Vec<String> {
-    let lines = async || Some(lines_with(cluster, node, text)).filter(|lines| !lines.is_empty());
-    until(lines, async || cluster.nodes[node].log()).await
+/// Waits for a node's line about two primaries, and checks that it is the only one and has this text.
+async fn expect_one_alarm(node: &Process, text: &str) {
+    const ALARM: &str = "two primaries have written";
+    node.until_logged(ALARM).await;
+    let log = node.log();
+    let lines = Vec::from_iter(log.lines().filter(|line| line.contains(ALARM)));
+    assert!(matches!(lines[..], [only] if only.contains(text)), "{lines:?}");
 }
 
 async fn until_status_prints(cluster: &Cluster, node: usize, text: &str) {
@@ -45,10 +45,9 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
         let time = |field: &str| humantime::parse_rfc3339(report[field].as_str().unwrap()).unwrap();
         assert!([began, time("first_written"), time("last_written"), ended].is_sorted(), "{report}");
     }
-    let lines = until_logged(&cluster, 0, "two primaries have written").await;
-    assert!(matches!(&lines[..], [only] if only.contains(r#""key":"invoice","database":2"#)), "{lines:?}");
-    until_logged(&cluster, 2, "no more than 100 keys").await;
-    assert_eq!(lines_with(&cluster, 2, "wrote this key").len(), 100);
+    expect_one_alarm(&cluster.nodes[0], r#""key":"invoice","database":2"#).await;
+    cluster.nodes[2].until_logged("no more than 100 keys").await;
+    assert_eq!(cluster.nodes[2].times_logged("wrote this key"), 100);
     until_status_prints(&cluster, 0, &format!("written (nodes {primary}, 2): node 2 got 1 concurrent write,")).await;
 }
 
@@ -69,12 +68,11 @@ async fn late_write_of_a_killed_primary_is_counted_and_logged() {
         Client::connect(ports[node]).call("INCR meanwhile");
     }
     cluster.heal();
-    cluster.nodes[old] = cluster.launches[old].start_ready().await;
+    cluster.restart(old).await;
     cluster.until_converged().await;
     for node in others {
         assert_eq!(cluster.api(node).metric(CONCURRENT).await, Some(1.0));
-        let lines = until_logged(&cluster, node, "two primaries have written").await;
-        assert!(matches!(&lines[..], [only] if only.contains("doubtful")), "{lines:?}");
+        expect_one_alarm(&cluster.nodes[node], "doubtful").await;
     }
 }
 
@@ -89,8 +87,7 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
     until_primary_among(&cluster, &others).await;
     assert_eq!(client.call("INCR id"), 2);
     cluster.cut_off(old);
-    cluster.nodes[old].crash();
-    cluster.nodes[old] = cluster.launches[old].start_ready().await;
+    cluster.restart(old).await;
     assert_eq!(client.call("INCR id"), 3);
     cluster.api(old).set("http", "1").await;
     // The node is its own primary, but only the local database changes.
@@ -106,7 +103,7 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
         let status = cluster.api(node).status().await;
         assert_eq!(status["ordered"], json!({"databases": [0, 2], "majority": false, "two_primaries": null}));
         assert_eq!(status["ordered_differs"], json!([]));
-        assert_eq!(lines_with(&cluster, node, "two primaries"), [""; 0]);
+        assert_eq!(cluster.nodes[node].times_logged("two primaries"), 0);
     }
 }
 
@@ -123,11 +120,11 @@ async fn different_settings_are_reported_until_they_agree() {
     }
     let warning = "node 1 has CAUSEWAY_REDIS_ORDERED=0,2 CAUSEWAY_REDIS_ORDERED_MAJORITY=1, \
                    and this node has CAUSEWAY_REDIS_ORDERED=none";
-    until_logged(&cluster, 2, warning).await;
+    cluster.nodes[2].until_logged(warning).await;
     cluster.nodes[2].crash();
     cluster.nodes[2] = with_all(cluster.launches[2].clone(), &[ORDERED]).start_ready().await;
     until_status_prints(&cluster, 0, "(writes need no majority) at nodes 0, 2").await;
     assert_eq!(cluster.api(0).status().await["ordered_differs"], json!([1]));
-    until_logged(&cluster, 0, "node 2 has the same settings").await;
-    assert_eq!(lines_with(&cluster, 0, "ordered databases differ").len(), 2, "once for each peer");
+    cluster.nodes[0].until_logged("node 2 has the same settings").await;
+    assert_eq!(cluster.nodes[0].times_logged("ordered databases differ"), 2, "once for each peer");
 }

@@ -11,7 +11,6 @@ pub mod hyperloglogs;
 mod info;
 pub mod ordered;
 mod readiness;
-mod removals;
 mod server;
 
 pub use self::bulk::*;
@@ -21,7 +20,6 @@ pub use self::costs::*;
 pub use self::generator::*;
 pub use self::info::*;
 pub use self::readiness::*;
-pub use self::removals::*;
 pub use self::server::*;
 
 use std::path::Path;
@@ -30,12 +28,14 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cluster::Cluster;
-use crate::command::restore;
-use crate::free_ports;
+use crate::command::{back_up, restore};
 use crate::process::{Launch, Process};
+use crate::tokens::{self, Issued};
+use crate::{free_port, free_ports};
 
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
+pub const SHORT_LOG: (&str, &str) = ("CAUSEWAY_LOG_MAX_BYTES", "4194304");
 
 /// The only node of a cluster.
 pub struct RedisNode {
@@ -51,9 +51,40 @@ impl RedisNode {
     }
 
     pub async fn start_with(change: impl FnOnce(Launch) -> Launch) -> Self {
-        let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
-        let launch = change(with_port(Launch::alone(directory.path()), port));
+        let directory = TempDir::new().unwrap();
+        Self::start_in(change(Launch::alone(directory.path())), directory).await
+    }
+
+    /// Gives a node a Redis port, and starts it. The directory lasts as long as the node.
+    pub async fn start_in(launch: Launch, directory: TempDir) -> Self {
+        let port = free_port();
+        let launch = with_port(launch, port);
         Self { process: launch.start_ready().await, launch, port, directory }
+    }
+
+    /// Starts a node that accepts only these tokens. Each is given as the arguments of `causeway token`.
+    pub async fn with_tokens<const N: usize>(arguments: [&str; N]) -> (Self, [Issued; N]) {
+        let issued = arguments.map(|arguments| tokens::issue(&Vec::from_iter(arguments.split(' '))));
+        let directory = TempDir::new().unwrap();
+        let file = directory.path().join("tokens");
+        tokens::write(&file, &issued.each_ref());
+        let launch = Launch::alone(directory.path()).with("CAUSEWAY_TOKENS_FILE", file.to_str().unwrap());
+        (Self::start_in(launch, directory).await, issued)
+    }
+
+    /// Removes all other tokens from the node's file. The node notices that a little later.
+    pub fn keep_tokens(&self, kept: &[&Issued]) {
+        tokens::write(&self.directory.path().join("tokens"), kept);
+    }
+
+    /// Starts a node with the data of a new backup of another node.
+    pub async fn restored_copy_of(source: &Launch) -> Self {
+        let directory = TempDir::new().unwrap();
+        let [backup, data] = ["backup", "data"].map(|name| directory.path().join(name));
+        back_up(source.port, &backup);
+        restore(&backup, &data, 0).printed();
+        Self::start_in(Launch::alone(directory.path()).with("CAUSEWAY_DATA_DIR", data.to_str().unwrap()), directory)
+            .await
     }
 
     /// Starts a node with the data of a backup, which is restored beside the file.
@@ -65,6 +96,12 @@ impl RedisNode {
 
     pub fn client(&self) -> Client {
         Client::connect(self.port)
+    }
+
+    pub fn client_with(&self, issued: &Issued) -> Client {
+        let mut client = self.client();
+        client.call(&format!("AUTH {}", issued.token));
+        client
     }
 }
 
@@ -111,6 +148,15 @@ pub async fn until_newer(later: &mut Client, earlier: &mut Client) {
     const MARGIN_MS: u64 = 50;
     let now = later.time_ms().max(earlier.time_ms());
     later.until_after(now + MARGIN_MS).await;
+}
+
+/// Cuts node 0 off once it has all ops, and writes at node 1. The next write of node 0 is newer.
+pub async fn write_unseen(cluster: &Cluster, ports: [u16; 3], commands: &str) {
+    let [mut here, mut there, _] = ports.map(Client::connect);
+    cluster.until_equal(1).await;
+    cluster.cut_off(0);
+    there.call(commands);
+    until_newer(&mut here, &mut there).await;
 }
 
 pub fn with_port(launch: Launch, port: u16) -> Launch {

@@ -2,8 +2,7 @@
 
 use causeway_testkit::otlp::{Collector, WHOLE};
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG_BYTES, cluster, cluster_with, heal_by_state_transfer, next_message, until_newer,
-    with_all,
+    Client, RedisNode, SHORT_LOG, cluster, cluster_with, heal_by_state_transfer, next_message, until_newer, with_all,
 };
 use causeway_testkit::{Clocks, Events, HANG_TIMEOUT};
 use serde_json::json;
@@ -96,7 +95,7 @@ async fn one_wrong_clock_makes_no_message_late() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_transfer_disconnects_the_subscribers_of_its_receiver() {
-    let (cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (cluster, ports) = cluster(&[SHORT_LOG]).await;
     let ([mut publisher, ..], [_, mut near, mut far]) = (ports.map(Client::connect), ports.map(subscriber));
     cluster.cut_off(2);
     publisher.call("PUBLISH news missed");

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::{
-    Client, NO_FORWARDING, RedisNode, SHORT_LOG_BYTES, cluster, encode, expect_catching_up, expect_role, with_port,
+    Client, NO_FORWARDING, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, cluster, encode, expect_catching_up, expect_role,
 };
 use causeway_testkit::{Cluster, Launch, Run, ask, free_ports, restore, until};
 use serde_json::json;
@@ -79,9 +79,7 @@ async fn delete_after_a_restart_waits_for_the_missed_write() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn empty_node_is_catching_up_before_and_during_a_state_transfer() {
-    let log_bytes = SHORT_LOG_BYTES.to_string();
-    let slow = [("CAUSEWAY_LOG_MAX_BYTES", &*log_bytes), ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")];
-    let (mut cluster, ports) = cluster(&slow).await;
+    let (mut cluster, ports) = cluster(&[SHORT_LOG, ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")]).await;
     let (mut client, value) = (Client::connect(ports[0]), "v".repeat(8 << 10));
     (0..1_000).for_each(|key| drop(client.call(&format!("SET {key} {value}"))));
     cluster.until_converged().await;
@@ -139,10 +137,9 @@ async fn node_whose_packets_vanish_becomes_ready() {
 
 /// Starts node 0 of three. Nothing listens at the addresses of the others.
 async fn without_peers(data: &Path) -> RedisNode {
-    let (directory, [http, port, one, two]) = (TempDir::new().unwrap(), free_ports());
-    let launch = with_port(Launch::by_arguments(directory.path(), 0, http, &[http, one, two]), port);
-    let launch = launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap());
-    RedisNode { process: launch.start_ready().await, launch, port, directory }
+    let (directory, ports) = (TempDir::new().unwrap(), free_ports::<3>());
+    let launch = Launch::by_arguments(directory.path(), 0, ports[0], &ports);
+    RedisNode::start_in(launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap()), directory).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,26 +158,19 @@ async fn empty_node_without_peers_is_ready_but_gives_no_backup() {
     assert_eq!(api.get("/backup?allow_behind=yes").await.json()["type"], "/problems/bad-parameter");
 }
 
-async fn expect_all_kinds_of_writes(node: &RedisNode) {
-    node.process.api.write(json!({"values": {"lease": "v"}, "ttl": 60})).await;
-    let replies = json!(["+OK", 1, 1, 1]);
-    node.client().expect("SET session ann EX 60; INCR visits; HSET cart tea 1; SADD tags new", replies);
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn new_node_takes_all_writes_without_peers() {
-    let data = TempDir::new().unwrap();
-    expect_all_kinds_of_writes(&without_peers(data.path()).await).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn restored_node_takes_all_writes_without_peers() {
+async fn new_or_restored_node_takes_all_writes_without_peers() {
     let (source, directory) = (RedisNode::start(&[]).await, TempDir::new().unwrap());
     source.client().call("SET plain text");
-    let [file, data] = ["backup", "data"].map(|name| directory.path().join(name));
+    let [file, new, restored] = ["backup", "new", "restored"].map(|name| directory.path().join(name));
     ask(source.launch.port, &["backup", file.to_str().unwrap()]).printed();
-    restore(&file, &data, 0).printed();
-    expect_all_kinds_of_writes(&without_peers(&data).await).await;
+    restore(&file, &restored, 0).printed();
+    for data in [new, restored] {
+        let node = without_peers(&data).await;
+        node.process.api.write(json!({"values": {"lease": "v"}, "ttl": 60})).await;
+        let replies = node.client().pipeline("SET session ann EX 60; INCR visits; HSET cart tea 1; SADD tags new");
+        assert_eq!(json!(replies), json!(["+OK", 1, 1, 1]), "{data:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,14 +19,9 @@ async fn commands_and_replies_of_any_size_run_once() {
             assert!(json!(replies) == expected, "{kibibytes} KiB");
         }
     }
-}
-
-#[tokio::test]
-async fn reply_of_several_mebibytes_arrives_whole() {
-    let nodes = OrderedNodes::start(&[ALL]).await;
     let (mut client, job) = (nodes.follower(), "j".repeat(1 << 20));
     client.call(&format!("RPUSH q {job} {job} {job} last"));
-    assert!(client.pipeline("LPOP q 3; LPOP q") == [json!([job, job, job]), json!("last")]);
+    assert!(client.pipeline("LPOP q 3; LPOP q") == [json!([job, job, job]), json!("last")], "a reply of 3 MiB");
 }
 
 #[tokio::test(flavor = "multi_thread")]

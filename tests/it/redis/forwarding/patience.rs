@@ -6,7 +6,7 @@ use causeway_replication::{CALL, COMMANDS_CALL};
 use causeway_testkit::redis::ordered::{OrderedNodes, until_named};
 use causeway_testkit::redis::{Client, encode};
 use causeway_testkit::until;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::redis::blocking::waiters;
 
@@ -29,10 +29,6 @@ fn half_closed(client: Client) -> Client {
     client
 }
 
-fn all_replies(mut client: Client) -> Value {
-    std::iter::from_fn(|| client.next_reply()).collect()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn declined_write_ends_with_its_client() {
     let nodes = OrderedNodes::linked(&[FIRST_DATABASE]).await;
@@ -41,7 +37,7 @@ async fn declined_write_ends_with_its_client() {
     let mut patient = send_at_follower(&nodes, "LPOP jobs");
     let gone = ["LPOP jobs", "SELECT 1; INCR n; SELECT 0; LPOP jobs; LPOP jobs"]
         .map(|it| half_closed(send_at_follower(&nodes, it)));
-    assert_eq!(gone.map(all_replies), [json!([]), json!(["+OK", 1, "+OK"])]);
+    assert_eq!(gone.map(|mut client| json!(client.last_replies())), [json!([]), json!(["+OK", 1, "+OK"])]);
     nodes.cluster.heal();
     assert_eq!([patient.reply(), patient.call("LPOP jobs 9")], [json!("a"), json!(["b", "c"])]);
 }
@@ -61,15 +57,15 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     let worker = send_at_follower(&nodes, "LPOP jobs");
     let has_arrived = async || observer.call("CLIENT LIST").as_str()?.find("cmd=lpop");
     until(has_arrived, async || "the pop has not arrived".into()).await;
-    let forgetful = half_closed(send_at_follower(&nodes, "RPUSH jobs c"));
+    let mut forgetful = half_closed(send_at_follower(&nodes, "RPUSH jobs c"));
     let timeout_ms = observer.time_ms() + 1_000;
     observer.until_after(timeout_ms).await;
     let under_way = Vec::from_iter(under_way.into_iter().map(half_closed));
-    assert_eq!(all_replies(half_closed(worker)), json!([]));
+    assert_eq!(half_closed(worker).next_reply(), None);
     assert_eq!(link.held_requests(), 48);
     link.heal();
-    assert_eq!(all_replies(forgetful), json!([3]));
-    assert!(under_way.into_iter().all(|client| all_replies(client)[0].is_u64()));
+    assert_eq!(forgetful.last_replies(), [3]);
+    assert!(under_way.into_iter().all(|mut client| client.last_replies()[0].is_u64()));
     assert_eq!(observer.call("LPOP jobs 9"), json!(["a", "b", "c"]));
 }
 
@@ -80,7 +76,7 @@ async fn client_that_closes_after_sending_has_its_writes_run() {
     let sha = client.call(&format!("SET large {large}; SCRIPT LOAD return(redis.call('INCR','n'))"));
     // The script and the large reply each take a second round trip.
     let sender = send_at_follower(&nodes, &format!("EVALSHA {} 0; GETDEL large; INCR n", sha.as_str().unwrap()));
-    assert!(all_replies(half_closed(sender)) == json!([1, large, 2]));
+    assert!(json!(half_closed(sender).last_replies()) == json!([1, large, 2]));
     drop(send_at_follower(&nodes, "RPUSH jobs a"));
     assert_eq!(client.call("BLPOP jobs 0"), json!(["jobs", "a"]));
 }

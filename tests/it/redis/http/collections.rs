@@ -1,11 +1,10 @@
 //! Hashes and sets through HTTP: whole, page by page, and as one key.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use causeway_testkit::redis::{BINARY, Client, EMPTY, RedisNode, cluster};
-use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::{Api, send, send_ok};
 use reqwest::Method;
 use serde_json::{Value, json};
-use tempfile::NamedTempFile;
 
 use crate::local::document;
 
@@ -18,8 +17,8 @@ pub(super) async fn get(api: &Api, path: &str, status: u16) -> Value {
     answer.json()
 }
 
-pub(super) async fn read_many(api: &Api, query: &str, keys: Value) -> Value {
-    send(api.json_request(Method::POST, &format!("/read{query}"), &json!({"keys": keys}))).await.unwrap().json()
+async fn read_many(api: &Api, keys: Value) -> Value {
+    send(api.json_request(Method::POST, "/read", &json!({"keys": keys}))).await.unwrap().json()
 }
 
 /// Returns the elements of each page.
@@ -38,24 +37,34 @@ pub(super) async fn pages(api: &Api, query: &str) -> Vec<Vec<Value>> {
 async fn every_read_has_a_collection_in_msgpack() {
     let node = RedisNode::start(&[]).await;
     let api = &node.process.api;
-    node.client().call("HSET h f v; SADD s b a");
-    let set = api.request(Method::GET, "/read?key=s").send().await.unwrap();
-    assert_eq!(set.headers()["content-type"], "application/msgpack");
-    assert_eq!(set.bytes().await.unwrap(), b"\x92\xa1a\xa1b"[..]);
+    node.client().call("HSET h f v; RPUSH q b a b; SADD s b a; ZADD z inf a 1.5 b");
+    let zset = [&b"\x82\xa1b\xcb"[..], &1.5_f64.to_be_bytes(), b"\xa1a\xcb", &f64::INFINITY.to_be_bytes()].concat();
+    let cases: [(_, _, &[u8]); 4] = [
+        ("h", "map", b"\x81\xa1f\xa1v"),
+        ("q", "list", b"\x93\xa1b\xa1a\xa1b"),
+        ("s", "set", b"\x92\xa1a\xa1b"),
+        ("z", "zset", &zset),
+    ];
+    let (mut all_base64, mut listed) = (json!({}), Vec::new());
+    for (key, flag, bytes) in cases {
+        let plain = api.request(Method::GET, &format!("/read?key={key}")).send().await.unwrap();
+        assert_eq!(plain.headers()["content-type"], "application/msgpack", "{flag}");
+        assert_eq!(plain.bytes().await.unwrap(), bytes, "{flag}");
 
-    let (hash, set) = ("gaFmoXY=", "kqFhoWI=");
-    let many = read_many(api, "", json!(["h", "s"])).await;
-    assert_eq!((&many["values"], &many["base64"]), (&json!({"h": null, "s": null}), &json!({"h": hash, "s": set})));
-    let listed = json!([
-        {"key": "h", "siblings": 1, "base64": hash, "map": true},
-        {"key": "s", "siblings": 1, "base64": set, "set": true},
-    ]);
-    assert_eq!(get(api, "/keys?values=true", 200).await["keys"], listed);
-    let sibling = &get(api, "/keys/s?values=base64", 200).await["siblings"][0];
-    assert_eq!((&sibling["base64"], &sibling["set"], sibling.get("map")), (&json!(set), &json!(true), None));
+        let base64 = json!(BASE64_STANDARD.encode(bytes));
+        let sibling = &get(api, &format!("/keys/{key}?values=base64"), 200).await["siblings"][0];
+        let flags: Vec<_> = ["map", "set", "zset", "list"].into_iter().filter(|it| sibling.get(it).is_some()).collect();
+        assert_eq!((&sibling["base64"], &sibling[flag], flags), (&base64, &json!(true), vec![flag]));
+        listed.push(json!({"key": key, "siblings": 1, "base64": base64, flag: true}));
+        all_base64[key] = base64;
+    }
+    let many = read_many(api, json!(["h", "q", "s", "z"])).await;
+    assert_eq!([&many["values"], &many["base64"]], [&json!({"h": null, "q": null, "s": null, "z": null}), &all_base64]);
+    assert_eq!(get(api, "/keys?values=true", 200).await["keys"], json!(listed));
+    assert_eq!(get(api, "/keys?values=true&prefix=q", 200).await["keys"], json!([listed[1]]));
     assert_eq!(get(api, "/keys/h?resolve=all", 200).await["left_out"], 1);
     for totals in ["/status", "/fingerprint"] {
-        assert_eq!(api.get(totals).await.json()["keys"], 2, "{totals}");
+        assert_eq!(api.get(totals).await.json()["keys"], 4, "{totals}");
     }
 }
 
@@ -113,7 +122,7 @@ async fn a_collection_over_the_limit_is_read_only_in_pages() {
         client.call(&format!("HSET large {field} {}", "v".repeat(1_000_000)));
     }
     client.call("SET a 1; HSET small f v");
-    for refusal in [get(api, "/keys/large", 409).await, read_many(api, "", json!(["a", "large"])).await] {
+    for refusal in [get(api, "/keys/large", 409).await, read_many(api, json!(["a", "large"])).await] {
         assert_eq!((&refusal["type"], &refusal["key"]), (&json!("/problems/collection-too-large"), &json!("large")));
         assert!(refusal["detail"].as_str().unwrap().contains("GET /elements"), "{refusal}");
     }
@@ -171,23 +180,28 @@ async fn concurrent_collections_are_one_value_for_each_type() {
     first.call("SADD emptied x y");
     cluster.until_converged().await;
     cluster.cut_off(0);
-    first.call("HSET merged a 1; SADD mixed x; SREM emptied x");
-    second.call("HSET merged b 2; HSET mixed f v; SREM emptied y");
+    first.call("HSET merged a 1; SADD mixed x; SREM emptied x; ZADD ranked 1 a");
+    second.call("HSET merged b 2; HSET mixed f v; SREM emptied y; RPUSH ranked x");
     cluster.heal();
     cluster.until_converged().await;
     for api in [cluster.api(0), cluster.api(2)] {
-        let keys = json!([{"key": "merged", "siblings": 1}, {"key": "mixed", "siblings": 2}]);
-        assert_eq!(get(api, "/keys", 200).await["keys"], keys);
+        let keys =
+            [("merged", 1), ("mixed", 2), ("ranked", 2)].map(|(key, count)| json!({"key": key, "siblings": count}));
+        assert_eq!(get(api, "/keys", 200).await["keys"], json!(keys));
         assert_eq!(api.read("emptied").await, None);
         assert_eq!(get(api, "/elements?key=merged", 200).await["count"], 2);
         let conflicts = get(api, "/conflicts?values=base64", 200).await;
-        let [conflict] = &conflicts["keys"].as_array().unwrap()[..] else { panic!("{conflicts}") };
-        let mut values: Vec<_> =
-            conflict["siblings"].as_array().unwrap().iter().map(|it| it["base64"].clone()).collect();
+        let [mixed, ranked] = &conflicts["keys"].as_array().unwrap()[..] else { panic!("{conflicts}") };
+        let mut values: Vec<_> = mixed["siblings"].as_array().unwrap().iter().map(|it| it["base64"].clone()).collect();
         values.sort_by_key(Value::to_string);
         assert_eq!(values, ["gaFmoXY=", "kaF4"]);
         assert_eq!(get(api, "/elements?key=mixed", 200).await["type"], "hash");
         assert_eq!(pages(api, "key=mixed&type=set").await, [[json!({"name": "x"})]]);
+
+        let siblings = ranked["siblings"].as_array().unwrap();
+        assert_eq!(["zset", "list"].map(|flag| siblings.iter().filter(|it| it[flag] == true).count()), [1, 1]);
+        assert_eq!(pages(api, "key=ranked&type=zset").await, [[json!({"name": "a", "score": 1.0})]]);
+        assert_eq!(pages(api, "key=ranked&type=list").await, [[json!({"value": "x"})]]);
     }
 }
 
@@ -208,11 +222,9 @@ async fn a_page_waits_for_its_context() {
 
 #[tokio::test]
 async fn elements_need_a_token_that_reads_the_key() {
-    let reader = issue(&["reader", "--scope", "read", "--prefix", "cart/"]);
-    let (writer, file) = (issue(&["writer", "--scope", "write"]), NamedTempFile::new().unwrap());
-    tokens::write(file.path(), &[&reader, &writer]);
-    let node = RedisNode::start(&[("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap())]).await;
-    node.client().call(&format!("AUTH {}; SADD cart/7 tea; SADD other secret", writer.token));
+    let tokens = ["reader --scope read --prefix cart/", "writer --scope write"];
+    let (node, [reader, writer]) = RedisNode::with_tokens(tokens).await;
+    node.client_with(&writer).call("SADD cart/7 tea; SADD other secret");
     let cases = [
         (&*reader.token, "cart/7", 200),
         (&reader.token, "other", 403),

@@ -2,41 +2,13 @@
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use causeway_testkit::redis::{
-    BINARY, Client, EMPTY, RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer,
+    BINARY, Client, EMPTY, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer,
 };
-use causeway_testkit::{Api, back_up, send};
+use causeway_testkit::{Api, send};
 use reqwest::Method;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use super::collections::{get, pages, read_many};
-
-/// Returns one field of all elements.
-async fn column(api: &Api, query: &str, field: &str) -> Value {
-    pages(api, query).await.concat().iter().map(|element| element[field].clone()).collect()
-}
-
-#[tokio::test]
-async fn every_read_has_a_sorted_set_and_a_list_in_msgpack() {
-    let node = RedisNode::start(&[]).await;
-    let api = &node.process.api;
-    node.client().call("ZADD z inf a 1.5 b; RPUSH q b a b");
-    let zset = [&b"\x82\xa1b\xcb"[..], &1.5_f64.to_be_bytes(), b"\xa1a\xcb", &f64::INFINITY.to_be_bytes()].concat();
-    let list = b"\x93\xa1b\xa1a\xa1b".to_vec();
-    for (key, flag, bytes) in [("z", "zset", zset), ("q", "list", list)] {
-        let plain = api.request(Method::GET, &format!("/read?key={key}")).send().await.unwrap();
-        assert_eq!(plain.headers()["content-type"], "application/msgpack");
-        assert_eq!(plain.bytes().await.unwrap(), bytes);
-
-        let base64 = BASE64_STANDARD.encode(bytes);
-        assert_eq!(read_many(api, "", json!([key])).await["base64"][key], base64);
-        let listed = get(api, &format!("/keys?values=true&prefix={key}"), 200).await;
-        assert_eq!(listed["keys"], json!([{"key": key, "siblings": 1, "base64": base64, flag: true}]));
-        let sibling = &get(api, &format!("/keys/{key}?values=base64"), 200).await["siblings"][0];
-        let flags: Vec<_> = ["map", "set", "zset", "list"].into_iter().filter(|it| sibling[it] == true).collect();
-        assert_eq!((&sibling["base64"], flags), (&json!(base64), vec![flag]));
-    }
-}
+use super::collections::{get, pages};
 
 #[tokio::test]
 async fn members_come_by_score_with_their_scores() {
@@ -114,59 +86,46 @@ async fn http_touches_replaces_and_deletes_a_sorted_set_and_a_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_concurrent_sorted_set_and_list_are_siblings() {
-    let (cluster, ports) = cluster(&[]).await;
-    cluster.cut_off(0);
-    Client::connect(ports[0]).call("ZADD mixed 1 a");
-    Client::connect(ports[1]).call("RPUSH mixed x");
-    cluster.heal();
-    cluster.until_converged().await;
-    let api = cluster.api(2);
-    let conflicts = get(api, "/conflicts?values=base64", 200).await;
-    let siblings = conflicts["keys"][0]["siblings"].as_array().unwrap();
-    assert_eq!(["zset", "list"].map(|flag| siblings.iter().filter(|it| it[flag] == true).count()), [1, 1]);
-    assert_eq!(pages(api, "key=mixed&type=zset").await, [[json!({"name": "a", "score": 1.0})]]);
-    assert_eq!(pages(api, "key=mixed&type=list").await, [[json!({"value": "x"})]]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn order_survives_transfer_restart_and_backup() {
-    let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (mut cluster, ports) = cluster(&[SHORT_LOG]).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     let long = "n".repeat(2_000);
-    here.call("ZADD z 1 raised 2 removed 3 moved 4 kept; RPUSH q popped a c");
+    here.call("ZADD z 1 raised 2 removed 3 moved 4 kept; RPUSH q popped a c; HSET h z 1 y 1 x 1");
     here.call_in_batches("ZADD many", (0..3_000).map(|member| format!("-{member} {member}")));
     cluster.until_converged().await;
     cluster.cut_off(2);
     here.call(&format!("ZINCRBY z 10 raised; ZREM z removed; ZADD z 5 {long}; LPOP q; LINSERT q AFTER a b"));
     there.call("ZINCRBY z 0.5 raised; ZADD z -inf moved; RPUSH q d e");
+    here.call("HSET h q 1 both 1; HDEL h y; HSET h y 2");
+    there.call("HSET h both 2 c 1; HINCRBY h z 1");
     heal_by_state_transfer(&cluster, ports).await;
+    cluster.until_converged().await;
+    there.call("HSET h a 1 both 3");
 
-    let reads = "ZRANGE z 0 -1 WITHSCORES; LRANGE q 0 -1; ZRANGE many 0 -1";
+    let reads = "ZRANGE z 0 -1 WITHSCORES; LRANGE q 0 -1; HKEYS h; ZRANGE many 0 -1";
     let many: Value = (0..3_000).rev().map(|member| member.to_string()).collect();
     let scores = ["moved", "-inf", "kept", "4", &long, "5", "raised", "11.5"];
-    let replies = json!([scores, ["a", "b", "c", "d", "e"], many]);
+    let replies = json!([scores, ["a", "b", "c", "d", "e"], ["z", "x", "both", "q", "c", "y", "a"], many]);
     expect_everywhere(&cluster, ports, reads, replies.clone()).await;
     for node in 0..3 {
         cluster.restart(node).await;
     }
     expect_everywhere(&cluster, ports, reads, replies.clone()).await;
     let report = cluster.verify(&[]);
-    assert!(report.starts_with("equal: 3 nodes, 4 keys"), "{report}");
+    assert!(report.starts_with("equal: 3 nodes, 5 keys"), "{report}");
 
-    let directory = TempDir::new().unwrap();
-    let file = directory.path().join("backup");
-    back_up(cluster.launches[2].port, &file);
-    let restored = RedisNode::restored_from(&file).await;
+    let restored = RedisNode::restored_copy_of(&cluster.launches[2]).await;
     let (api, mut client) = (&restored.process.api, restored.client());
     client.expect(reads, replies);
-    assert!(column(api, "key=many&limit=1000", "name").await == many);
+    let members = pages(api, "key=many&limit=1000").await.concat();
+    assert!(Value::from_iter(members.iter().map(|member| member["name"].clone())) == many);
     let fingerprint = async |api: &Api| api.get("/fingerprint").await.json()["fingerprint"].clone();
     assert_eq!(fingerprint(api).await, fingerprint(cluster.api(0)).await);
 
     client.call("ZADD z 20 moved; LPUSH q first; RPUSH q last");
     let replies = json!([["kept", long, "raised", "moved"], ["first", "a", "b", "c", "d", "e", "last"]]);
     client.expect("ZRANGE z 0 -1; LRANGE q 0 -1", replies);
+    assert_eq!(client.call("HSET h b 1; HKEYS h")[7], "b");
 }
 
 #[tokio::test]

@@ -27,8 +27,8 @@ fn text(value: &Value) -> String {
 }
 
 impl Follower {
-    async fn start(api: &Api) -> Self {
-        let events = Events::open(api.request(Method::GET, "/watch")).await.unwrap().unwrap();
+    async fn start(api: &Api, path: &str) -> Self {
+        let events = Events::open(api.request(Method::GET, path)).await.unwrap().unwrap();
         Self { events, copy: BTreeMap::new() }
     }
 
@@ -110,7 +110,7 @@ async fn a_copy_of_floats_stays_right() {
 async fn a_float_is_text_until_a_whole_increment() {
     let node = RedisNode::start(&[]).await;
     let (api, mut client) = (&node.process.api, node.client());
-    let mut follower = Follower::start(api).await;
+    let mut follower = Follower::start(api, "/watch").await;
     for (command, shown, status_of_add) in [
         ("SET n 10.25", json!([null, "10.25"]), 409),
         ("INCRBYFLOAT n 0.25", json!([null, "10.5"]), 409),
@@ -130,7 +130,7 @@ async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
     let (cluster, ports) = cluster(&[]).await;
     let (mut clients, mut followers) = (ports.map(Client::connect), Vec::new());
     for node in 0..2 {
-        followers.push(Follower::start(cluster.api(node)).await);
+        followers.push(Follower::start(cluster.api(node), "/watch").await);
     }
     let pairs = commands.iter().flat_map(|one| commands.iter().map(move |other| [*one, *other]));
     let cases = pairs.flat_map(|[one, other]| before.iter().map(move |before| [*before, one, other, "DEL K"]));
@@ -163,7 +163,7 @@ async fn follow_concurrent_writes(before: &[&str], commands: &[&str]) {
 async fn a_delete_with_a_context_reports_what_it_leaves() {
     let node = RedisNode::start(&[]).await;
     let (api, mut client) = (&node.process.api, node.client());
-    let mut follower = Follower::start(api).await;
+    let mut follower = Follower::start(api, "/watch").await;
     client.call("HSET rest a 1; HSET none a 1 b 2");
     let seen = api.get("/keys").await.context();
     client.call("HSET rest f v; HDEL none b");
@@ -180,8 +180,7 @@ async fn an_event_shows_the_collection_as_it_is_when_it_is_sent() {
         node.client().call(command);
     }
     let api = &node.process.api;
-    let events = Events::open(api.request(Method::GET, "/watch?after=0")).await.unwrap().unwrap();
-    let entries = Follower { events, copy: BTreeMap::new() }.sync(api).await;
+    let entries = Follower::start(api, "/watch?after=0").await.sync(api).await;
     let end = "2100-01-01T00:00:00.000Z";
     let first =
         json!({"key": "s", "value": null, "base64": "kqFhoWI=", "expires_at": end, "set": true, "replaces": []});
@@ -196,7 +195,7 @@ async fn a_large_collection_is_marked_and_its_delete_is_one_event() {
         let members: Vec<_> = (0..5_000).map(|member| format!("{batch}{member:050}")).collect();
         client.call(&format!("SADD s {}", members.join(" ")));
     }
-    let mut follower = Follower::start(api).await;
+    let mut follower = Follower::start(api, "/watch").await;
     client.call("SADD s one");
     let entry = &follower.sync(api).await[0];
     assert_eq!((&entry["base64"], &entry["set"], &entry["too_large"]), (&json!(""), &json!(true), &json!(true)));
@@ -213,8 +212,7 @@ async fn watch_of_counts_has_no_contents_of_collections() {
     let node = RedisNode::start(&[]).await;
     let (api, mut client) = (&node.process.api, node.client());
     client.call_in_batches("RPUSH queue", (0..5_000).map(|job| format!("{job:0200}")));
-    let events = Events::open(api.request(Method::GET, "/watch?collections=count")).await.unwrap().unwrap();
-    let mut follower = Follower { events, copy: BTreeMap::new() };
+    let mut follower = Follower::start(api, "/watch?collections=count").await;
     let cases = [
         ("LPOP queue", json!({"key": "queue", "value": null, "list": true, "count": 4_999})),
         ("HSET h a 1 b 2", json!({"key": "h", "value": null, "map": true, "count": 2})),

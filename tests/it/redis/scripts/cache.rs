@@ -3,7 +3,8 @@
 use causeway_testkit::redis::{Client, RedisNode, info};
 use serde_json::json;
 
-const MIB: usize = 1 << 20;
+use super::MIB;
+
 /// So many of the scripts of `large` fit into 1 MiB.
 const SCRIPTS_PER_MIB: usize = 16;
 

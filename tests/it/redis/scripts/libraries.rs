@@ -10,10 +10,8 @@ use causeway_testkit::{Random, sized};
 use mlua::VmState;
 use serde_json::json;
 
+use super::ENOUGH_TIME;
 use crate::repo::corpus::libraries::libraries;
-
-/// A busy machine must not end a script that should reach another limit, or none.
-const ENOUGH_TIME: (&str, &str) = ("CAUSEWAY_MAX_SCRIPT_MS", "5000");
 
 #[test]
 fn the_fuzz_target_passes_with_damaged_inputs() {
@@ -98,10 +96,8 @@ async fn library_calls_with_huge_results_end_the_script() {
         "function() pcall(cjson.decode, '') return long:rep(10) end",
         "struct.pack, ('c0'):rep(7900), unpack(many)",
     ] {
-        assert_error(
-            &node.client().script(&format!("{setup} pcall({call}) return 'the script went on'")),
-            "CAUSEWAY_MAX_SCRIPT_BYTES",
-        );
+        let reply = node.client().script(&format!("{setup} pcall({call}) return 'the script went on'"));
+        assert_error(&reply, "CAUSEWAY_MAX_SCRIPT_BYTES");
     }
 }
 

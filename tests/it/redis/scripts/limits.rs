@@ -6,9 +6,8 @@ use std::time::Instant;
 use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, encode, info, is_error};
 use serde_json::{Value, json};
 
-use super::read_only;
+use super::{ENOUGH_TIME, MIB, read_only};
 
-const MIB: usize = 1 << 20;
 const ENDLESS: &str = "while true do end";
 const TIME: &str = "CAUSEWAY_MAX_SCRIPT_MS";
 const MEMORY: &str = "CAUSEWAY_MAX_SCRIPT_BYTES";
@@ -87,7 +86,7 @@ async fn the_scripts_of_a_transaction_share_the_time_limit() {
 
 #[tokio::test]
 async fn garbage_does_not_count_as_memory() {
-    let node = RedisNode::start(&[(TIME, "5000")]).await;
+    let node = RedisNode::start(&[ENOUGH_TIME]).await;
     assert_eq!(node.client().script("for i = 1, 100 do local s = ('a'):rep(2e6 + i) end return 1"), 1);
 }
 
@@ -104,7 +103,7 @@ async fn a_client_that_asks_for_the_debugger_writes_nothing() {
 
 #[tokio::test]
 async fn no_script_catches_the_memory_limit() {
-    let node = RedisNode::start(&[(TIME, "5000"), (MEMORY, "1048576")]).await;
+    let node = RedisNode::start(&[ENOUGH_TIME, (MEMORY, "1048576")]).await;
     let mut client = node.client();
     client.call(&format!("SET large {}", "v".repeat(200_000)));
     for bomb in BOMBS {
@@ -127,14 +126,12 @@ async fn no_script_catches_the_memory_limit() {
 
 #[tokio::test]
 async fn deep_code_and_deep_data_overflow_no_stack() {
-    let node = RedisNode::start(&[(TIME, "5000")]).await;
+    let node = RedisNode::start(&[ENOUGH_TIME]).await;
     let mut client = node.client();
     for script in RECURSIONS {
         let reply = client.script(script);
-        assert!(
-            is_error(&reply) && ["overflow", MEMORY].iter().any(|it| reply.to_string().contains(it)),
-            "{reply:.200}"
-        );
+        let is_stopped = ["overflow", MEMORY].iter().any(|it| reply.to_string().contains(it));
+        assert!(is_error(&reply) && is_stopped, "{reply:.200}");
     }
     let nests =
         [("(", ")"), ("{", "}"), ("-", ""), ("1 ..", ""), ("1 +", ""), ("function() return ", " end"), ("type(", ")")];
@@ -143,10 +140,8 @@ async fn deep_code_and_deep_data_overflow_no_stack() {
             let script =
                 format!("local _ = {}1{} return 1", format!("{opening} ").repeat(depth), closing.repeat(depth));
             let reply = client.ask(&[command.as_bytes(), script.as_bytes(), b"0"]);
-            assert!(
-                reply == 1 || depth > 200 && reply.to_string().contains("Error compiling"),
-                "{opening}: {reply:.200}"
-            );
+            let is_too_deep = depth > 200 && reply.to_string().contains("Error compiling");
+            assert!(reply == 1 || is_too_deep, "{opening}: {reply:.200}");
         }
     }
     assert!(client.script("local t = {} t[1] = t return t").to_string().contains("-ERR reached lua stack limit"));

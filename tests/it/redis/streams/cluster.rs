@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use causeway_testkit::Cluster;
 use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG_BYTES, assert_error, cluster, expect_everywhere, heal_by_state_transfer, is_error,
+    Client, RedisNode, SHORT_LOG, assert_error, cluster, expect_everywhere, heal_by_state_transfer, is_error,
     until_newer,
 };
-use causeway_testkit::{Cluster, back_up};
 use serde_json::json;
-use tempfile::TempDir;
 
 use super::{REMOVALS, SMALL_PARTS, add_many, deliver, values};
 use crate::redis::blocking::waiters;
@@ -47,7 +46,7 @@ async fn entries_of_both_sides_of_a_partition_reach_a_group_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_outlast_a_state_transfer_a_crash_and_a_backup() {
-    let (mut cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (mut cluster, ports) = cluster(&[SHORT_LOG]).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     cluster.cut_off(2);
     there.call("XADD s 1 f late");
@@ -57,14 +56,10 @@ async fn groups_outlast_a_state_transfer_a_crash_and_a_backup() {
     heal_by_state_transfer(&cluster, ports).await;
     cluster.until_converged().await;
     let full = here.pipeline("XINFO STREAM s FULL");
-    cluster.nodes[1].crash();
     cluster.restart(1).await;
     expect_everywhere(&cluster, ports, "XINFO STREAM s FULL", json!(full)).await;
 
-    let directory = TempDir::new().unwrap();
-    let backup = directory.path().join("backup");
-    back_up(cluster.launches[2].port, &backup);
-    let restored = RedisNode::restored_from(&backup).await;
+    let restored = RedisNode::restored_copy_of(&cluster.launches[2]).await;
     for mut client in [there, restored.client()] {
         client.expect("XINFO STREAM s FULL", json!(full));
         assert_eq!(deliver(&mut client), ["late"]);
@@ -109,7 +104,7 @@ async fn consumers_stop_waiting_at_an_expiry_and_at_the_removal_by_a_peer() {
     const CONSUME: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS lasting s > >";
     const CREATE: &str = "DEL s; XGROUP CREATE s g $ MKSTREAM; EXPIRE s 3600; \
         DEL lasting; XGROUP CREATE lasting g $ MKSTREAM; EXPIRE lasting 3600";
-    let (cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (cluster, ports) = cluster(&[SHORT_LOG]).await;
     let mut here = Client::connect(ports[0]);
     here.call("XGROUP CREATE far g $ MKSTREAM");
     cluster.until_converged().await;

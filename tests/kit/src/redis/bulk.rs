@@ -14,6 +14,10 @@ pub const DELETE_SCANNED: &str = "
     until cursor == 0
     return deleted";
 
+pub fn names(count: usize) -> impl Iterator<Item = String> {
+    (0..count).map(|number| format!("e{number:05}"))
+}
+
 /// Sends a command for each number below `count`, in batches. In `item`, `#` stands for the number, with 12 digits.
 pub fn fill(client: &mut Client, command: &str, item: &str, count: usize) {
     client.call_in_batches(command, (0..count).map(|number| item.replace('#', &format!("{number:012}"))));

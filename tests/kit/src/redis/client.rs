@@ -110,6 +110,11 @@ impl<S: Read + Write> Client<S> {
         self.next_reply().expect("the server closed the connection")
     }
 
+    /// Returns all replies until the server closes the connection.
+    pub fn last_replies(&mut self) -> Vec<Value> {
+        std::iter::from_fn(|| self.next_reply()).collect()
+    }
+
     /// Returns `None` if the server has closed the connection.
     pub fn next_reply(&mut self) -> Option<Value> {
         let mut chunk = [0; 16 << 10];
