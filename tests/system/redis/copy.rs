@@ -1,16 +1,14 @@
 //! `causeway copy`, between nodes and a real Redis. `bench copy` does the same with a million keys.
 
 mod dumps;
-mod hyperloglogs;
-mod logins;
-mod sources;
 mod streams;
 
 use std::fs;
 use std::process::Command;
 
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::redis::copy::{copy, copy_with, linked_cluster, url};
+use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, linked_cluster, until_info, url};
+use causeway_testkit::redis::hyperloglogs::{COUNTS, add};
 use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode};
 use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::{Authority, Run, TlsFiles, causeway, free_ports, until};
@@ -74,10 +72,12 @@ async fn collections_larger_than_a_request_or_a_reply_are_copied() {
         client.ask(&[b"RPUSH", b"list", &value]);
         client.ask(&[b"HSET", b"hash", &at, &value]);
         client.ask(&[b"SET", &at, &value]);
+        client.ask(&[b"XADD", b"stream", b"*", b"f", &value]);
     }
     copy(from.port, node.port).printed();
     copy(node.port, back.port).printed();
-    assert_eq!((contents(&back), back.client().call("LLEN list")), (contents(&from), json!(20)));
+    assert_eq!(contents(&back), contents(&from));
+    back.client().expect("LLEN list; XLEN stream", json!([20, 20]));
 }
 
 #[tokio::test]
@@ -195,4 +195,106 @@ async fn missing_commands_and_eviction_are_named() {
     assert!(run.err.contains("a node lacks: FUNCTION, GEOADD\n"), "{run:?}");
     assert!(run.err.contains("evicts keys (allkeys-lru)") && run.code == Some(0), "{run:?}");
     node.client().expect("GETBIT flags 7; ZCARD places", json!([1, 1]));
+}
+
+/// HyperLogLogs are copied as strings.
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn hyperloglogs_go_on_counting_after_a_copy_each_way() {
+    let (redis, node) = (RealRedis::start(&[]).await, RedisNode::start(&[]).await);
+    for (size, count) in COUNTS {
+        add(&mut redis.client(), "h", 0..size / 3);
+        let cached = redis.client().call("PFCOUNT h");
+        copy(redis.port, node.port).printed();
+        assert_eq!(node.client().call("PFCOUNT h"), cached);
+        add(&mut node.client(), "h", size / 3..size / 2);
+        copy(node.port, redis.port).printed();
+        add(&mut redis.client(), "h", size / 2..size);
+        assert_eq!(redis.client().call("PFCOUNT h"), count);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn settings_of_the_other_commands_apply() {
+    let (directory, authority) = (TempDir::new().unwrap(), Authority::new("test"));
+    let files = TlsFiles::new(directory.path(), "any", &authority.issue(), &[&authority]);
+    let paths = ["tokens", "token", "other.pem"].map(|name| directory.path().join(name));
+    let [tokens, token, other_ca] = paths.each_ref().map(|path| path.to_str().unwrap());
+    let (issued, ca) = (issue(&["mover", "--scope", "read,write"]), files.authorities.to_str().unwrap());
+    tokens::write(&paths[0], &[&issued]);
+    fs::write(token, format!("{}\r\n", issued.token)).unwrap();
+    fs::write(other_ca, Authority::new("other").pem()).unwrap();
+    let node =
+        RedisNode::start_with(|launch| files.of(launch, &[authority.pem()]).with("CAUSEWAY_TOKENS_FILE", tokens)).await;
+    let redis = RealRedis::start(&[]).await;
+    redis.client().call("SET k v; ACL SETUSER reader on nopass ~* +@read +info +select");
+    let run = |user: &str, settings: &[(&str, &str)]| {
+        let from = format!("redis://{user}:@127.0.0.1:{}?protocol=3", redis.port);
+        let mut command = causeway();
+        command.args(["copy", &from, &format!("rediss://{user}:@127.0.0.1:{}", node.port)]);
+        command.envs(settings.iter().copied());
+        Run::of(command, b"")
+    };
+
+    let trust = ("CAUSEWAY_TLS_CA_FILE", ca);
+    assert!(run("default", &[trust, ("CAUSEWAY_TOKEN", &issued.token)]).printed().starts_with("copied 1 key"));
+    let commands = redis.client().call("INFO commandstats").to_string();
+    assert!(!commands.contains("cmdstat_auth"), "Redis got the token: {commands}");
+    let by_system = [("CAUSEWAY_TLS_CA_FILE", other_ca), ("SSL_CERT_FILE", ca), ("CAUSEWAY_TOKEN_FILE", token)];
+    assert!(run("reader", &by_system).printed().starts_with("copied 1 key"));
+    assert!(run("default", &[("CAUSEWAY_TLS_CA_FILE", "")]).failed(3).contains("CAUSEWAY_TLS_CA_FILE"));
+    assert!(run("default", &[trust]).failed(3).contains("Set CAUSEWAY_TOKEN"));
+    let wrong = run("default", &[trust, ("CAUSEWAY_TOKEN", "hush")]).failed(3);
+    assert!(wrong.contains("refuses CAUSEWAY_TOKEN") && !wrong.contains("hush"), "{wrong}");
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn port_without_tls_is_named() {
+    let (redis, node) = (RealRedis::start(&["--requirepass", "p"]).await, RedisNode::start(&[]).await);
+    for port in [redis.port, node.port] {
+        let message = copy_with(&[&format!("rediss://127.0.0.1:{port}"), &url(port)]).failed(3);
+        assert!(message.contains("does not speak TLS: use redis://"), "{message}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn replica_is_complete_only_with_a_link() {
+    let master = RealRedis::start(&["--repl-diskless-sync", "no"]).await;
+    master.client().call("SET k v; ACL SETUSER default -psync -sync");
+    let replica = RealRedis::start(&["--replicaof", "127.0.0.1", &master.port.to_string()]).await;
+    let node = RedisNode::start(&[]).await;
+    assert_stale(&copy(replica.port, node.port), 0, "copy from the master");
+
+    master.client().call("ACL SETUSER default +psync");
+    until_info(replica.port, "master_link_status", |status| status == "up").await;
+    assert!(copy(replica.port, node.port).printed().starts_with("copied 1 key"));
+
+    master.client().call("ACL SETUSER default -psync; CLIENT KILL TYPE replica");
+    until_info(replica.port, "master_link_status", |status| status == "down").await;
+    assert_stale(&copy(replica.port, node.port), 1, "copy from the master");
+    assert!(copy(replica.port, master.port).failed(2).contains("FROM is a replica of TO"));
+}
+
+/// Starts a Redis in which the second command of each pair answers in place of the first.
+async fn redis_replacing(commands: &[(&str, &str)]) -> RealRedis {
+    let options = commands.iter().flat_map(|&(old, new)| ["--rename-command", old, "", "--rename-command", new, old]);
+    RealRedis::start(&options.collect::<Vec<_>>()).await
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn databases_are_found_without_info() {
+    let (from, node) = (redis_replacing(&[("INFO", "LOLWUT")]).await, RedisNode::start(&[]).await);
+    from.client().call("SET a 0; SELECT 15; SET b 15");
+    copy(from.port, node.port).printed();
+    node.client().expect("GET a; SELECT 15; GET b", json!(["0", "+OK", "15"]));
+    let named = copy_with(&[&format!("{}?db=15", url(from.port)), &url(node.port)]);
+    assert!(named.printed().starts_with("copied 1 key "));
+
+    let ignores_select = redis_replacing(&[("INFO", "LOLWUT"), ("SELECT", "ECHO")]).await;
+    ignores_select.client().call("SET c 0");
+    assert!(copy(ignores_select.port, node.port).printed().starts_with("copied 1 key "));
 }

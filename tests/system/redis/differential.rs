@@ -1,7 +1,6 @@
 //! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
 
 mod connections;
-mod events;
 mod full_disk;
 mod hyperloglogs;
 mod key_positions;
@@ -16,6 +15,7 @@ use std::collections::BTreeSet;
 use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, Generator, RealRedis, RedisNode, clients, encode, info, is_error};
 use causeway_testkit::{HANG_TIMEOUT, Random};
+use itertools::Itertools;
 use serde_json::{Value, json};
 
 const COMMANDS: usize = 200_000;
@@ -163,16 +163,6 @@ async fn random_commands_get_the_replies_of_redis() {
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]
-async fn cluster_gets_the_errors_of_a_single_redis() {
-    let servers = Servers::start().await;
-    let commands = "CLUSTER; CLUSTER INFO; CLUSTER SLOTS; CLUSTER HELP; MULTI; CLUSTER KEYSLOT k; EXEC; \
-        EVAL return(redis.pcall('CLUSTER','NODES')) 0";
-    let [ours, theirs] = servers.clients().map(|mut client| client.pipeline(commands));
-    assert_eq!(ours, theirs);
-}
-
-#[tokio::test]
-#[ignore = "needs redis-server 7.0"]
 async fn forwarded_commands_and_scripts_get_the_replies_of_redis() {
     compare_at_follower(COMMANDS / 20).await;
 }
@@ -258,20 +248,10 @@ async fn info_has_the_names_and_the_counts_of_redis() {
         }
         (info(&mut client, "INFO all"), clients(&mut client, "CLIENT INFO").remove(0))
     });
-    let own_names = Vec::from_iter(ours.keys().filter(|name| !theirs.contains_key(*name)));
-    assert_eq!(
-        own_names,
-        [
-            "causeway_boot",
-            "causeway_cluster",
-            "causeway_node",
-            "causeway_peers",
-            "causeway_state",
-            "causeway_sync",
-            "causeway_version",
-            "server_name"
-        ]
-    );
+    let own_names = ours.keys().filter(|name| !theirs.contains_key(*name)).join(" ");
+    let expected = "causeway_boot causeway_cluster causeway_node causeway_peers causeway_state causeway_sync \
+        causeway_version server_name";
+    assert_eq!(own_names, expected);
     let counts = "keyspace_hits keyspace_misses total_commands_processed total_error_replies total_net_input_bytes db0";
     for name in counts.split(' ') {
         assert_eq!(ours[name], theirs[name], "{name}");
@@ -320,7 +300,7 @@ async fn unusual_bytes_get_the_replies_of_redis() {
     for case in cases {
         let [ours, theirs] = servers.clients().map(|mut client| {
             client.send(format!("{case}\r\nQUIT\r\n").as_bytes());
-            std::iter::from_fn(|| client.next_reply()).collect::<Vec<_>>()
+            client.last_replies()
         });
         differences.extend((ours != theirs).then_some((case, ours, theirs)));
     }

@@ -26,11 +26,7 @@ struct Flood {
 }
 
 impl Flood {
-    async fn start() -> Self {
-        Self::start_with(&[]).await
-    }
-
-    async fn start_with(settings: &[(&str, &str)]) -> Self {
+    async fn start(settings: &[(&str, &str)]) -> Self {
         let _turn = TURN.lock().await;
         causeway_net::listen::raise_open_files();
         let node = RedisNode::start(settings).await;
@@ -88,7 +84,7 @@ fn send_without_reading(port: u16, connections: usize, bytes: &[u8]) -> Vec<Clie
 async fn ten_thousand_idle_connections() {
     const CONNECTIONS: usize = 10_000;
     assert!(causeway_net::listen::raise_open_files() >= 16_000, "this test needs 16,000 open files");
-    Flood::start().await.run("idle connections", CONNECTIONS * IDLE_CONNECTION_BYTES, |port| {
+    Flood::start(&[]).await.run("idle connections", CONNECTIONS * IDLE_CONNECTION_BYTES, |port| {
         let open = |_| {
             let mut client = Client::connect(port);
             assert!(client.call("GET medium").is_string());
@@ -104,9 +100,11 @@ async fn clients_that_never_read() {
     const CONNECTIONS: usize = 100;
     for command in ["GET large", "GET medium", "MGET large large large medium"] {
         let bytes = encode(command).repeat(100_000);
-        Flood::start().await.run(&format!("unread {command}"), BUDGETS + CONNECTIONS * CONNECTION_BYTES, move |port| {
-            send_without_reading(port, CONNECTIONS, &bytes)
-        });
+        Flood::start(&[]).await.run(
+            &format!("unread {command}"),
+            BUDGETS + CONNECTIONS * CONNECTION_BYTES,
+            move |port| send_without_reading(port, CONNECTIONS, &bytes),
+        );
     }
 }
 
@@ -117,7 +115,7 @@ async fn commands_and_transactions_that_never_end() {
     let command = [&b"*2\r\n$4\r\nECHO\r\n$8000000\r\n"[..], &vec![b'v'; 5 * MIB]].concat();
     let transaction = [encode("MULTI"), encode(&format!("SET a {} NX", "v".repeat(1_000))).repeat(5_000)].concat();
     for (name, bytes) in [("unfinished commands", command), ("open transactions", transaction)] {
-        let flood = Flood::start().await;
+        let flood = Flood::start(&[]).await;
         flood.run(name, BUDGETS + CONNECTIONS * CONNECTION_BYTES, move |port| {
             send_without_reading(port, CONNECTIONS, &bytes)
         });
@@ -132,7 +130,7 @@ async fn a_pipeline_of_a_million_commands() {
     const COMMANDS: usize = 1_000_000;
     for (name, reads_at_once) in [("a pipeline that is read at once", true), ("a pipeline that is read later", false)] {
         let expected: String = (1..=COMMANDS).map(|sum| format!(":{sum}\r\n")).collect();
-        Flood::start().await.run(name, BUDGETS + CONNECTION_BYTES, move |port| {
+        Flood::start(&[]).await.run(name, BUDGETS + CONNECTION_BYTES, move |port| {
             let (stream, mut replies) = (Client::connect(port).stream, vec![0; expected.len()]);
             thread::scope(|scope| {
                 let writer = scope.spawn(|| (&stream).write_all(&encode("INCR n").repeat(COMMANDS)).unwrap());
@@ -151,7 +149,7 @@ async fn a_pipeline_of_a_million_commands() {
 #[ignore = "a flood"]
 async fn announced_lengths_take_no_memory() {
     const CONNECTIONS: usize = 200;
-    Flood::start().await.run("announced lengths", CONNECTIONS * CONNECTION_BYTES, |port| {
+    Flood::start(&[]).await.run("announced lengths", CONNECTIONS * CONNECTION_BYTES, |port| {
         for head in ["*2147483648\r\n", "*2147483647\r\n", "*1\r\n$2147483648\r\n"].repeat(50) {
             let mut client = Client::connect(port);
             client.send(head.as_bytes());
@@ -169,7 +167,7 @@ async fn commands_with_many_arguments_take_little_more_than_their_bytes() {
     // By default the allocator keeps freed buffers for a while, which adds 10 to 35 MiB here, depending on timing.
     // The reply has a limit of its own, which must not hide the memory of the arguments.
     let settings = [("MIMALLOC_PURGE_DELAY", "0"), ("CAUSEWAY_MAX_RESULT_BYTES", "8388608")];
-    Flood::start_with(&settings).await.run("many arguments", 48 * MIB, |port| {
+    Flood::start(&settings).await.run("many arguments", 48 * MIB, |port| {
         let mut client = Client::connect(port);
         client.call("HSET h f v");
         for (name, is_refused) in [("HMGET", true), ("HDEL", false)] {

@@ -47,10 +47,6 @@ pub(crate) fn increment_fields(client: &mut Client, key: &str, fields: impl Iter
     client.call("WAIT 2 0");
 }
 
-async fn context(api: &Api) -> String {
-    api.get("/keys").await.context()
-}
-
 async fn delete_with_context(api: &Api, key: &str, context: &str) {
     let request = api.request(Method::DELETE, &format!("/keys/{key}")).header("causal-context", context);
     send_ok(request).await;
@@ -76,42 +72,27 @@ async fn hide_elements(
     cluster.cut_off(2);
 }
 
-/// Runs the commands one by one on large collections of all types.
-async fn check_unseen_elements_survive(removal: &str) {
-    let (cluster, ports) = cluster(&[]).await;
-    let mut here = Client::connect(ports[0]);
-    fill_all_types(&mut here);
-    write_unseen(&cluster, ports, WRITE_SURVIVORS).await;
-    for command in removal.split("; ") {
-        here.call(command);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn removals_of_whole_keys_keep_unseen_elements() {
+    for removal in [
+        "DEL h s z l",
+        // The strings are newer, so they hide the collections until they are deleted.
+        "SET h text; SET s text; MSET z text l text; DEL h s z l",
+        "HSET small f v; RENAME small h; RENAME h s; RENAME s z; RENAME z l; DEL l",
+        "FLUSHDB",
+    ] {
+        println!("{removal}");
+        let (cluster, ports) = cluster(&[]).await;
+        let mut here = Client::connect(ports[0]);
+        fill_all_types(&mut here);
+        write_unseen(&cluster, ports, WRITE_SURVIVORS).await;
+        for command in removal.split("; ") {
+            here.call(command);
+        }
+        assert_eq!(here.call("DBSIZE"), 0);
+        expect_everywhere(&cluster, ports, READ_ALL_TYPES, survivors()).await;
     }
-    assert_eq!(here.call("DBSIZE"), 0);
-    expect_everywhere(&cluster, ports, READ_ALL_TYPES, survivors()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes long"]
-async fn del_keeps_unseen_elements() {
-    check_unseen_elements_survive("DEL h s z l").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes long"]
-async fn overwrite_keeps_unseen_elements() {
-    // The strings are newer, so they hide the collections until they are deleted.
-    check_unseen_elements_survive("SET h text; SET s text; MSET z text l text; DEL h s z l").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes long"]
-async fn rename_keeps_unseen_elements_of_its_target() {
-    check_unseen_elements_survive("HSET small f v; RENAME small h; RENAME h s; RENAME s z; RENAME z l; DEL l").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes long"]
-async fn flushdb_keeps_unseen_elements() {
-    check_unseen_elements_survive("FLUSHDB").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +101,7 @@ async fn http_delete_takes_exactly_its_context() {
     let (cluster, ports) = cluster(&[]).await;
     let mut here = Client::connect(ports[0]);
     fill_all_types(&mut here);
-    let old_context = context(cluster.api(0)).await;
+    let old_context = cluster.api(0).get("/keys").await.context();
     here.call("HSET h e00007 2; SADD s e00007; ZADD z 3 e00007; LPUSH l first");
     write_unseen(&cluster, ports, "HSET h new 3; SADD s new; ZADD z 2 new; RPUSH l last").await;
     for key in KEYS {

@@ -7,7 +7,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::process::{Child, Command};
 
 use causeway_testkit::init::InitDirectory;
-use causeway_testkit::redis::{Client, NO_FORWARDING, RedisNode, cluster};
+use causeway_testkit::redis::{Client, NO_FORWARDING, RedisNode, cluster, info};
 use causeway_testkit::{HANG_TIMEOUT, free_ports, namespace, until};
 use tempfile::{NamedTempFile, TempDir};
 
@@ -74,13 +74,8 @@ impl Drop for Haproxy {
     }
 }
 
-fn info_number(client: &mut Client, name: &str) -> usize {
-    let info = client.call("INFO");
-    info.as_str().unwrap().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap().parse().unwrap()
-}
-
 fn node_of(client: &mut Client) -> usize {
-    info_number(client, "causeway_node")
+    info(client, "INFO")["causeway_node"].parse().unwrap()
 }
 
 /// Waits until HAProxy has closed the connections.
@@ -115,8 +110,8 @@ async fn haproxy_sends_all_connections_to_one_serving_node() {
     proxy.until_server(1, "DOWN").await;
     cluster.restart(0).await;
     let mut direct = Client::connect(ports[0]);
-    let is_checked = async || (info_number(&mut direct, "total_connections_received") > 4).then_some(());
-    until(is_checked, async || proxy.log()).await;
+    let mut connections = || info(&mut direct, "INFO")["total_connections_received"].parse::<usize>().unwrap();
+    until(async || (connections() > 4).then_some(()), async || proxy.log()).await;
     assert_eq!(direct.call("GET session"), "ann");
     assert!(!proxy.log().contains("/node0 is UP"), "{}", proxy.log());
     let (node, mut clients) = proxy.connect();

@@ -5,7 +5,7 @@ use causeway_testkit::redis::copy::{add_entries, copy, linked_cluster, until_inf
 use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode, strings, until_newer};
 use serde_json::{Value, json};
 
-use super::{DEBUG, END};
+use super::END;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -78,19 +78,6 @@ async fn streams_go_there_and_back_twice() {
     }
     let reads = "XREADGROUP GROUP all c STREAMS holes >; XREADGROUP GROUP some c COUNT 2 STREAMS holes trimmed > >";
     node.client().expect(reads, from.client().pipeline(reads).into());
-}
-
-#[tokio::test]
-#[ignore = "needs redis-server 7.0"]
-async fn stream_larger_than_a_request_or_a_reply_is_copied() {
-    let (from, node) = (RealRedis::start(&DEBUG).await, RedisNode::start(&[]).await);
-    let back = RealRedis::start(&DEBUG).await;
-    for _ in 0..20 {
-        from.client().ask(&[b"XADD", b"s", b"*", b"f", &vec![b'v'; 1 << 20]]);
-    }
-    copy(from.port, node.port).printed();
-    copy(node.port, back.port).printed();
-    back.client().expect("XLEN s; DEBUG DIGEST", json!([20, from.client().call("DEBUG DIGEST")]));
 }
 
 #[tokio::test]

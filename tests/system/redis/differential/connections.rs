@@ -1,16 +1,9 @@
-//! `CLIENT REPLY`, `KILL` and `UNBLOCK`, and `SLOWLOG`.
+//! `CLIENT REPLY`, `KILL` and `UNBLOCK`, `SLOWLOG`, and the errors of `CLUSTER`.
 
-use std::iter::from_fn;
-
-use causeway_testkit::redis::{Client, encode, until_blocked};
+use causeway_testkit::redis::{encode, until_blocked};
 use serde_json::{Value, json};
 
 use super::Servers;
-
-/// Returns the replies until the server closes the connection.
-fn last_replies(client: &mut Client) -> Value {
-    from_fn(|| client.next_reply()).collect()
-}
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]
@@ -25,11 +18,13 @@ async fn reply_modes_and_arguments_are_those_of_redis() {
         "CLIENT KILL; CLIENT KILL x; CLIENT KILL ID 0; CLIENT KILL ID 999; CLIENT KILL ID 9 ADDR; CLIENT KILL TYPE X",
         "CLIENT KILL USER x; CLIENT KILL SKIPME x; CLIENT KILL TYPE master; CLIENT KILL x y",
         "SLOWLOG; SLOWLOG GET -2; SLOWLOG GET x; SLOWLOG GET 0; SLOWLOG LEN 1; CONFIG GET slowlog-max-len",
+        "CLUSTER; CLUSTER INFO; CLUSTER SLOTS; CLUSTER HELP; MULTI; CLUSTER KEYSLOT k; EXEC",
+        "EVAL return(redis.pcall('CLUSTER','NODES')) 0",
         "CLIENT KILL TYPE normal; CLIENT KILL TYPE normal SKIPME no; INCR never",
     ] {
         let [ours, theirs] = servers.clients().map(|mut client| {
             client.send(&encode(&format!("{commands}; QUIT")));
-            last_replies(&mut client)
+            client.last_replies()
         });
         assert_eq!(ours, theirs, "{commands}");
     }
@@ -50,7 +45,7 @@ async fn blocked_clients_end_as_in_redis() {
                 waiter.send(&encode(&format!("{wait}; QUIT")));
                 until_blocked(&mut client, 1).await;
                 let replies = client.pipeline(&format!("CLIENT {order}; CLIENT UNBLOCK {id}; RPUSH q job"));
-                results.push(json!([replies, last_replies(&mut waiter), client.call("LPOP q")]));
+                results.push(json!([replies, waiter.last_replies(), client.call("LPOP q")]));
             }
             assert_eq!(results[0], results[1], "{wait}, {order}");
         }

@@ -1,10 +1,11 @@
 //! A subscriber and a publisher get the same replies and messages from both servers.
 
 use causeway_testkit::Random;
+use causeway_testkit::redis::events::{CASES, Listener};
 use causeway_testkit::redis::{BINARY, Client, EMPTY, encode};
 use serde_json::Value;
 
-use super::{Servers, sorted};
+use super::{Servers, compare, sorted};
 
 const CHANNELS: [&str; 6] = ["a", "ab", "b", "a*", EMPTY, BINARY];
 /// No channel matches two of them, because Redis does not promise the order of patterns.
@@ -60,5 +61,24 @@ async fn subscribers_get_what_redis_sends() {
         let command = subscriber_command(&mut random);
         let [ours, theirs] = subscribers.each_mut().map(|client| received(client, &command));
         assert_eq!(ours, theirs, "{command}");
+    }
+}
+
+/// Redis sends the keyspace notifications that the node's tests say it does.
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn events_differ_from_redis_only_as_listed() {
+    let servers = Servers::start().await;
+    let mut clients = servers.clients();
+    let valid = ["KEA", "ng$", "mEKdtexzhsl$g", "\"\"", "xgE"];
+    for rest in valid.into_iter().chain(["q", "K x", "K nothing 1", "K databases 1", "K NOTIFY-keyspace-events E"]) {
+        let commands =
+            [format!("config set notify-keyspace-events {rest}"), "config get notify-keyspace-events".into()];
+        compare(&mut clients, &commands, false).unwrap();
+    }
+    let mut listener = Listener::connect(servers.redis.port);
+    listener.client.call("CONFIG SET notify-keyspace-events EAn");
+    for (commands, ours, theirs) in CASES {
+        assert_eq!(listener.events_of(commands), theirs.unwrap_or(ours), "{commands}");
     }
 }

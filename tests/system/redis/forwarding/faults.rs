@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply};
-use causeway_testkit::redis::{Client, SHORT_LOG_BYTES, assert_error, encode, is_error};
+use causeway_testkit::redis::{Client, SHORT_LOG, SHORT_LOG_BYTES, assert_error, encode, is_error};
 use causeway_testkit::until;
 use rustix::process::Signal;
 use serde_json::json;
@@ -70,9 +70,7 @@ async fn command_in_doubt_closes_its_connection_and_is_not_repeated() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for a state transfer"]
 async fn client_that_gives_up_at_a_node_far_behind_takes_no_job() {
-    let log_bytes = SHORT_LOG_BYTES.to_string();
-    let settings = [ALL, ("CAUSEWAY_LOG_MAX_BYTES", &log_bytes), ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")];
-    let mut nodes = OrderedNodes::start(&settings).await;
+    let mut nodes = OrderedNodes::start(&[ALL, SHORT_LOG, ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")]).await;
     let [behind, other] = nodes.followers;
     nodes.cluster.nodes[behind].crash();
     let mut producer = nodes.client(nodes.primary);

@@ -99,9 +99,7 @@ async fn commands_do_not_read_hidden_elements_again() {
             let ((), bytes) = measured(node, rounds).await;
             assert!(bytes < MAX_READ_BYTES, "{ROUNDS} rounds of {commands} read {bytes} bytes");
         }
-        client.expect(
-            "HKEYS h; SMEMBERS s; ZRANGE z 0 -1; LRANGE l 0 -1; XLEN x",
-            json!([["a"], ["a"], ["a"], ["a"], 1]),
-        );
+        let reads = "HKEYS h; SMEMBERS s; ZRANGE z 0 -1; LRANGE l 0 -1; XLEN x";
+        client.expect(reads, json!([["a"], ["a"], ["a"], ["a"], 1]));
     }
 }

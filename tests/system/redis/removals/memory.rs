@@ -4,9 +4,18 @@ use causeway_testkit::Api;
 use causeway_testkit::redis::{Client, SMALL_CACHE, cluster, names, until_newer};
 use serde_json::json;
 
-use super::{context, delete_with_context};
+use super::delete_with_context;
 
 const REPLACED_MIB: usize = 128;
+
+/// How the elements are written, how they are removed, a read, and its reply after that.
+pub(super) const REMOVALS: [(&str, &str, &str, usize); 5] = [
+    ("RPUSH k", "DEL k", "LLEN k", 0),
+    ("HSET k", "SET k v", "STRLEN k", 1),
+    ("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1),
+    ("HSET k", "FLUSHDB", "HLEN k", 0),
+    ("RPUSH k", "LTRIM k -10 -1", "LLEN k", 10),
+];
 
 /// Writes large elements with `RPUSH k` or `HSET k`.
 /// Waits for `peers` now and then, so that they need no state transfer.
@@ -45,12 +54,13 @@ pub(super) async fn expire_and_push(client: &mut Client) {
 
 /// Deletes the hash `k` through HTTP, with a context that lacks its last field.
 pub(super) async fn delete_all_but_a_later_field(client: &mut Client, api: &Api) {
-    let old_context = context(api).await;
+    let old_context = api.get("/keys").await.context();
     client.call("HSET k later 1");
     delete_with_context(api, "k", &old_context).await;
 }
 
 async fn check_memory(write: &str, count: usize, removal: &str, read: &str, expected: usize) {
+    println!("{removal:.40}, of {count} elements");
     check_memory_of(write, count, async |client, _| drop(client.call(removal)), read, expected).await;
 }
 
@@ -84,39 +94,23 @@ async fn check_memory_of(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn trim_of_many_elements_in_a_transaction_holds_no_values() {
-    check_memory("RPUSH k", 1_300, "MULTI; LTRIM k 0 9; EXEC", "LLEN k", 10).await;
+async fn trim_of_many_or_few_elements_in_a_transaction_holds_no_values() {
+    for count in [1_300, 500] {
+        check_memory("RPUSH k", count, "MULTI; LTRIM k 0 9; EXEC", "LLEN k", 10).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
-async fn trim_of_few_elements_in_a_transaction_holds_no_values() {
-    check_memory("RPUSH k", 500, "MULTI; LTRIM k 0 9; EXEC", "LLEN k", 10).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes long"]
-async fn hdel_holds_no_values() {
+async fn hdel_and_hset_hold_no_old_values() {
     check_memory("HSET k", 1_300, &hdel_all_but_ten(1_300), "HLEN k", 10).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes long"]
-async fn hset_holds_no_old_values() {
     check_memory("HSET k", 1_300, &hset_all(1_300), "HSTRLEN k e00007", "short".len()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn long_removals_of_whole_keys_and_trims_hold_no_values() {
-    for (write, removal, read, expected) in [
-        ("RPUSH k", "DEL k", "LLEN k", 0),
-        ("HSET k", "SET k v", "STRLEN k", 1),
-        ("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1),
-        ("HSET k", "FLUSHDB", "HLEN k", 0),
-        ("RPUSH k", "LTRIM k -10 -1", "LLEN k", 10),
-    ] {
-        println!("{removal}");
+    for (write, removal, read, expected) in REMOVALS {
         check_memory(write, 1_300, removal, read, expected).await;
     }
 }

@@ -44,10 +44,8 @@ fn start_bystanders(ports: [u16; 3]) -> [BusyClient; 3] {
 }
 
 fn print_waits(when: &str, bystanders: [BusyClient; 3]) {
-    eprintln!(
-        "longest wait of a client at each node {when}: {:?}",
-        bystanders.map(|client| client.stop().longest_wait)
-    );
+    let waits = bystanders.map(|client| client.stop().longest_wait);
+    eprintln!("longest wait of a client at each node {when}: {waits:?}");
 }
 
 pub(super) async fn disk_bytes(api: &Api) -> usize {

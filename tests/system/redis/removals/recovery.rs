@@ -2,7 +2,7 @@
 
 use causeway_testkit::back_up;
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, until_newer, write_unseen,
+    Client, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer, until_newer, write_unseen,
 };
 use serde_json::json;
 use tempfile::TempDir;
@@ -27,7 +27,7 @@ async fn large_delete_is_exact_after_a_kill() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
 async fn large_delete_is_exact_after_a_state_transfer() {
-    let (cluster, ports) = cluster(&[("CAUSEWAY_LOG_MAX_BYTES", &SHORT_LOG_BYTES.to_string())]).await;
+    let (cluster, ports) = cluster(&[SHORT_LOG]).await;
     let [mut sender, _, mut receiver] = ports.map(Client::connect);
     fill_all_types(&mut sender);
     cluster.until_equal(1).await;
