@@ -17,3 +17,9 @@ mod readme;
 mod sites;
 mod soak;
 mod traces;
+
+/// Makes a new key: the volumes may hold those of earlier runs.
+pub(super) fn unique(name: &str) -> String {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
+    format!("{name}-{}", now.as_nanos())
+}

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_testkit::redis::Client;
-use causeway_testkit::{Api, docker, send, setting, until};
+use causeway_testkit::{Api, docker, send, setting, until, until_equal};
 use parking_lot::{Mutex, MutexGuard};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::JoinHandle;
 
+use crate::deploy::compose::unique;
 use crate::deploy::upgrade::read_back;
 
 const NODES: usize = 3;
@@ -75,22 +76,9 @@ impl Stack {
         });
     }
 
-    async fn vectors(&self) -> Vec<Value> {
-        let mut vectors = Vec::new();
-        for node in &self.nodes {
-            vectors.push(node.status().await["vector"].clone());
-        }
-        vectors
-    }
-
-    /// Waits until all version vectors are equal.
-    async fn until_equal(&self) {
-        let equal = async || self.vectors().await.windows(2).all(|pair| pair[0] == pair[1]).then_some(());
-        until(equal, async || format!("not equal: {:?}", self.vectors().await)).await;
-    }
-
-    /// Checks that every node shows all of this.
-    async fn shows(&self, expected: &BTreeMap<String, String>) {
+    /// Waits until all version vectors are equal, and checks that every node shows all of this.
+    async fn until_shows(&self, expected: &BTreeMap<String, String>) {
+        until_equal(&Vec::from_iter(&self.nodes), 0).await;
         for (number, node) in self.nodes.iter().enumerate() {
             assert_eq!(read_back(node, expected).await, *expected, "node{number}");
         }
@@ -154,8 +142,7 @@ async fn rolling_update_refuses_no_failover_client() {
     let acknowledged = clients.stop().await;
     assert!(before.iter().all(|old| !after.contains(old)), "{before:?} became {after:?}");
     println!("{} acknowledged writes while all nodes were replaced", acknowledged.len());
-    stack.until_equal().await;
-    stack.shows(&acknowledged).await;
+    stack.until_shows(&acknowledged).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,10 +157,9 @@ async fn failed_update_rolls_back_at_the_first_node() {
     // The container of node0 may be starting again.
     let others: Vec<_> = (1..NODES).map(|node| stack.container(node)).collect();
     assert_eq!(others, before[1..], "no other node was touched");
-    until(async || stack.nodes[0].is_ready().await.then_some(()), async || "node0 is not back".to_owned()).await;
+    stack.nodes[0].until_ready().await;
     let acknowledged = clients.stop().await;
-    stack.until_equal().await;
-    stack.shows(&acknowledged).await;
+    stack.until_shows(&acknowledged).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,8 +177,7 @@ async fn partitioned_node_accepts_writes_and_catches_up() {
     assert_ne!(stack.nodes[1].read(&key(0)).await.as_ref(), Some(&value), "node0 is cut off");
     // `docker network connect` would not restore the service's name.
     stack.restart(0);
-    stack.until_equal().await;
-    stack.shows(&(0..NODES).map(|number| (key(number), value.clone())).collect()).await;
+    stack.until_shows(&(0..NODES).map(|number| (key(number), value.clone())).collect()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,8 +211,7 @@ async fn data_survives_stack_redeployment() {
         async || docker(&["network", "ls", "--quiet", "--filter", &format!("name={network}")]).is_empty().then_some(());
     until(gone, async || format!("{network} is still there")).await;
     stack.deploy_well(&[]);
-    stack.until_equal().await;
-    stack.shows(&kept).await;
+    stack.until_shows(&kept).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,10 +225,4 @@ async fn redis_ports_are_published_and_name_one_primary() {
     let named = || [0, 1, 2].map(|node| client(node).pipeline("SENTINEL get-master-addr-by-name primary").remove(0));
     let agreed = async || Some(named()).filter(|all| all[0].is_array() && all.iter().all(|one| *one == all[0]));
     until(agreed, async || format!("the nodes name {:?}", named())).await;
-}
-
-/// Makes a new name: the volumes may hold those of earlier runs.
-fn unique(name: &str) -> String {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    format!("{name}-{}", now.as_nanos())
 }

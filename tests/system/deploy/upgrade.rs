@@ -7,6 +7,7 @@
 mod clearings;
 mod extended;
 mod kinds;
+mod old_forms;
 mod ordered;
 mod streams;
 mod unheard;
@@ -56,8 +57,7 @@ async fn nodes_are_replaced_one_by_one_while_clients_write() {
     let mut upgrade = Upgrade::start(&previous).await;
     upgrade.check("all old").await;
     for node in 0..NODES {
-        let this = upgrade.launch_of(node, None);
-        upgrade.replace(node, this).await;
+        upgrade.replace(node).await;
         upgrade.check(&format!("{} new", node + 1)).await;
     }
     upgrade.go_back(NODES - 1, &previous).await;
@@ -102,11 +102,6 @@ impl Upgrade {
         upgrade
     }
 
-    /// How a node is started: with this version, or with another program.
-    fn launch_of(&self, node: usize, program: Option<&Path>) -> Launch {
-        self.cluster.launches[node].clone().of(program)
-    }
-
     async fn protocol_of(&self, node: usize) -> Value {
         let status = self.cluster.api(node).status().await;
         status.get("protocol").cloned().unwrap_or(json!({"oldest": 1, "newest": 1}))
@@ -120,19 +115,18 @@ impl Upgrade {
         assert!(status.success(), "node {node} ended with {status}");
     }
 
-    /// Starts a stopped node. Once it is ready, its writers must succeed.
-    async fn start_again(&mut self, node: usize, launch: Launch) {
-        let started = launch.start_ready().await;
+    /// Starts a stopped node with a program; `None` is this version. Once it is ready, its writers must succeed.
+    async fn start_again(&mut self, node: usize, program: Option<&Path>) {
+        let started = self.cluster.launches[node].clone().of(program).start_ready().await;
         self.cluster.nodes.insert(node, started);
-        self.cluster.launches[node] = launch;
         self.recorder.node(node as NodeId, What::Up(Volume::Kept));
         self.ledger.down[node].store(false, Ordering::SeqCst);
         self.protocols[node] = self.protocol_of(node).await;
     }
 
-    async fn replace(&mut self, node: usize, launch: Launch) {
+    async fn replace(&mut self, node: usize) {
         self.stop(node).await;
-        self.start_again(node, launch).await;
+        self.start_again(node, None).await;
     }
 
     /// Checks that ops reach all nodes, that every acknowledged write is readable everywhere, and that nodes which
@@ -193,21 +187,16 @@ impl Upgrade {
     /// changes nothing; otherwise, the node works.
     async fn go_back(&mut self, node: usize, previous: &Path) {
         self.stop(node).await;
-        let format = format_of(&self.cluster.launches[node], node);
-        let (this, before) = (self.launch_of(node, None), self.launch_of(node, Some(previous)));
+        let launch = &self.cluster.launches[node];
+        let format = format_of(launch, node);
         if format == self.format {
-            self.start_again(node, before).await;
+            self.start_again(node, Some(previous)).await;
             self.check("one went back").await;
-            self.replace(node, this).await;
+            self.replace(node).await;
         } else {
-            let mut refused = before.start();
-            let ended = refused.until_ready_or_ended().await.unwrap_or_else(|| panic!("it went back to an old format"));
-            assert!(!ended.success(), "{ended}");
-            let why =
-                format!("has format {format}; this version reads up to {}: start it with a newer version", self.format);
-            assert!(refused.log().contains(&why), "{}", refused.log());
-            assert_eq!(format_of(&this, node), format);
-            self.start_again(node, this).await;
+            expect_refused_downgrade(launch, format, self.format).await;
+            assert_eq!(format_of(launch, node), format);
+            self.start_again(node, None).await;
         }
         self.check("all new again").await;
     }
@@ -231,6 +220,26 @@ impl Upgrade {
     }
 }
 
+/// Kills a node, and starts it with another program; `None` is this version.
+async fn switch(cluster: &mut Cluster, node: usize, program: Option<&Path>) {
+    cluster.launches[node] = cluster.launches[node].clone().of(program);
+    cluster.restart(node).await;
+}
+
+async fn switch_all(cluster: &mut Cluster) {
+    for node in 0..NODES {
+        switch(cluster, node, None).await;
+    }
+}
+
+/// Checks that the previous release, which reads formats up to `readable`, refuses a stopped node's directory.
+async fn expect_refused_downgrade(launch: &Launch, format: u32, readable: u32) {
+    let mut older = launch.clone().of(Some(&previous())).start();
+    assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()), "it took a newer format");
+    let why = format!("has format {format}; this version reads up to {readable}: start it with a newer version");
+    assert!(older.log().contains(&why), "{}", older.log());
+}
+
 fn format_of(launch: &Launch, node: usize) -> u32 {
     identity_of(launch, node).format
 }
@@ -247,7 +256,7 @@ fn identity_of(launch: &Launch, node: usize) -> identity::StoredIdentity {
 }
 
 /// The values that a node shows for these keys.
-pub(crate) async fn read_back(api: &Api, expected: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+pub(super) async fn read_back(api: &Api, expected: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let keys: Vec<&String> = expected.keys().collect();
     let mut shown = BTreeMap::new();
     for keys in keys.chunks(KEYS_A_READ) {
@@ -316,8 +325,7 @@ impl Ledger {
         let is_written = matches!(outcome, Outcome::Written { .. });
         self.recorder.request(sent, outcome);
         is_written.then(|| {
-            let mut acknowledged = self.acknowledged.lock();
-            acknowledged.insert(key.to_owned(), value.to_string());
+            self.acknowledged.lock().insert(key.to_owned(), value.to_string());
             value.to_string()
         })
     }

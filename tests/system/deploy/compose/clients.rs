@@ -14,7 +14,7 @@ use super::cluster::{ALL, Cluster};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn the_cart_in_rust_keeps_every_item() {
-    let cluster = Cluster::fresh();
+    let cluster = Cluster::fresh(&[]);
     let example = Path::new(env!("CARGO_BIN_EXE_causeway")).with_file_name("examples/shopping_cart");
     keeps_every_item(&cluster, &[example.to_str().unwrap()]).await;
 }
@@ -23,7 +23,7 @@ async fn the_cart_in_rust_keeps_every_item() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn the_cart_in_python_keeps_every_item() {
-    let cluster = Cluster::fresh();
+    let cluster = Cluster::fresh(&[]);
     let python = setting("CAUSEWAY_TEST_PYTHON");
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python/examples/shopping_cart.py");
     keeps_every_item(&cluster, &[&python, example]).await;

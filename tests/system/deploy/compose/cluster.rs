@@ -13,8 +13,9 @@ pub(super) const ALL: [usize; 3] = [0, 1, 2];
 pub(super) const PORTS: [u16; 3] = [8000, 8001, 8002];
 pub(super) const REDIS_PORTS: [u16; 3] = [6390, 6391, 6392];
 
-/// Makes Compose start nodes with short logs.
-const SHORT_LOGS: (&str, &str) = ("COMPOSE_FILE", "docker-compose.yml:tests/system/deploy/compose/short-logs.yml");
+/// Makes Compose start nodes with the shortest possible logs.
+pub(super) const SHORT_LOGS: (&str, &str) =
+    ("COMPOSE_FILE", "docker-compose.yml:tests/system/deploy/compose/short-logs.yml");
 
 /// Waits for this test's turn. A machine can have only one cluster, because its names and ports are fixed.
 fn alone() -> MutexGuard<'static, ()> {
@@ -40,25 +41,11 @@ impl Cluster {
         Self::start(alone(), &[])
     }
 
-    /// Like `up`, with the shipped configuration and empty volumes.
-    pub(super) fn fresh() -> Self {
+    /// Like `up`, with empty volumes, and with these variables for Compose.
+    pub(super) fn fresh(environment: &[(&str, &str)]) -> Self {
         let alone = alone();
-        forget_volumes();
-        Self::start(alone, &[])
-    }
-
-    /// Like `up`, with empty volumes and the shortest possible logs.
-    pub(super) fn with_short_logs() -> Self {
-        let alone = alone();
-        forget_volumes();
-        Self::start(alone, &[SHORT_LOGS])
-    }
-
-    /// Like `fresh`, and these databases are ordered.
-    pub(super) fn with_ordered_databases(databases: &str) -> Self {
-        let alone = alone();
-        forget_volumes();
-        Self::start(alone, &[("CAUSEWAY_REDIS_ORDERED", databases)])
+        compose(&["down", "--volumes"], &[]);
+        Self::start(alone, environment)
     }
 
     /// Kills and removes a node's container, and its volume if `with_volume`.
@@ -163,10 +150,6 @@ impl Drop for Cluster {
     }
 }
 
-fn forget_volumes() {
-    compose(&["down", "--volumes"], &[]);
-}
-
 /// Runs the version of Compose that `deploy/up` would use.
 pub(super) fn compose(arguments: &[&str], environment: &[(&str, &str)]) {
     let mut bash = Command::new("bash");
@@ -177,6 +160,11 @@ pub(super) fn compose(arguments: &[&str], environment: &[(&str, &str)]) {
 pub(super) fn assert_never_crashed(node: usize) {
     let state = docker(&["inspect", "-f", "{{.RestartCount}} {{.State.OOMKilled}}", NODES[node]]);
     assert_eq!(state, "0 false", "node{node} ended by itself");
+}
+
+pub(super) fn log(container: &str) -> String {
+    let output = succeed(Command::new("docker").args(["logs", container]));
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
 pub(super) fn until_healthy() {

@@ -7,13 +7,12 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use causeway_testkit::redis::SHORT_LOG_BYTES;
 use causeway_testkit::{Api, docker, succeed, until};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, NODES, volume_at};
+use super::cluster::{Cluster, NODES, SHORT_LOGS, log, volume_at};
 
-/// The log limit in short-logs.yml.
-const LOG_BYTES: u64 = 4 << 20;
 /// This many writes of this size exceed the log limit.
 const MANY: usize = 20;
 const VALUE_BYTES: usize = 512 << 10;
@@ -32,7 +31,7 @@ enum Volume {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn volume_faults_reuse_no_dot_and_lose_nothing_replicated() {
-    let cluster = Cluster::with_short_logs();
+    let cluster = Cluster::fresh(&[SHORT_LOGS]);
     let mut disks = Disks { cluster, written: Written::default() };
     for volume in [Volume::Wiped, Volume::Older, Volume::Kept] {
         for cut in [false, true] {
@@ -82,12 +81,13 @@ impl Disks {
         written.many(&node1, &key("meanwhile")).await;
         written.set(&node2, &key("both"), "meanwhile").await;
         for api in [&node1, &node2] {
-            api.until_trimmed(LOG_BYTES).await;
+            api.until_trimmed(SHORT_LOG_BYTES).await;
         }
         self.replace(volume, copy.as_deref(), cut);
         node0.until_ready().await;
         if volume != Volume::Kept {
-            self.written.is_lost(&key("only-there"));
+            // The only node that had this key has lost its disk.
+            self.written.keys.remove(&key("only-there"));
         }
         // The node takes writes at once, whatever it knows of the others.
         self.written.set(&node0, &key("as-it-comes-back"), "value").await;
@@ -153,7 +153,7 @@ impl Disks {
         written.many(&node1, "twins/meanwhile").await;
         written.until_on_all(&self.cluster.apis).await;
         for api in [&node1, &node2] {
-            api.until_trimmed(LOG_BYTES).await;
+            api.until_trimmed(SHORT_LOG_BYTES).await;
         }
 
         let twin = Twin::start(&copy);
@@ -161,8 +161,9 @@ impl Disks {
         written.set(&twin.api, "twins/twin", "at its start").await;
         written.set(&node0, "twins/original", "beside its twin").await;
         for (name, api) in [("node0", &node0), (TWIN, &twin.api), ("node1", &node1), ("node2", &node2)] {
-            until_twins_are(api, &[0]).await;
-            let line = match api.status().await["node"].as_u64() {
+            let is_only_node0 = |twins: &Vec<Value>| twins.len() == 1 && twins[0]["node"] == 0;
+            let status = api.until_status(|status| status["twins"].as_array().is_some_and(is_only_node0)).await;
+            let line = match status["node"].as_u64() {
                 Some(0) => "another running process has the id of this node, 0",
                 _ => "two running processes have the id 0",
             };
@@ -247,20 +248,6 @@ fn put_back(copy: &[u8], container: &str) {
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-fn log(container: &str) -> String {
-    let output = succeed(Command::new("docker").args(["logs", container]));
-    [output.stdout, output.stderr].iter().map(|text| String::from_utf8_lossy(text)).collect()
-}
-
-async fn until_twins_are(api: &Api, expected: &[u64]) {
-    let told = async || {
-        let status = api.status().await;
-        let twins = status["twins"].as_array()?.iter().map(|twin| twin["node"].as_u64().unwrap());
-        twins.eq(expected.iter().copied()).then_some(())
-    };
-    until(told, async || format!("twins are not {expected:?}: {}", api.status().await)).await;
-}
-
 /// The number of state transfers that a node has merged since its start.
 async fn installations(api: &Api) -> f64 {
     api.metric("causeway_state_transfer_adoptions_total").await.unwrap()
@@ -298,11 +285,6 @@ impl Written {
             let value = format!("{prefix} {number} {}", "v".repeat(VALUE_BYTES));
             self.set(api, &format!("{prefix}/{number:03}"), &value).await;
         }
-    }
-
-    /// The only node that had this key has lost its disk.
-    fn is_lost(&mut self, key: &str) {
-        self.keys.remove(key);
     }
 
     async fn until_shows(&self, api: &Api, key: &str) {

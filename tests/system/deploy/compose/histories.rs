@@ -6,7 +6,7 @@ use std::time::Duration;
 use causeway_checker::history::{NodeId, Volume, What};
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
-use causeway_testkit::{Api, Random, docker, until};
+use causeway_testkit::{Api, Random, docker};
 
 use super::cluster::{ALL, Cluster, NODES};
 
@@ -16,13 +16,13 @@ const ROUNDS: usize = 4;
 #[ignore = "needs Docker"]
 async fn container_histories_pass_the_checker() {
     // A history begins with empty nodes.
-    let cluster = Cluster::fresh();
+    let cluster = Cluster::fresh(&[]);
     let seed = Random::seed("compose::histories");
     let mut random = Random::new(!seed);
     let recorder = Recorder::new();
     let nodes: Vec<(NodeId, Api)> = ALL.map(|node| (node as NodeId, Api::new(8000 + node as u16))).into();
     for (node, api) in &nodes {
-        until(async || api.is_ready().await.then_some(()), async || format!("node{node} is not ready")).await;
+        api.until_ready().await;
         recorder.node(*node, What::Up(Volume::Empty));
     }
     let think = Duration::from_millis(15);
@@ -39,7 +39,7 @@ async fn container_histories_pass_the_checker() {
         docker(&[down, NODES[victim]]);
         moment(&mut random).await;
         docker(&[up, NODES[victim]]);
-        until(async || api.is_ready().await.then_some(()), async || format!("node{node} is not back")).await;
+        api.until_ready().await;
         recorder.node(*node, What::Up(Volume::Kept));
         moment(&mut random).await;
         cluster.connect(alone);

@@ -30,7 +30,7 @@ const ORDERED: u8 = 2;
 async fn applications_lose_nothing_and_resources_stay_flat() {
     let seconds = scaled(HOUR_SECONDS);
     let quarter = Duration::from_secs(seconds as u64) / 4;
-    let cluster = Cluster::with_ordered_databases(&ORDERED.to_string());
+    let cluster = Cluster::fresh(&[("CAUSEWAY_REDIS_ORDERED", &ORDERED.to_string())]);
     let mut seeds = Random::new(Random::seed("compose::hour"));
     let applications = applications();
     let sites = ALL.map(|node| Arc::new(Site::new(node)));

@@ -26,7 +26,7 @@ type PushJournal = Mutex<[SitePushes; 3]>;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn every_site_pushes_on_through_disconnects() {
-    let cluster = Cluster::with_ordered_databases("all");
+    let cluster = Cluster::fresh(&[("CAUSEWAY_REDIS_ORDERED", "all")]);
     let journal = Arc::new(PushJournal::default());
     let is_running = Arc::new(());
     until_primaries(&cluster, 1).await;
@@ -107,8 +107,7 @@ async fn until_primaries(cluster: &Cluster, count: usize) -> Vec<usize> {
     let primaries = async || {
         let mut primaries = Vec::new();
         for node in ALL {
-            let metrics = cluster.apis[node].get("/metrics").await.body;
-            if metrics.lines().any(|line| line == "causeway_primary 1") {
+            if cluster.apis[node].metric("causeway_primary").await == Some(1.0) {
                 primaries.push(node);
             }
         }

@@ -1,13 +1,14 @@
 //! Partitions and kills.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use causeway_testkit::{HANG_TIMEOUT, docker, send_ok, until};
+use causeway_testkit::{docker, send_ok, until};
 use reqwest::Method;
 use serde_json::json;
 
 use super::cluster::{ALL, Cluster, NODES, address, iptables, median};
+use super::unique;
 
 /// Cuts off node0 ten times. Every node keeps answering, and the other two get each other's writes. After the heal, all
 /// nodes have everything, also if node0 comes back with another address.
@@ -46,9 +47,9 @@ async fn partitioned_node_serves_and_catches_up() {
         drop(squatter);
     }
     let slowest = answers.iter().max().unwrap();
+    let median = median(heals.clone());
     println!(
-        "requests while cut: slowest {slowest:?}; heal to everything everywhere: median {:?}, all {heals:?}",
-        median(heals.clone())
+        "requests while cut: slowest {slowest:?}; heal to everything everywhere: median {median:?}, all {heals:?}"
     );
 }
 
@@ -125,12 +126,8 @@ async fn three_islands_with_a_thousand_writes_each_come_together() {
     for node in ALL {
         for (key, values) in &expected {
             let siblings = cluster.apis[node].siblings(key).await;
-            assert_eq!(
-                &siblings.into_iter().map(|(value, _)| value).collect::<BTreeSet<_>>(),
-                values,
-                "{key} on {}",
-                NODES[node]
-            );
+            let shown = BTreeSet::from_iter(siblings.into_iter().map(|(value, _)| value));
+            assert_eq!(&shown, values, "{key} on node{node}");
         }
     }
 }
@@ -160,16 +157,15 @@ async fn killed_node_recovers_acknowledged_writes_alone() {
         })
         .collect();
     // Waits for some hundred writes; the exact number does not matter.
-    while cluster.apis[0].status().await["keys"].as_u64().unwrap() < before + 500 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    cluster.apis[0].until_status(|status| status["keys"].as_u64().unwrap() >= before + 500).await;
     docker(&["kill", "-s", "KILL", "node0"]);
     let mut acknowledged = Vec::new();
     for writer in writers {
         acknowledged.extend(writer.await.unwrap());
     }
     docker(&["start", "node0"]);
-    until_answers(&cluster, 0).await;
+    let answers = async || cluster.apis[0].request(Method::GET, "/readyz").send().await.ok();
+    until(answers, async || "node0 doesn't answer".into()).await;
     assert!(!acknowledged.is_empty());
     for key in &acknowledged {
         assert_eq!(cluster.read(0, key).await.0.as_deref(), Some("v"), "{key} was acknowledged");
@@ -178,14 +174,6 @@ async fn killed_node_recovers_acknowledged_writes_alone() {
     cluster.connect(0);
     cluster.until_equal().await;
     assert_eq!(cluster.read(2, &acknowledged[0]).await.0.as_deref(), Some("v"));
-}
-
-async fn until_answers(cluster: &Cluster, node: usize) {
-    let began = Instant::now();
-    while cluster.apis[node].request(Method::GET, "/readyz").send().await.is_err() {
-        assert!(began.elapsed() < HANG_TIMEOUT, "{} doesn't answer", NODES[node]);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 /// Node0 and node2 reach only node1, not each other. The rules are inside the containers' network namespaces.
@@ -256,10 +244,4 @@ async fn a_healthy_mesh_sends_each_op_about_once() {
         (redundant().await == before).then_some(())
     };
     until(round, async || format!("ops arrived twice in every round: {:?}", redundant().await)).await;
-}
-
-/// Makes a new key: the volumes may hold those of earlier runs.
-fn unique(name: &str) -> String {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-    format!("{name}-{}", now.as_nanos())
 }

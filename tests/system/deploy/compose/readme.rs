@@ -11,7 +11,7 @@ use std::process::Command;
 use causeway_testkit::{docker, setting, succeed, until};
 use serde_json::Value;
 
-use super::cluster::{NODES, until_healthy, until_jaeger_has, volume_at};
+use super::cluster::{NODES, log, until_healthy, until_jaeger_has, volume_at};
 use crate::repo::readme::{README, Shell, TUTORIAL};
 
 const FAILOVER: &str = include_str!("../../../../docs/redis/failover.md");
@@ -40,10 +40,6 @@ impl Clone {
         Self { directory, shell }
     }
 
-    fn types(&mut self, line: &str) {
-        self.shell.run(line);
-    }
-
     fn adds(&self, file: &str, line: &str) {
         let mut file = OpenOptions::new().append(true).open(self.directory.join(file)).unwrap();
         writeln!(file, "{line}").unwrap();
@@ -55,7 +51,7 @@ impl Clone {
 async fn pasted_readme_leads_to_the_trace_of_the_partition() {
     let mut clone = Clone::fresh();
     paste_readme(&mut clone).await;
-    clone.types("docker compose down -v");
+    clone.shell.run("docker compose down -v");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +72,7 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     built_anew(&mut clone, &image);
     with_another_secret(&mut clone).await;
     with_a_new_disk(&mut clone).await;
-    clone.types("docker compose down -v");
+    clone.shell.run("docker compose down -v");
     let ours = format!("label=com.docker.compose.project={}", setting("COMPOSE_PROJECT_NAME"));
     for what in ["container", "volume", "network"] {
         assert_eq!(docker(&[what, "ls", "--quiet", "--filter", &ours]), "", "a {what} is left");
@@ -133,7 +129,7 @@ fn has_its_data() {
 fn stopped_and_started(clone: &mut Clone) {
     let before = containers();
     for lines in [&["docker compose up -d"][..], &["docker compose stop", "docker compose start"]] {
-        lines.iter().for_each(|line| clone.types(line));
+        lines.iter().for_each(|line| drop(clone.shell.run(line)));
         has_its_data();
         assert_eq!(containers(), before, "{lines:?}");
     }
@@ -147,11 +143,11 @@ fn built_anew(clone: &mut Clone, image: &str) {
     let log = clone.shell.run("docker compose build 2>&1");
     let compiled = Vec::from_iter(log.split("Compiling").skip(1).filter_map(|rest| rest.split(' ').nth(1)));
     assert!(compiled.contains(&"causeway-redis") && compiled.iter().all(|name| name.starts_with("causeway")), "{log}");
-    clone.types("docker compose up -d node0");
+    clone.shell.run("docker compose up -d node0");
     let of_node = |node| docker(&["inspect", "-f", "{{.Image}}", node]);
     let have_it = || NODES.map(|node| of_node(node) == docker(&["inspect", "-f", "{{.Id}}", image]));
     assert_eq!(have_it(), [true, false, false]);
-    clone.types("docker compose up -d --build");
+    clone.shell.run("docker compose up -d --build");
     assert_eq!(have_it(), [true; 3]);
     has_its_data();
 }
@@ -165,14 +161,9 @@ async fn with_another_secret(clone: &mut Clone) {
     let new = format!("{}\n", "new".repeat(20));
     for (step, secrets) in [format!("{old}{new}"), format!("{new}{old}"), new].iter().enumerate() {
         fs::write(&file, secrets).unwrap();
-        clone.types("docker compose up -d");
+        clone.shell.run("docker compose up -d");
         for node in NODES {
-            let times = async || {
-                let output = Command::new("docker").args(["logs", node]).output().unwrap();
-                let log = [output.stdout, output.stderr].concat();
-                String::from_utf8_lossy(&log).matches("secrets were reloaded").count()
-            };
-            let taken = async || (times().await == step + 1).then_some(());
+            let taken = async || (log(node).matches("secrets were reloaded").count() == step + 1).then_some(());
             until(taken, async || format!("{node} did not take the secrets of step {}", step + 1)).await;
         }
     }

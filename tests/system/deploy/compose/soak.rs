@@ -4,7 +4,7 @@
 //!
 //! `CAUSEWAY_TEST_SOAK_SECONDS` sets the duration: a minute before a release, and two hours in `tests/run soak`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
@@ -13,12 +13,10 @@ use std::time::{Duration, Instant};
 use causeway_checker::history::{NodeId, Volume, What};
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
+use causeway_testkit::redis::SHORT_LOG_BYTES;
 use causeway_testkit::{Api, Random, docker, reading, send};
 
-use super::cluster::{ALL, Cluster, NODES, assert_never_crashed};
-
-/// The log limit in short-logs.yml.
-const LOG_BYTES: f64 = (4 << 20) as f64;
+use super::cluster::{ALL, Cluster, NODES, SHORT_LOGS, assert_never_crashed};
 
 /// The number of samples of each node, and the shortest time between two.
 const SAMPLES: u32 = 240;
@@ -31,18 +29,17 @@ struct Taken {
     metric: &'static str,
     /// The metric's value is divided by this.
     unit: f64,
-    /// The median in the last third of a soak may exceed that in the second third by `more`, plus this `part` of it.
+    /// The median in the last third of a soak may exceed that in the second third by `more`, plus a quarter of it.
     more: f64,
-    part: f64,
 }
 
 const TAKEN: [Taken; 6] = [
-    Taken { name: "memory MiB", metric: "process_resident_memory_bytes", unit: MIB, more: 48.0, part: 0.25 },
-    Taken { name: "open files", metric: "process_open_fds", unit: 1.0, more: 20.0, part: 0.25 },
-    Taken { name: "threads", metric: "process_threads", unit: 1.0, more: 8.0, part: 0.25 },
-    Taken { name: "tasks", metric: "causeway_tasks", unit: 1.0, more: 20.0, part: 0.25 },
-    Taken { name: "disk MiB", metric: "causeway_disk_bytes", unit: MIB, more: 24.0, part: 0.25 },
-    Taken { name: "log MiB", metric: "causeway_log_bytes", unit: MIB, more: 8.0, part: 0.25 },
+    Taken { name: "memory MiB", metric: "process_resident_memory_bytes", unit: MIB, more: 48.0 },
+    Taken { name: "open files", metric: "process_open_fds", unit: 1.0, more: 20.0 },
+    Taken { name: "threads", metric: "process_threads", unit: 1.0, more: 8.0 },
+    Taken { name: "tasks", metric: "causeway_tasks", unit: 1.0, more: 20.0 },
+    Taken { name: "disk MiB", metric: "causeway_disk_bytes", unit: MIB, more: 24.0 },
+    Taken { name: "log MiB", metric: "causeway_log_bytes", unit: MIB, more: 8.0 },
 ];
 
 /// The longest time that a node is cut off, in a soak of several minutes.
@@ -56,7 +53,7 @@ type Sample = (f64, usize, [f64; TAKEN.len()]);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn soak_stays_consistent_with_bounded_resources() {
-    let cluster = Cluster::with_short_logs();
+    let cluster = Cluster::fresh(&[SHORT_LOGS]);
     let seconds = std::env::var("CAUSEWAY_TEST_SOAK_SECONDS").map_or(60, |text| text.parse().unwrap());
     let (began, time) = (Instant::now(), Duration::from_secs(seconds));
     let seed = Random::seed("compose::soak");
@@ -71,19 +68,19 @@ async fn soak_stays_consistent_with_bounded_resources() {
     let load = Load::start(&plan, &recorder);
     let samples = tokio::spawn(sample(plan.nodes.clone(), began, time));
 
-    let (nodes, random, longest) = (plan.nodes.clone(), Random::new(!seed), LONGEST.min(time / 8));
-    let mut faults = Faults { cluster, nodes, random, longest, done: Vec::new() };
+    let longest = LONGEST.min(time / 8);
+    let mut faults = Faults { cluster, random: Random::new(!seed), longest, counts: BTreeMap::new() };
     while began.elapsed() < time {
         faults.next(&recorder).await;
     }
     load.stop().await;
     let samples = samples.await.unwrap();
-    eprintln!("soak: {} s; faults: {}", began.elapsed().as_secs(), faults.told());
+    eprintln!("soak: {} s; faults: {:?}", began.elapsed().as_secs(), faults.counts);
     let told = write(&samples);
     recorder.finals(&plan.nodes).await;
     recorder.judge("compose-soak");
     for (node, api) in &plan.nodes {
-        api.until_trimmed(LOG_BYTES as u64).await;
+        api.until_trimmed(SHORT_LOG_BYTES).await;
         assert_never_crashed(*node as usize);
     }
     let grown = grown(&samples);
@@ -93,10 +90,9 @@ async fn soak_stays_consistent_with_bounded_resources() {
 /// Injects faults, one after the other.
 struct Faults {
     cluster: Cluster,
-    nodes: Vec<(NodeId, Api)>,
     random: Random,
     longest: Duration,
-    done: Vec<&'static str>,
+    counts: BTreeMap<&'static str, usize>,
 }
 
 impl Faults {
@@ -104,7 +100,7 @@ impl Faults {
         let node = self.random.below(3) as usize;
         let kinds: [&str; 8] = ["cut", "cut", "cut two", "pause", "kill", "stop", "made anew", "wiped"];
         let kind = kinds[self.random.below(kinds.len() as u64) as usize];
-        self.done.push(kind);
+        *self.counts.entry(kind).or_default() += 1;
         match kind {
             "cut" | "cut two" => {
                 let cut = BTreeSet::from([node, if kind == "cut" { node } else { (node + 1) % 3 }]);
@@ -119,7 +115,7 @@ impl Faults {
 
     /// Makes a node unavailable for a while.
     async fn away(&mut self, recorder: &Recorder, node: usize, kind: &str) {
-        let (id, api) = self.nodes[node].clone();
+        let id = node as NodeId;
         recorder.node(id, What::Down);
         let name = NODES[node];
         match kind {
@@ -140,18 +136,12 @@ impl Faults {
                 docker(&[if kind == "pause" { "unpause" } else { "start" }, name]);
             }
         }
-        api.until_ready().await;
+        self.cluster.apis[node].until_ready().await;
         recorder.node(id, What::Up(Volume::Kept));
     }
 
     async fn moment(&mut self, most: Duration) {
         tokio::time::sleep(Duration::from_millis(self.random.below(most.as_millis() as u64))).await;
-    }
-
-    fn told(&self) -> String {
-        let kinds: BTreeSet<_> = self.done.iter().collect();
-        let told = kinds.iter().map(|kind| format!("{} {kind}", self.done.iter().filter(|done| done == kind).count()));
-        told.collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -183,26 +173,26 @@ fn write(samples: &[Sample]) -> String {
     let mut told = format!("{} samples in {}\n", samples.len(), path.display());
     for node in ALL {
         for (index, taken) in TAKEN.iter().enumerate() {
-            let [first, last] = thirds(samples, node, index).map(median);
-            let most =
-                samples.iter().filter(|sample| sample.1 == node).map(|sample| sample.2[index]).fold(0.0, f64::max);
-            writeln!(
-                told,
-                "{} {:10} {first:.0} in the second third, {last:.0} in the last; at most {most:.0}",
-                NODES[node], taken.name
-            )
-            .unwrap();
+            let values = values_of(samples, node, index);
+            let [first, last] = thirds(&values);
+            let most = values.into_iter().fold(0.0, f64::max);
+            let medians = format!("{first:.0} in the second third, {last:.0} in the last");
+            writeln!(told, "node{node} {:10} {medians}; at most {most:.0}", taken.name).unwrap();
         }
     }
     eprint!("{told}");
     told
 }
 
-/// A node's values in the second and in the last third. In the first third, caches fill.
-fn thirds(samples: &[Sample], node: usize, index: usize) -> [Vec<f64>; 2] {
-    let values: Vec<f64> = samples.iter().filter(|sample| sample.1 == node).map(|sample| sample.2[index]).collect();
+/// A node's values of the resource at this index.
+fn values_of(samples: &[Sample], node: usize, index: usize) -> Vec<f64> {
+    samples.iter().filter(|sample| sample.1 == node).map(|sample| sample.2[index]).collect()
+}
+
+/// The medians of the second and of the last third. In the first third, caches fill.
+fn thirds(values: &[f64]) -> [f64; 2] {
     let third = values.len() / 3;
-    [values[third..2 * third].to_vec(), values[2 * third..].to_vec()]
+    [values[third..2 * third].to_vec(), values[2 * third..].to_vec()].map(median)
 }
 
 fn median(mut values: Vec<f64>) -> f64 {
@@ -214,9 +204,9 @@ fn median(mut values: Vec<f64>) -> f64 {
 fn grown(samples: &[Sample]) -> Vec<String> {
     let mut grown = Vec::new();
     for node in ALL {
-        for (index, Taken { name, more, part, .. }) in TAKEN.into_iter().enumerate() {
-            let [first, last] = thirds(samples, node, index).map(median);
-            if last > first * (1.0 + part) + more {
+        for (index, Taken { name, more, .. }) in TAKEN.into_iter().enumerate() {
+            let [first, last] = thirds(&values_of(samples, node, index));
+            if last > first * 1.25 + more {
                 grown.push(format!("{}: {name} went from {first:.0} to {last:.0}", NODES[node]));
             }
         }

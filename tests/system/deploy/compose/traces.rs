@@ -12,13 +12,8 @@ use super::cluster::{Cluster, NODES, compose, until_jaeger_has};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
-async fn a_write_made_during_a_cut_is_one_trace() {
+async fn a_write_made_during_a_cut_is_one_trace_even_after_a_restart() {
     whole_trace("0af7651916cd43dd8448eb211c80319c", false).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Docker"]
-async fn a_restart_during_the_cut_does_not_end_the_trace() {
     whole_trace("1af7651916cd43dd8448eb211c80319c", true).await;
 }
 
@@ -42,6 +37,7 @@ async fn jaeger_shows_a_redis_write_made_during_a_cut() {
 }
 
 async fn whole_trace(trace_id: &str, restart: bool) {
+    println!("with a restart: {restart}");
     let collector = Collector::bind("0.0.0.0:0").await;
     let cluster = Cluster::exporting_to(collector.address.port());
     cluster.until_equal().await;

@@ -5,8 +5,9 @@ use causeway_testkit::{Cluster, Launch, backup_bytes, until_few_records};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::extended::switch;
-use super::{NODES, format_of, previous, until_newest_format};
+use super::{
+    NEWEST_FORMAT, NODES, expect_refused_downgrade, format_of, previous, switch, switch_all, until_newest_format,
+};
 use crate::redis::removals::{MANY, READ_ALL_TYPES, WRITE_SURVIVORS, fill_all_types, increment_fields, survivors};
 
 const OLD_FORMAT: u32 = 8;
@@ -35,9 +36,7 @@ async fn unfinished_clearing_reads_the_same_and_its_cleanup_ends() {
     client.call(WRITE_SURVIVORS);
     client.expect(READ_ALL_TYPES, survivors());
     assert!(backup_bytes(cluster.launches[0].port) > MANY as u64, "the cleanup has ended before the upgrade");
-    for node in 0..NODES {
-        switch(&mut cluster, node, None).await;
-    }
+    switch_all(&mut cluster).await;
     Client::connect(ports[0]).expect(READ_ALL_TYPES, survivors());
     expect_everywhere(&cluster, ports, READ_ALL_TYPES, survivors()).await;
     for launch in &cluster.launches {
@@ -60,9 +59,7 @@ async fn stored_tombstones_and_increments_are_deleted_exactly() {
         here.call(&format!("HSET {key} e00100 5"));
     }
     cluster.until_equal(1).await;
-    for node in 0..NODES {
-        switch(&mut cluster, node, None).await;
-    }
+    switch_all(&mut cluster).await;
     until_all_have_the_newest_format(&cluster).await;
     expect_everywhere(&cluster, ports, "HLEN large; HLEN small", json!([MANY + 100, 100])).await;
 
@@ -135,9 +132,7 @@ async fn downgrade_works_until_the_last_node_is_upgraded() {
     until_all_have_the_newest_format(&cluster).await;
     expect_everywhere(&cluster, ports, reads, replies).await;
     cluster.nodes[0].crash();
-    let mut older = cluster.launches[0].clone().of(Some(&previous())).start();
-    assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()));
-    assert!(older.log().contains("has format 9; this version reads up to 8"), "{}", older.log());
+    expect_refused_downgrade(&cluster.launches[0], NEWEST_FORMAT, OLD_FORMAT).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use causeway_testkit::{Cluster, HANG_TIMEOUT, causeway, causeway_at, send, send_ok, until};
+use causeway_testkit::{Cluster, HANG_TIMEOUT, back_up, causeway_at, send, send_ok, until};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -13,7 +13,9 @@ use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::{NODES, identity_of, previous, until_newest_format};
+use super::{
+    NEWEST_FORMAT, NODES, expect_refused_downgrade, identity_of, previous, switch, switch_all, until_newest_format,
+};
 
 /// The first version of the protocol with extended values.
 pub(super) const PROTOCOL: u32 = 3;
@@ -42,12 +44,6 @@ pub(super) async fn refusals(cluster: &Cluster, node: usize, older: usize) -> Ve
     }
     assert_eq!(api.read("refused").await, None);
     problems
-}
-
-/// Kills a node, and starts it with another program; `None` is this version.
-pub(super) async fn switch(cluster: &mut Cluster, node: usize, program: Option<&Path>) {
-    cluster.launches[node] = cluster.launches[node].clone().of(program);
-    cluster.restart(node).await;
 }
 
 /// Waits until node 0 has stored that this many of its peers are upgraded.
@@ -82,17 +78,9 @@ async fn peer_version_is_remembered_across_restarts() {
 /// Takes a backup of node 0, and restores it with the previous release. Returns the message if that fails.
 fn restore_with(previous: &Path, cluster: &Cluster) -> Result<(), String> {
     let directory = TempDir::new().unwrap();
-    let backup = causeway()
-        .current_dir(&directory)
-        .args(["backup", "file", "--node", &cluster.api(0).url("")])
-        .output()
-        .unwrap();
-    assert!(backup.status.success(), "{backup:?}");
-    let restore = causeway_at(previous)
-        .current_dir(&directory)
-        .args(["restore", "file", "--data-dir", "data", "--node-id", "0"])
-        .output()
-        .unwrap();
+    back_up(cluster.launches[0].port, &directory.path().join("file"));
+    let arguments = ["restore", "file", "--data-dir", "data", "--node-id", "0"];
+    let restore = causeway_at(previous).current_dir(&directory).args(arguments).output().unwrap();
     assert_eq!(directory.path().join("data/identity").exists(), restore.status.success());
     if restore.status.success() { Ok(()) } else { Err(String::from_utf8(restore.stderr).unwrap()) }
 }
@@ -102,14 +90,11 @@ fn restore_with(previous: &Path, cluster: &Cluster) -> Result<(), String> {
 async fn downgrade_works_until_the_first_extended_write() {
     let previous = previous();
     let mut cluster = Cluster::mesh_with(|_, launch| launch.of(Some(&previous))).await;
-    for node in 0..NODES {
-        switch(&mut cluster, node, None).await;
-    }
+    switch_all(&mut cluster).await;
     let api = cluster.api(0);
     let before = api.set("cart/1", "tea").await;
     for letter in ["a", "b", "c", "d"] {
-        let put =
-            api.request(Method::PUT, "/keys/large").header("causal-context", before.header("causal-context").unwrap());
+        let put = api.request(Method::PUT, "/keys/large").header("causal-context", before.context());
         send_ok(put.body(letter.repeat(256 << 10))).await;
     }
     assert_eq!(send(api.request(Method::DELETE, "/keys?prefix=cart/")).await.unwrap().json()["deleted"], 1);
@@ -137,9 +122,7 @@ async fn downgrade_works_until_the_first_extended_write() {
     for node in 0..NODES {
         until_newest_format(&cluster.launches[node], node).await;
         cluster.nodes[node].crash();
-        let mut older = cluster.launches[node].clone().of(Some(&previous)).start();
-        assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()));
-        assert!(older.log().contains("has format 9; this version reads up to 4: start it with a newer version"));
+        expect_refused_downgrade(&cluster.launches[node], NEWEST_FORMAT, 4).await;
         cluster.restart(node).await;
         assert_eq!(cluster.api(node).read("visits").await.as_deref(), Some("1"));
     }
@@ -153,8 +136,7 @@ async fn cluster_with_all_kinds() -> Cluster {
     let before = api.write(json!({"values": {"session": "ann"}, "ttl": 3_600})).await;
     api.write(json!({"touch": ["session"], "ttl": 7_200})).await;
     api.write(json!({"base64": {"bytes": "/wD+", "mixed": "/wD+"}, "add": {"visits": 3}})).await;
-    let sibling =
-        api.patch("", &json!({"mixed": "text"})).header("causal-context", before.header("causal-context").unwrap());
+    let sibling = api.patch("", &json!({"mixed": "text"})).header("causal-context", before.context());
     send_ok(sibling).await;
     cluster.api(1).write(json!({"add": {"visits": 4}})).await;
     cluster.until_converged().await;
@@ -187,10 +169,8 @@ async fn the_commands_of_the_previous_release_work_with_extended_values() {
         ("get bytes", "replaced"),
     ] {
         let output = command(line).output().unwrap();
-        assert!(
-            output.status.success() && String::from_utf8_lossy(&output.stdout).contains(expected),
-            "{line}: {output:?}"
-        );
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && printed.contains(expected), "{line}: {output:?}");
     }
 
     let mut watch = command("watch --after 0").stdout(Stdio::piped()).spawn().unwrap();

@@ -1,20 +1,16 @@
 //! Ordered databases, streams and HyperLogLogs need release 0.4.0 or later on every node.
 
-use causeway_testkit::redis::Client;
-use causeway_testkit::{Cluster, Launch, free_ports, until};
+use causeway_testkit::redis::{Client, with_port};
+use causeway_testkit::{Cluster, free_ports, until};
 use serde_json::json;
 
-use super::extended::switch;
-use super::{NODES, previous};
+use super::{NODES, previous, switch};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release before 0.4.0"]
 async fn ordered_writes_are_refused_with_the_name_of_an_older_peer() {
     let ports = free_ports::<NODES>();
-    let ordered = |id: u32, launch: Launch| {
-        let listen = format!("127.0.0.1:{}", ports[id as usize]);
-        launch.with("CAUSEWAY_REDIS_LISTEN", &listen).with("CAUSEWAY_REDIS_ORDERED", "0")
-    };
+    let ordered = |id: u32, launch| with_port(launch, ports[id as usize]).with("CAUSEWAY_REDIS_ORDERED", "0");
     let mut cluster =
         Cluster::mesh_with(|id, launch| if id == 2 { launch.of(Some(&previous())) } else { ordered(id, launch) }).await;
     cluster.until_acknowledged().await;

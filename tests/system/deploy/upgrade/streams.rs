@@ -4,8 +4,7 @@ use causeway_testkit::redis::{Client, cluster_with};
 use causeway_testkit::{Cluster, Launch};
 use serde_json::json;
 
-use super::extended::switch;
-use super::{NODES, previous};
+use super::{NODES, previous, switch};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.4.0 or later"]

@@ -2,19 +2,16 @@
 
 use std::time::Instant;
 
-use causeway_testkit::redis::SHORT_LOG_BYTES;
+use causeway_testkit::redis::{SHORT_LOG, SHORT_LOG_BYTES, with_all};
 use causeway_testkit::{Cluster, send, until};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::extended::switch;
-use super::previous;
+use super::{previous, switch};
 
 /// Starts three nodes of the previous release with one key, and stops node 0 and deletes its data.
 async fn old_cluster_without_node_0() -> Cluster {
-    let (previous, log_bytes) = (previous(), SHORT_LOG_BYTES.to_string());
-    let mut cluster =
-        Cluster::mesh_with(|_, launch| launch.of(Some(&previous)).with("CAUSEWAY_LOG_MAX_BYTES", &log_bytes)).await;
+    let mut cluster = Cluster::mesh_with(|_, launch| with_all(launch.of(Some(&previous())), &[SHORT_LOG])).await;
     cluster.api(1).set("before", "old").await;
     cluster.until_converged().await;
     cluster.until_acknowledged().await;
@@ -98,8 +95,6 @@ async fn upgraded_node_knows_that_its_stopped_peers_are_older() {
     cluster.api(0).set("after", "new").await;
     cluster.restart(1).await;
     cluster.api(1).until_reads("after", "new").await;
-    assert_eq!(
-        (status, cluster.api(1).read("visits").await.is_some()),
-        if status == 409 { (409, false) } else { (200, true) }
-    );
+    let has_visits = cluster.api(1).read("visits").await.is_some();
+    assert!(matches!((status, has_visits), (409, false) | (200, true)), "{status}, {has_visits}");
 }

@@ -154,11 +154,8 @@ impl IncrementAccounts {
         assert!(!sums.is_empty());
         for (name, account) in self.0.lock().iter() {
             let sum = sums.get(name).copied().unwrap_or(0);
-            assert!(
-                (account.acknowledged..=account.sent).contains(&sum),
-                "{}: {name} is {sum}, against {account:?}",
-                client.place
-            );
+            let is_right = (account.acknowledged..=account.sent).contains(&sum);
+            assert!(is_right, "{}: {name} is {sum}, against {account:?}", client.place);
         }
         Ok(())
     }

@@ -63,12 +63,8 @@ impl fmt::Display for QuarterUsage {
         write!(to, "{} commands, {:.0} µs of CPU time each", self.commands, self.cpu_micros_per_command())?;
         for (node, NodeSamples { memory_mib, disk_mib, .. }) in self.nodes.iter().enumerate() {
             let peak = memory_mib.iter().copied().fold(0.0, f64::max);
-            write!(
-                to,
-                "\n  node{node}: memory {:.0} MiB (at most {peak:.0}), disk {:.0} MiB",
-                mean(memory_mib),
-                mean(disk_mib)
-            )?;
+            let [memory, disk] = [mean(memory_mib), mean(disk_mib)];
+            write!(to, "\n  node{node}: memory {memory:.0} MiB (at most {peak:.0}), disk {disk:.0} MiB")?;
         }
         Ok(())
     }

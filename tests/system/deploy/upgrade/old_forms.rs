@@ -1,16 +1,18 @@
-//! The counters and hashes of release 0.2.0 meet this version, which has other forms for them, and sets.
+//! The counters and hashes of release 0.2.0 meet this version, which has other forms for them. Sets and messages need
+//! this version on every node.
 
 use std::path::Path;
 
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG_BYTES, cluster_with, expect_everywhere, heal_by_state_transfer, is_error, names,
+    Client, RedisNode, SHORT_LOG, cluster_with, expect_everywhere, heal_by_state_transfer, is_error, names, with_all,
 };
 use causeway_testkit::{Api, Cluster, causeway_at, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::deploy::upgrade::extended::switch;
-use crate::deploy::upgrade::{NODES, previous, until_newest_format};
+use super::{
+    NEWEST_FORMAT, NODES, expect_refused_downgrade, format_of, previous, switch, switch_all, until_newest_format,
+};
 
 const END: u64 = 9_000_000_000;
 const OLD_KEYS: [&str; 7] = ["hash", "emptied", "session", "sum", "beside", "plain", "mixed"];
@@ -18,8 +20,7 @@ const OLD_READS: &str = "HGETALL hash; HLEN hash; HGET hash gone; HSCAN hash 0; 
     EXPIRETIME session; GET sum; EXPIRETIME sum; GET beside; GET plain; TYPE mixed";
 
 async fn old_cluster() -> (Cluster, [u16; 3]) {
-    let (previous, log_bytes) = (previous(), SHORT_LOG_BYTES.to_string());
-    cluster_with(|_, launch| launch.of(Some(&previous)).with("CAUSEWAY_LOG_MAX_BYTES", &log_bytes)).await
+    cluster_with(|_, launch| with_all(launch.of(Some(&previous())), &[SHORT_LOG])).await
 }
 
 /// Writes [`OLD_KEYS`] on both sides of a partition, and leaves node 2 cut off.
@@ -51,10 +52,8 @@ async fn shown(api: &Api, mut client: Client) -> Value {
 /// Checks the values of [`write_conflicts`] that don't depend on which side was the newer one.
 fn check_old_values(shown: &Value) {
     assert_eq!(shown[0], json!(["a", "here", "b", "there", "count", "10"]));
-    assert_eq!(
-        [4, 6, 7, 8, 10].map(|at| &shown[at]),
-        [json!(0), json!(END), json!("111"), json!(END), json!("6")].each_ref()
-    );
+    let expected = json!([0, END, "111", END, "6"]);
+    assert_eq!(json!([4, 6, 7, 8, 10].map(|at| &shown[at])), expected);
     assert!(shown[9] == "100" || shown[9] == "7", "{shown}");
 }
 
@@ -174,9 +173,7 @@ async fn only_sets_are_refused_while_a_peer_is_older() {
     assert!(!back_up_with(&previous(), cluster.api(0), &directory.path().join("new")));
     until_newest_format(&cluster.launches[0], 0).await;
     cluster.nodes[0].crash();
-    let mut older = cluster.launches[0].clone().of(Some(&previous())).start();
-    assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()));
-    assert!(older.log().contains("has format 9; this version reads up to 7"), "{}", older.log());
+    expect_refused_downgrade(&cluster.launches[0], NEWEST_FORMAT, 7).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,9 +201,7 @@ async fn hdel_does_not_walk_an_old_hash_for_each_field() {
     const WALKS: usize = 10;
     let (mut cluster, ports) = cluster_with(|_, launch| launch.of(Some(&previous()))).await;
     Client::connect(ports[0]).call(&format!("HSET h {} 1; WAIT 2 0", Vec::from_iter(names(FIELDS)).join(" 1 ")));
-    for node in 0..NODES {
-        switch(&mut cluster, node, None).await;
-    }
+    switch_all(&mut cluster).await;
     until_sets_work(ports).await;
     let mut client = Client::connect(ports[0]);
     let mut cost = |commands: &str| {
@@ -222,4 +217,35 @@ async fn hdel_does_not_walk_an_old_hash_for_each_field() {
         assert!(delete <= 2 * walks, "HDEL took {delete:?} of CPU time, and {WALKS} HGETALLs {walks:?}");
     }
     expect_everywhere(&cluster, ports, "HLEN h; HMGET h e00021 e00022", json!([FIELDS - 2_000, [null, "1"]])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of release 0.2.0"]
+async fn publishing_is_refused_until_the_last_node_is_upgraded() {
+    let (mut cluster, ports) = old_cluster().await;
+    for node in 0..NODES - 1 {
+        switch(&mut cluster, node, None).await;
+    }
+    cluster.until_acknowledged().await;
+    let [mut publisher, mut subscriber] = [ports[0], ports[1]].map(Client::connect);
+    subscriber.call("SUBSCRIBE news");
+    // Node 0 may not have heard yet that node 1 is upgraded.
+    let names_the_peer = async || publisher.pipeline("PUBLISH news a")[0].as_str()?.contains("node 2 at").then_some(());
+    until(names_the_peer, async || "no refusal names node 2".into()).await;
+    publisher.expect_error("MULTI; SET row 6; PUBLISH news b; EXEC", "messages need the new release");
+    let replies = publisher.pipeline("INCR row; PUBLISH news c; INCR row");
+    assert_eq!([&replies[0], &replies[2]], [1, 2]);
+    expect_everywhere(&cluster, ports, "GET row", json!(["2"])).await;
+    assert_eq!(format_of(&cluster.launches[0], 0), format_of(&cluster.launches[2], 2));
+
+    switch(&mut cluster, 2, None).await;
+    let mut last = Client::connect(ports[2]);
+    last.call("SUBSCRIBE news");
+    let works = async || publisher.pipeline("PUBLISH news d").pop().filter(|reply| !is_error(reply));
+    until(works, async || "messages are still refused".into()).await;
+    assert_eq!([subscriber.reply(), last.reply()], [(); 2].map(|()| json!(["message", "news", "d"])));
+    // Release 0.2.0 can't read the message in the log, so it must refuse the directory.
+    for node in [0, 2] {
+        until_newest_format(&cluster.launches[node], node).await;
+    }
 }
