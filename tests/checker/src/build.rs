@@ -1,86 +1,76 @@
 //! Builds the [`Model`] of a history, and reports shown values that no write can have written.
 
-use crate::ghosts::{self, Ghosts};
+use crate::ghosts;
 use crate::hash::QuickMap;
 use crate::history::{Call, Context, Dot, Event, Final, Micros, NodeId, Outcome, Replaces, Request, Shown};
 use crate::model::{
-    Answer, DetailRecord, FinalRecord, Kind, Model, PHANTOM, Sent, ShownRecord, Span, StateRecord, Write, WriteOutcome,
-    WrittenKey,
+    Answer, FinalRecord, Kind, Model, PHANTOM, Sent, ShownRecord, Span, StateRecord, Write, WriteOutcome, WrittenKey,
 };
 use crate::nodes::Nodes;
-use crate::order;
-use crate::origins::{Entry, Interner, Origins};
-use crate::properties::{dot_reuse, no_phantoms};
+use crate::origins::{Entry, Interner};
+use crate::properties::{dot_reuse, no_cycles, no_phantoms};
 use crate::report::Verdict;
 
 pub(crate) fn build<'a>(events: &'a [Event], verdict: &mut Verdict) -> Model<'a> {
-    let mut decoder = Decoder::new(events.len(), Nodes::of(events));
-    for (index, event) in events.iter().enumerate() {
+    let mut decoder = Decoder::new(events);
+    for (index, event) in (0..).zip(events) {
         match event {
-            Event::Request(request) => decoder.request(index as u32, request, verdict),
-            Event::Final(held) => decoder.held(index as u32, held),
+            Event::Request(request) => decoder.request(index, request, verdict),
+            Event::Final(held) => decoder.held(index, held),
             Event::Node(_) | Event::Bound(_) => {}
         }
     }
-    let (mut model, values, mut key_numbers) = decoder.finish(events, verdict);
-    decode_reads(&mut model, &values, &mut key_numbers, verdict);
-    decode_finals(&mut model, &values, &mut key_numbers, verdict);
+    decoder.sort_origins(verdict);
+    decoder.decode_reads(verdict);
+    decoder.decode_finals(verdict);
+    let mut model = decoder.model;
     name_writes(&mut model, verdict);
     ghosts::find(&mut model, verdict);
-    model.ranks = order::rank(&model, verdict);
+    model.ranks = no_cycles::rank(&model, verdict);
     model
 }
 
-type KeyNumbers<'a> = QuickMap<&'a str, u32>;
-type Values = QuickMap<u64, u32>;
-
-fn number_key<'a>(numbers: &mut KeyNumbers<'a>, keys: &mut Vec<&'a str>, key: &'a str) -> u32 {
-    *numbers.entry(key).or_insert_with(|| {
-        keys.push(key);
-        keys.len() as u32 - 1
-    })
-}
-
-/// The first pass. It skips what reads show, because a read can show a write that ended later.
+/// Fills a model in two passes. The first skips what reads show, because a read can show a write that ended later.
+#[derive(Default)]
 struct Decoder<'a> {
-    nodes: Nodes,
+    model: Model<'a>,
     interner: Interner,
-    keys: Vec<&'a str>,
-    key_numbers: KeyNumbers<'a>,
-    values: Values,
-    answers: Vec<Answer>,
-    writes: Vec<Write>,
-    finals: Vec<FinalRecord>,
-    entries: Vec<Entry>,
-    written_keys: Vec<WrittenKey>,
+    key_numbers: QuickMap<&'a str, u32>,
+    /// The write of each value.
+    values: QuickMap<u64, u32>,
     /// The parents of incarnations: the incarnation, the event that names them, and the parents.
     parents: Vec<(u32, u32, Vec<Entry>)>,
 }
 
 impl<'a> Decoder<'a> {
-    fn new(events: usize, nodes: Nodes) -> Self {
-        Self {
-            nodes,
-            interner: Interner::default(),
-            keys: Vec::new(),
-            key_numbers: KeyNumbers::default(),
-            values: Values::with_capacity_and_hasher(events / 2, Default::default()),
-            answers: Vec::with_capacity(events),
-            writes: Vec::with_capacity(events / 2),
-            finals: Vec::new(),
-            entries: Vec::with_capacity(events * 4),
-            written_keys: Vec::with_capacity(events / 2),
-            parents: Vec::new(),
-        }
+    fn new(events: &'a [Event]) -> Self {
+        let model = Model {
+            events,
+            nodes: Nodes::of(events),
+            answers: Vec::with_capacity(events.len()),
+            writes: Vec::with_capacity(events.len() / 2),
+            entries: Vec::with_capacity(events.len() * 4),
+            written_keys: Vec::with_capacity(events.len() / 2),
+            ..Model::default()
+        };
+        let values = QuickMap::with_capacity_and_hasher(events.len() / 2, Default::default());
+        Self { model, values, ..Self::default() }
+    }
+
+    fn number_key(&mut self, key: &'a str) -> u32 {
+        *self.key_numbers.entry(key).or_insert_with(|| {
+            self.model.keys.push(key);
+            self.model.keys.len() as u32 - 1
+        })
     }
 
     fn vector(&mut self, dots: &[Dot]) -> Span {
-        let start = self.entries.len();
+        let start = self.model.entries.len();
         for (place, dot) in dots.iter().enumerate() {
             let entry = self.interner.entry(place, *dot);
-            self.entries.push(entry);
+            self.model.entries.push(entry);
         }
-        Span::new(start, self.entries.len())
+        Span::new(start, self.model.entries.len())
     }
 
     fn sent(&mut self, context: &Context) -> Sent {
@@ -97,7 +87,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn request(&mut self, event: u32, request: &'a Request, verdict: &mut Verdict) {
-        let node = self.nodes.number(request.node);
+        let node = self.model.nodes.number(request.node);
         let sent = request.context.as_ref().map(|context| self.sent(context));
         let kind = match &request.call {
             Call::Read { resolve, .. } => Kind::Read { resolve: *resolve, states: Span::default() },
@@ -115,21 +105,21 @@ impl<'a> Decoder<'a> {
                 self.vector(&context.wait)
             }
             (Outcome::Written { .. } | Outcome::Repeated { .. }, Kind::Held { write } | Kind::Seen { write }) => {
-                self.writes[*write as usize].context
+                self.model.writes[*write as usize].context
             }
             _ => return,
         };
         let (session, start, end) = (request.session, request.start, request.end);
-        let life = self.nodes.life(node, start, end);
-        self.answers.push(Answer { event, session, node, life, start, end, sent, context, kind });
+        let life = self.model.nodes.life(node, start, end);
+        self.model.answers.push(Answer { event, session, node, life, start, end, sent, context, kind });
     }
 
     fn write(&mut self, event: u32, request: &'a Request, node: u32, sent: Option<Sent>, verdict: &mut Verdict) -> u32 {
         let Call::Write { value, keys, deletes, replaces } = &request.call else { return PHANTOM };
-        let first = self.written_keys.len();
+        let first = self.model.written_keys.len();
         for (key, has_value) in keys.iter().map(|key| (key, true)).chain(deletes.iter().map(|key| (key, false))) {
-            let key = number_key(&mut self.key_numbers, &mut self.keys, key);
-            self.written_keys.push(WrittenKey { key, has_value });
+            let key = self.number_key(key);
+            self.model.written_keys.push(WrittenKey { key, has_value });
         }
         let (dot, context, outcome) = match &request.outcome {
             Outcome::Written { dot, context } | Outcome::Repeated { dot, context } => {
@@ -143,8 +133,8 @@ impl<'a> Decoder<'a> {
             Outcome::Unknown | Outcome::Lost => (None, Span::default(), WriteOutcome::Unknown),
             Outcome::Refused { .. } | Outcome::Read { .. } => (None, Span::default(), WriteOutcome::Refused),
         };
-        let number = self.writes.len() as u32;
-        self.writes.push(Write {
+        let number = self.model.writes.len() as u32;
+        self.model.writes.push(Write {
             event,
             session: request.session,
             node,
@@ -154,18 +144,18 @@ impl<'a> Decoder<'a> {
             replaces_seen: *replaces == Replaces::Seen,
             context,
             dot,
-            keys: Span::new(first, self.written_keys.len()),
+            keys: Span::new(first, self.model.written_keys.len()),
         });
         if let Some(other) = self.values.insert(*value, number) {
-            no_phantoms::same_value(*value, self.writes[other as usize].event, event, verdict);
+            no_phantoms::same_value(*value, self.model.writes[other as usize].event, event, verdict);
         }
         number
     }
 
     fn held(&mut self, event: u32, held: &Final) {
         let vector = self.vector(&held.vector);
-        let node = self.nodes.number(held.node);
-        self.finals.push(FinalRecord { event, node, vector, states: Span::default() });
+        let node = self.model.nodes.number(held.node);
+        self.model.finals.push(FinalRecord { event, node, vector, states: Span::default() });
         held.keys.values().for_each(|siblings| self.number_origins(siblings));
         for (origin, parents) in &held.ancestry {
             let origin = self.interner.number(origin.to_owned());
@@ -176,15 +166,16 @@ impl<'a> Decoder<'a> {
     }
 
     /// Sorts the origins, and computes what they imply.
-    fn finish(mut self, events: &'a [Event], verdict: &mut Verdict) -> (Model<'a>, Values, KeyNumbers<'a>) {
-        let (mut origins, places) = self.interner.finish();
+    fn sort_origins(&mut self, verdict: &mut Verdict) {
+        let model = &mut self.model;
+        let (mut origins, places) = std::mem::take(&mut self.interner).finish();
         let place = |entry: &mut Entry| entry.origin = places[entry.origin as usize];
-        self.entries.iter_mut().for_each(place);
-        self.writes.iter_mut().filter_map(|write| write.dot.as_mut()).for_each(place);
+        model.entries.iter_mut().for_each(place);
+        model.writes.iter_mut().filter_map(|write| write.dot.as_mut()).for_each(place);
         let mut known = vec![false; origins.len()];
         let mut parents: Vec<Vec<Entry>> = vec![Vec::new(); origins.len()];
         let mut said_by: Vec<Option<u32>> = vec![None; origins.len()];
-        for (origin, event, mut said) in self.parents {
+        for (origin, event, mut said) in self.parents.drain(..) {
             let origin = places[origin as usize] as usize;
             said.iter_mut().for_each(place);
             said.sort_unstable();
@@ -198,38 +189,69 @@ impl<'a> Decoder<'a> {
         }
         origins.set_parents(&parents);
         let mut closure = vec![0; origins.len()];
-        for held in &self.finals {
-            origins.close(&self.entries[held.vector.range()], &mut closure);
+        for held in &model.finals {
+            origins.close(model.vector(held.vector), &mut closure);
             known.iter_mut().zip(&closure).for_each(|(known, counter)| *known |= *counter > 0);
         }
-        let hides = hiding(&self.nodes, &origins, &self.entries, &self.writes, &self.answers);
-        origins.set_known(&known, &hides);
-        let model = Model {
-            events,
-            nodes: self.nodes,
-            by_dot: vec![Vec::new(); origins.len()],
-            origins,
-            keys: self.keys,
-            answers: self.answers,
-            writes: self.writes,
-            finals: self.finals,
-            entries: self.entries,
-            written_keys: self.written_keys,
-            states: Vec::new(),
-            shown: Vec::new(),
-            ghosts: Ghosts::default(),
-            ranks: Vec::new(),
-        };
-        (model, self.values, self.key_numbers)
+        model.origins = origins;
+        let hides = hiding(model);
+        model.origins.set_known(&known, &hides);
+    }
+
+    /// The second pass: decodes what reads show.
+    fn decode_reads(&mut self, verdict: &mut Verdict) {
+        let events = self.model.events;
+        for answer in 0..self.model.answers.len() {
+            let Answer { event, end, ref kind, .. } = self.model.answers[answer];
+            let &Kind::Read { resolve, .. } = kind else { continue };
+            let Event::Request(Request { call, outcome, .. }) = &events[event as usize] else { continue };
+            let (Call::Read { keys, .. }, Outcome::Read { states, .. }) = (call, outcome) else { continue };
+            let start = self.model.states.len();
+            no_phantoms::check_all_keys_answered(event, keys.len(), states.len(), verdict);
+            for (key, state) in keys.iter().zip(states) {
+                let key = self.number_key(key);
+                let shown = self.decode_shown(event, end, key, &state.shown, verdict);
+                self.model.states.push(StateRecord { key, siblings: state.siblings, shown });
+            }
+            let states = Span::new(start, self.model.states.len());
+            self.model.answers[answer].kind = Kind::Read { resolve, states };
+        }
+    }
+
+    fn decode_finals(&mut self, verdict: &mut Verdict) {
+        let events = self.model.events;
+        for number in 0..self.model.finals.len() {
+            let event = self.model.finals[number].event;
+            let Event::Final(held) = &events[event as usize] else { continue };
+            let start = self.model.states.len();
+            for (key, siblings) in &held.keys {
+                let key = self.number_key(key);
+                let shown = self.decode_shown(event, Micros::MAX, key, siblings, verdict);
+                self.model.states.push(StateRecord { key, siblings: siblings.len(), shown });
+            }
+            self.model.finals[number].states = Span::new(start, self.model.states.len());
+        }
+    }
+
+    fn decode_shown(&mut self, event: u32, end: Micros, key: u32, siblings: &[Shown], verdict: &mut Verdict) -> Span {
+        let model = &mut self.model;
+        let start = model.shown.len();
+        for sibling in siblings {
+            let write = sibling.value.and_then(|value| self.values.get(&value).copied());
+            let write = no_phantoms::judge(model, (event, end, key), sibling, write, verdict).unwrap_or(PHANTOM);
+            model.shown.push(ShownRecord { write, detail: sibling.detail });
+        }
+        Span::new(start, model.shown.len())
     }
 }
 
 /// Returns for each origin whether it may have a hidden parent: an origin whose writes all have unknown outcomes, so
 /// that no answer names it. That is possible if a write to the same node with an unknown outcome began before the
 /// origin was first seen.
-fn hiding(nodes: &Nodes, origins: &Origins, entries: &[Entry], writes: &[Write], answers: &[Answer]) -> Vec<bool> {
+fn hiding(model: &Model<'_>) -> Vec<bool> {
+    let Model { nodes, origins, writes, answers, .. } = model;
     let mut hides = vec![false; origins.len()];
-    let is_mixed = ghosts::are_names_mixed(nodes, origins, writes);
+    let is_mixed = ghosts::are_names_mixed(model);
     let mut first: Vec<(NodeId, Micros)> = Vec::new();
     for write in writes.iter().filter(|write| write.outcome == WriteOutcome::Unknown) {
         let id = if is_mixed { 0 } else { nodes.id(write.node) };
@@ -243,7 +265,7 @@ fn hiding(nodes: &Nodes, origins: &Origins, entries: &[Entry], writes: &[Write],
     }
     let mut seen = vec![Micros::MAX; origins.len()];
     for answer in answers {
-        for entry in &entries[answer.context.range()] {
+        for entry in model.vector(answer.context) {
             let seen = &mut seen[entry.origin as usize];
             *seen = answer.end.min(*seen);
         }
@@ -255,61 +277,9 @@ fn hiding(nodes: &Nodes, origins: &Origins, entries: &[Entry], writes: &[Write],
     hides
 }
 
-/// The second pass: decodes what reads show.
-fn decode_reads<'a>(model: &mut Model<'a>, values: &Values, numbers: &mut KeyNumbers<'a>, verdict: &mut Verdict) {
-    let events = model.events;
-    for answer in 0..model.answers.len() {
-        let Answer { event, end, ref kind, .. } = model.answers[answer];
-        let &Kind::Read { resolve, .. } = kind else { continue };
-        let Event::Request(Request { call, outcome, .. }) = &events[event as usize] else { continue };
-        let (Call::Read { keys, .. }, Outcome::Read { states, .. }) = (call, outcome) else { continue };
-        let start = model.states.len();
-        no_phantoms::check_all_keys_answered(event, keys.len(), states.len(), verdict);
-        for (key, state) in keys.iter().zip(states) {
-            let key = number_key(numbers, &mut model.keys, key);
-            let shown = decode_shown(model, values, (event, end, key), &state.shown, verdict);
-            model.states.push(StateRecord { key, siblings: state.siblings, shown });
-        }
-        let states = Span::new(start, model.states.len());
-        model.answers[answer].kind = Kind::Read { resolve, states };
-    }
-}
-
-fn decode_finals<'a>(model: &mut Model<'a>, values: &Values, numbers: &mut KeyNumbers<'a>, verdict: &mut Verdict) {
-    let events = model.events;
-    for number in 0..model.finals.len() {
-        let event = model.finals[number].event;
-        let Event::Final(held) = &events[event as usize] else { continue };
-        let start = model.states.len();
-        for (key, siblings) in &held.keys {
-            let key = number_key(numbers, &mut model.keys, key);
-            let shown = decode_shown(model, values, (event, u64::MAX, key), siblings, verdict);
-            model.states.push(StateRecord { key, siblings: siblings.len(), shown });
-        }
-        model.finals[number].states = Span::new(start, model.states.len());
-    }
-}
-
-fn decode_shown(
-    model: &mut Model<'_>,
-    values: &Values,
-    (event, end, key): (u32, u64, u32),
-    siblings: &[Shown],
-    verdict: &mut Verdict,
-) -> Span {
-    let start = model.shown.len();
-    for sibling in siblings {
-        let write = sibling.value.and_then(|value| values.get(&value).copied());
-        let write = no_phantoms::judge(model, (event, end, key), sibling, write, verdict).unwrap_or(PHANTOM);
-        let detail =
-            sibling.detail.map(|detail| DetailRecord { written_at: detail.written_at, arrival: detail.arrival });
-        model.shown.push(ShownRecord { write, detail });
-    }
-    Span::new(start, model.shown.len())
-}
-
 /// Collects the writes whose dots are known.
 fn name_writes(model: &mut Model<'_>, verdict: &mut Verdict) {
+    model.by_dot = vec![Vec::new(); model.origins.len()];
     for (number, write) in model.writes.iter().enumerate() {
         if let Some(dot) = write.dot {
             model.by_dot[dot.origin as usize].push((dot.counter, number as u32));

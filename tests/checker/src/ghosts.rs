@@ -7,10 +7,9 @@
 
 use crate::history::Micros;
 use crate::model::{Model, Write, WriteOutcome};
-use crate::nodes::Nodes;
-use crate::origins::{Entry, OriginIndex, Origins};
+use crate::origins::{Entry, OriginIndex};
 use crate::properties::no_phantoms;
-use crate::report::Verdict;
+use crate::report::{Property, Verdict};
 
 #[derive(Default)]
 pub(crate) struct Ghosts {
@@ -57,11 +56,11 @@ pub(crate) fn find(model: &mut Model<'_>, verdict: &mut Verdict) {
         .filter(|write| model.write(*write).outcome == WriteOutcome::Unknown && model.write(*write).dot.is_none())
         .collect();
     let gaps = gaps(model, ghosts.len());
-    no_phantoms::count_names(model.answers.len() + model.finals.len(), verdict);
+    verdict.count(Property::NoPhantoms, model.answers.len() + model.finals.len());
     if gaps.is_empty() {
         return;
     }
-    let mixed = are_names_mixed(&model.nodes, &model.origins, &model.writes);
+    let mixed = are_names_mixed(model);
     let group = |node: u32| if mixed { 0 } else { node };
     ghosts.sort_by_key(|write| model.write(*write).start);
     let mut gaps: Vec<Gap> = gaps.into_iter().map(|gap| Gap { group: group(gap.group), ..gap }).collect();
@@ -79,7 +78,7 @@ pub(crate) fn find(model: &mut Model<'_>, verdict: &mut Verdict) {
 /// Whether a node may use the id of another in its dots, because it runs on a copy of the other's volume. Otherwise
 /// each dot has the id of the node that accepted the write. (A node that began on a copy may do so even if no client
 /// ever got an answer from it.)
-pub(crate) fn are_names_mixed(nodes: &Nodes, origins: &Origins, writes: &[Write]) -> bool {
+pub(crate) fn are_names_mixed(Model { nodes, origins, writes, .. }: &Model<'_>) -> bool {
     let is_other = |write: &Write| write.dot.is_some_and(|dot| origins.name(dot.origin).node != nodes.id(write.node));
     nodes.some_node_began_on_a_copy() || writes.iter().any(is_other)
 }

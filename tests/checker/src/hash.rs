@@ -33,20 +33,4 @@ impl Hasher for QuickHasher {
             self.0 = mix(self.0, u64::from_le_bytes(number));
         }
     }
-
-    fn write_u8(&mut self, number: u8) {
-        self.0 = mix(self.0, number.into());
-    }
-
-    fn write_u32(&mut self, number: u32) {
-        self.0 = mix(self.0, number.into());
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = mix(self.0, number);
-    }
-
-    fn write_usize(&mut self, number: usize) {
-        self.0 = mix(self.0, number as u64);
-    }
 }

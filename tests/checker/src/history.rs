@@ -252,30 +252,12 @@ pub struct Final {
     pub keys: BTreeMap<Key, Vec<Shown>>,
 }
 
-/// A history that can't be read.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    /// Reading failed.
-    #[error("line {line}: {source}")]
-    Io {
-        /// Counts from 1.
-        line: usize,
-        source: io::Error,
-    },
-    /// The line is not the JSON of an event.
-    #[error("line {line}: {source}")]
-    Json {
-        /// Counts from 1.
-        line: usize,
-        source: serde_json::Error,
-    },
-}
-
-pub fn read(input: impl BufRead) -> Result<Vec<Event>, ReadError> {
+/// Reads a history. An error names its line.
+pub fn read(input: impl BufRead) -> io::Result<Vec<Event>> {
     let mut events = Vec::new();
-    for (index, line) in input.lines().enumerate() {
-        let line = line.map_err(|source| ReadError::Io { line: index + 1, source })?;
-        events.push(serde_json::from_str(&line).map_err(|source| ReadError::Json { line: index + 1, source })?);
+    for (number, line) in (1..).zip(input.lines()) {
+        let event = line.and_then(|line| serde_json::from_str(&line).map_err(io::Error::other));
+        events.push(event.map_err(|error| io::Error::other(format!("line {number}: {error}")))?);
     }
     Ok(events)
 }

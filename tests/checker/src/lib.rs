@@ -17,7 +17,6 @@ pub mod history;
 pub mod hyperloglogs;
 mod model;
 mod nodes;
-mod order;
 pub mod ordered;
 mod origins;
 mod properties;
@@ -28,7 +27,7 @@ pub mod streams;
 pub mod values;
 
 use history::Event;
-use properties::{availability, bounds, convergence, durability, final_state, monotonic_reads, only_seen};
+use properties::{availability, bounds, convergence, durability, final_state, only_seen, session_guarantees};
 use report::Verdict;
 pub use report::{MAX_VIOLATIONS, Report, Violation};
 
@@ -40,7 +39,7 @@ pub fn check(events: &[Event]) -> Report {
     let mut model = build::build(events, &mut verdict);
     availability::check(&mut model, &mut verdict);
     let model = model;
-    monotonic_reads::check(&model, &mut verdict);
+    session_guarantees::check_answers(&model, &mut verdict);
     durability::check(&model, &mut verdict);
     replay::run(&model, &mut verdict);
     convergence::check(&model, &mut verdict);

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use crate::ghosts::Ghosts;
-use crate::history::{Event, Micros, Resolve};
+use crate::history::{Detail, Event, Micros, Resolve};
 use crate::nodes::Nodes;
 use crate::origins::{Entry, Origins};
 
@@ -138,14 +138,7 @@ pub(crate) struct StateRecord {
 pub(crate) struct ShownRecord {
     /// The write, or [`PHANTOM`].
     pub(crate) write: u32,
-    pub(crate) detail: Option<DetailRecord>,
-}
-
-/// Details of a sibling, which only a list of all siblings has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DetailRecord {
-    pub(crate) written_at: u64,
-    pub(crate) arrival: u64,
+    pub(crate) detail: Option<Detail>,
 }
 
 /// The final state of a node.
@@ -157,6 +150,7 @@ pub(crate) struct FinalRecord {
     pub(crate) states: Span,
 }
 
+#[derive(Default)]
 pub(crate) struct Model<'a> {
     pub(crate) events: &'a [Event],
     pub(crate) nodes: Nodes,
@@ -198,8 +192,8 @@ impl Model<'_> {
         &self.written_keys[write.keys.range()]
     }
 
-    pub(crate) fn event_of(&self, write: u32) -> usize {
-        self.write(write).event as usize
+    pub(crate) fn event_of(&self, write: u32) -> u32 {
+        self.write(write).event
     }
 
     /// Describes a write in a message.

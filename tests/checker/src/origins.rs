@@ -63,27 +63,22 @@ impl Interner {
             let first = siblings.len() as u32;
             siblings.resize(siblings.len() + node.len(), (first, first + node.len() as u32));
         }
-        let mut offsets = Vec::with_capacity(self.origins.len());
-        let mut length = 0;
-        for (first, end) in &siblings {
-            offsets.push(length);
-            length += (end - first) as usize;
-        }
+        let implied = siblings.iter().map(|(first, end)| vec![0; (end - first) as usize]).collect();
         let unsure = vec![false; self.origins.len()];
         let (places_of, names) = (self.numbers, self.origins);
-        (Origins { names, places_of, siblings, offsets, implied: vec![0; length], unsure }, places)
+        (Origins { names, places_of, siblings, implied, unsure }, places)
     }
 }
 
 /// All origins of a history, and what each implies.
+#[derive(Default)]
 pub(crate) struct Origins {
     names: Vec<Origin>,
     places_of: QuickMap<Origin, OriginIndex>,
     /// For each origin, the range of origins of the same node.
     siblings: Vec<(OriginIndex, OriginIndex)>,
-    /// For each origin, where its row of `implied` begins. A row has a counter for each origin of the same node.
-    offsets: Vec<usize>,
-    implied: Vec<u64>,
+    /// For each origin, a counter for each origin of the same node.
+    implied: Vec<Vec<u64>>,
     /// Whether the origin may have parents that the history does not name.
     unsure: Vec<bool>,
 }
@@ -119,18 +114,15 @@ impl Origins {
             return;
         }
         let (first, end) = self.siblings[origin as usize];
-        let row = self.offsets[origin as usize];
         for parent in &parents[origin as usize] {
             if !(first..end).contains(&parent.origin) {
                 continue;
             }
             self.fill(parent.origin, parents, done);
-            let parents_row = self.offsets[parent.origin as usize];
-            for place in 0..(end - first) as usize {
-                self.implied[row + place] = self.implied[row + place].max(self.implied[parents_row + place]);
+            for entry in Vec::from_iter(self.implied(parent.origin).chain([*parent])) {
+                let counter = &mut self.implied[origin as usize][(entry.origin - first) as usize];
+                *counter = entry.counter.max(*counter);
             }
-            let own = &mut self.implied[row + (parent.origin - first) as usize];
-            *own = parent.counter.max(*own);
         }
     }
 
@@ -144,8 +136,8 @@ impl Origins {
 
     /// What having any write of an origin implies: entries for origins of the same node.
     pub(crate) fn implied(&self, origin: OriginIndex) -> impl Iterator<Item = Entry> + '_ {
-        let (first, end) = self.siblings[origin as usize];
-        let row = &self.implied[self.offsets[origin as usize]..][..(end - first) as usize];
+        let (first, _) = self.siblings[origin as usize];
+        let row = &self.implied[origin as usize];
         let entries = row.iter().zip(first..).map(|(counter, origin)| Entry { origin, counter: *counter });
         entries.filter(|entry| entry.counter > 0)
     }
@@ -153,7 +145,7 @@ impl Origins {
     fn implies(&self, origin: OriginIndex, dot: Entry) -> bool {
         let (first, end) = self.siblings[origin as usize];
         (first..end).contains(&dot.origin)
-            && self.implied[self.offsets[origin as usize] + (dot.origin - first) as usize] >= dot.counter
+            && self.implied[origin as usize][(dot.origin - first) as usize] >= dot.counter
     }
 
     /// Whether a vector includes a write.
@@ -182,7 +174,7 @@ impl Origins {
         for entry in vector.iter().filter(|entry| entry.counter > 0) {
             let (first, end) = self.siblings[entry.origin as usize];
             if end - first > 1 {
-                let row = &self.implied[self.offsets[entry.origin as usize]..][..(end - first) as usize];
+                let row = &self.implied[entry.origin as usize];
                 for (counter, implied) in closure[first as usize..end as usize].iter_mut().zip(row) {
                     *counter = (*counter).max(*implied);
                 }

@@ -24,7 +24,7 @@ pub struct Violation {
 /// The most violations that are reported for one property. The first ones are enough to understand it.
 pub const MAX_VIOLATIONS: usize = 20;
 
-/// The properties. Each has a file in `properties`.
+/// The files in `properties` describe these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Property {
     ExactReads,
@@ -81,12 +81,20 @@ impl Verdict {
     }
 
     /// Adds a violation. Calls `message` only if the limit is not reached.
-    pub(crate) fn fail(&mut self, property: Property, events: &[usize], message: impl FnOnce() -> String) {
+    pub(crate) fn fail(&mut self, property: Property, events: &[u32], message: impl FnOnce() -> String) {
         let failed = &mut self.failed[property as usize];
         *failed += 1;
         if *failed <= MAX_VIOLATIONS {
-            let property = NAMES[property as usize];
-            self.violations.push(Violation { property, events: events.to_vec(), message: message() });
+            let events = events.iter().map(|event| *event as usize).collect();
+            self.violations.push(Violation { property: NAMES[property as usize], events, message: message() });
+        }
+    }
+
+    /// Counts one check, and adds a violation unless the property `holds`.
+    pub(crate) fn require(&mut self, property: Property, holds: bool, events: &[u32], message: impl Fn() -> String) {
+        self.count(property, 1);
+        if !holds {
+            self.fail(property, events, message);
         }
     }
 

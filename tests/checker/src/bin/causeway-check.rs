@@ -3,7 +3,6 @@
 //! The exit code is 0 if all are correct, 1 if one has violations, and 2 if one can't be read.
 
 use std::env;
-use std::error::Error;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
@@ -20,7 +19,7 @@ fn main() -> ExitCode {
     let mut code = 0;
     for file in &files {
         let path = Path::new(file);
-        match read(path) {
+        match File::open(path).map(BufReader::new).and_then(history::read) {
             Ok(events) => {
                 let report = check(&events);
                 code = code.max(u8::from(!report.violations.is_empty()));
@@ -33,10 +32,6 @@ fn main() -> ExitCode {
         }
     }
     ExitCode::from(code)
-}
-
-fn read(path: &Path) -> Result<Vec<history::Event>, Box<dyn Error>> {
-    Ok(history::read(BufReader::new(File::open(path)?))?)
 }
 
 fn print(path: &Path, events: usize, report: &Report) {

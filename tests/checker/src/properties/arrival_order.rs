@@ -36,7 +36,7 @@ impl Arrivals {
         self.listed.sort_unstable();
         for pair in self.listed.windows(2).filter(|pair| (pair[0].0, pair[0].1) == (pair[1].0, pair[1].1)) {
             let [(_, place, one, first), (_, _, other, second)] = [pair[0], pair[1]];
-            verdict.fail(Property::ArrivalOrder, &[first as usize, second as usize], || {
+            verdict.fail(Property::ArrivalOrder, &[first, second], || {
                 format!("{} and {} both arrived as number {place}", model.write_text(one), model.write_text(other))
             });
         }
@@ -45,18 +45,14 @@ impl Arrivals {
     fn take(&mut self, model: &Model<'_>, event: u32, key: u32, shown: &[ShownRecord], verdict: &mut Verdict) {
         for shown in shown {
             let Some(detail) = shown.detail.filter(|_| shown.write != PHANTOM) else { continue };
-            verdict.count(Property::ArrivalOrder, 1);
-            let known = self.of_write.entry((key, shown.write)).or_insert_with(|| {
+            let (before, first) = *self.of_write.entry((key, shown.write)).or_insert_with(|| {
                 self.listed.push((key, detail.arrival, shown.write, event));
                 (detail.arrival, event)
             });
-            if known.0 != detail.arrival {
-                let (before, first) = *known;
-                verdict.fail(Property::ArrivalOrder, &[first as usize, event as usize], || {
-                    let write = model.write_text(shown.write);
-                    format!("{write} arrived as number {before}, and then as number {}", detail.arrival)
-                });
-            }
+            verdict.require(Property::ArrivalOrder, before == detail.arrival, &[first, event], || {
+                let write = model.write_text(shown.write);
+                format!("{write} arrived as number {before}, and then as number {}", detail.arrival)
+            });
         }
     }
 
@@ -75,15 +71,11 @@ impl Arrivals {
         verdict: &mut Verdict,
     ) {
         let later = |last: (u64, u32), alive: &Alive| Some(last.max((self.of(key, alive.write)?.0, alive.write)));
-        let Some(last) = alive.iter().try_fold((0, shown), later) else { return };
-        verdict.count(Property::ArrivalOrder, 1);
-        if last.1 != shown {
-            verdict.fail(
-                Property::ArrivalOrder,
-                &[event as usize, self.of(key, last.1).map_or(event, |of| of.1) as usize],
-                || format!("{} is shown, but {} arrived later", model.write_text(shown), model.write_text(last.1)),
-            );
-        }
+        let Some((_, last)) = alive.iter().try_fold((0, shown), later) else { return };
+        let listed_in = self.of(key, last).map_or(event, |(_, event)| event);
+        verdict.require(Property::ArrivalOrder, last == shown, &[event, listed_in], || {
+            format!("{} is shown, but {} arrived later", model.write_text(shown), model.write_text(last))
+        });
     }
 }
 
@@ -95,7 +87,6 @@ fn check_list(model: &Model<'_>, event: u32, key: u32, shown: &[ShownRecord], ve
     };
     if shown.windows(2).any(is_wrong) {
         let key = model.keys[key as usize];
-        verdict
-            .fail(Property::ArrivalOrder, &[event as usize], || format!("{key:?} is not listed in order of arrival"));
+        verdict.fail(Property::ArrivalOrder, &[event], || format!("{key:?} is not listed in order of arrival"));
     }
 }

@@ -63,7 +63,7 @@ fn is_partially_visible(replay: &Replay<'_, '_>, states: &[StateRecord], key: u3
 
 /// Reports a partly visible write.
 pub(crate) fn tell(model: &Model<'_>, station: &Station, key: u32, write: u32, verdict: &mut Verdict) {
-    verdict.fail(Property::Atomicity, &[model.event_of(write), station.event as usize], || {
+    verdict.fail(Property::Atomicity, &[model.event_of(write), station.event], || {
         format!("one entry of {} is seen, but not that of {:?}", model.write_text(write), model.keys[key as usize])
     });
 }

@@ -9,7 +9,7 @@ use crate::model::Model;
 use crate::report::{Property, Verdict};
 
 pub(crate) fn check(model: &mut Model<'_>, verdict: &mut Verdict) {
-    for (index, event) in model.events.iter().enumerate() {
+    for (index, event) in (0..).zip(model.events) {
         let Event::Request(request) = event else { continue };
         verdict.count(Property::Availability, 1);
         let refusal = match &request.outcome {

@@ -10,16 +10,11 @@ const MAX_DOTS: usize = 8;
 const MAX_CHARS: [(usize, usize); 2] = [(1, 40), (10, 250)];
 
 pub(crate) fn check(events: &[Event], verdict: &mut Verdict) {
-    for (index, event) in events.iter().enumerate() {
+    for (index, event) in (0..).zip(events) {
         match event {
-            Event::Bound(bound) => {
-                verdict.count(Property::Bounds, 1);
-                if bound.value > bound.limit {
-                    verdict.fail(Property::Bounds, &[index], || {
-                        format!("{} of node {} is {}, at most {}", bound.what, bound.node, bound.value, bound.limit)
-                    });
-                }
-            }
+            Event::Bound(bound) => verdict.require(Property::Bounds, bound.value <= bound.limit, &[index], || {
+                format!("{} of node {} is {}, at most {}", bound.what, bound.node, bound.value, bound.limit)
+            }),
             Event::Request(request) => match &request.outcome {
                 Outcome::Read { context, .. }
                 | Outcome::Written { context, .. }
@@ -31,13 +26,10 @@ pub(crate) fn check(events: &[Event], verdict: &mut Verdict) {
     }
 }
 
-fn check_context(event: usize, context: &Context, verdict: &mut Verdict) {
-    verdict.count(Property::Bounds, 1);
-    if context.dots.len() > MAX_DOTS {
-        verdict.fail(Property::Bounds, &[event], || {
-            format!("the context has {} dots, at most {MAX_DOTS}", context.dots.len())
-        });
-    }
+fn check_context(event: u32, context: &Context, verdict: &mut Verdict) {
+    verdict.require(Property::Bounds, context.dots.len() <= MAX_DOTS, &[event], || {
+        format!("the context has {} dots, at most {MAX_DOTS}", context.dots.len())
+    });
     let is_of_state = context.dots.is_empty() && context.seen == context.wait;
     let limit = MAX_CHARS.iter().find(|(entries, _)| context.wait.len() <= *entries).filter(|_| is_of_state);
     if let Some((_, chars)) = limit.filter(|(_, chars)| context.chars > *chars) {

@@ -42,7 +42,7 @@ fn check_reads(model: &Model<'_>, verdict: &mut Verdict) {
             // Different keys or vectors may have the same hash. That is rare, and no violation.
             let is_same = other.key == state.key && model.vector(first.vector) == model.vector(*context);
             if is_same && !are_equal(model, other, state) {
-                verdict.fail(Property::Convergence, &[first.event as usize, *event as usize], || {
+                verdict.fail(Property::Convergence, &[first.event, *event], || {
                     let key = model.keys[state.key as usize];
                     format!("{key:?} differs between two states at {}", model.vector_text(*context))
                 });
@@ -73,7 +73,7 @@ fn check_clock_readings(model: &Model<'_>, verdict: &mut Verdict) {
             let Some(detail) = shown.detail.filter(|_| shown.write != PHANTOM) else { continue };
             let (reading, first) = *firsts[shown.write as usize].get_or_insert((detail.written_at, event));
             if reading != detail.written_at {
-                verdict.fail(Property::Convergence, &[first as usize, event as usize], || {
+                verdict.fail(Property::Convergence, &[first, event], || {
                     let write = model.write_text(shown.write);
                     format!("{write} has the clock readings {reading} and {}", detail.written_at)
                 });
@@ -84,7 +84,7 @@ fn check_clock_readings(model: &Model<'_>, verdict: &mut Verdict) {
 
 fn check_finals(model: &Model<'_>, verdict: &mut Verdict) {
     let mut finals = model.finals.iter().filter_map(|held| match &model.events[held.event as usize] {
-        Event::Final(content) => Some((held.event as usize, content)),
+        Event::Final(content) => Some((held.event, content)),
         _ => None,
     });
     let Some((first_event, first)) = finals.next() else { return };

@@ -28,12 +28,9 @@ pub(crate) fn ancestry(
     others: &[Entry],
     verdict: &mut Verdict,
 ) {
-    verdict.count(Property::DotReuse, 1);
-    if parents != others {
-        verdict.fail(Property::DotReuse, &events.map(|event| event as usize), || {
-            let text = |dots: &[Entry]| dots.iter().map(|dot| origins.dot_text(*dot)).collect::<Vec<_>>().join(", ");
-            let first = origins.dot_text(Entry { origin, counter: 1 });
-            format!("two first writes have the name {first}: parents [{}] and [{}]", text(parents), text(others))
-        });
-    }
+    verdict.require(Property::DotReuse, parents == others, &events, || {
+        let text = |dots: &[Entry]| dots.iter().map(|dot| origins.dot_text(*dot)).collect::<Vec<_>>().join(", ");
+        let first = origins.dot_text(Entry { origin, counter: 1 });
+        format!("two first writes have the name {first}: parents [{}] and [{}]", text(parents), text(others))
+    });
 }

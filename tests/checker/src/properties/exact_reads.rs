@@ -68,10 +68,10 @@ fn is_haunted(replay: &Replay<'_, '_>, key: u32, write: u32) -> bool {
         && model.ghosts.of(key, &replay.closure).any(|ghost| may_ghost_replace(model, ghost.write, write))
 }
 
-/// A sibling that the key certainly has, if there is one.
-pub(crate) fn must_have(replay: &Replay<'_, '_>, key: u32) -> Option<u32> {
-    let must = |alive: &&Alive| alive.is_sure && !is_haunted(replay, key, alive.write);
-    replay.alive(key).iter().find(must).map(|alive| alive.write)
+/// The siblings that the key certainly has.
+pub(crate) fn must_have(replay: &Replay<'_, '_>, key: u32) -> impl Iterator<Item = u32> {
+    let sure = replay.alive(key).iter().filter(|alive| alive.is_sure).map(|alive| alive.write);
+    sure.filter(move |write| !is_haunted(replay, key, *write))
 }
 
 fn is_ghost(replay: &Replay<'_, '_>, key: u32, write: u32) -> bool {
@@ -81,9 +81,8 @@ fn is_ghost(replay: &Replay<'_, '_>, key: u32, write: u32) -> bool {
 
 fn compare_all(replay: &mut Replay<'_, '_>, state: &StateRecord, shown: &[ShownRecord]) -> Option<Difference> {
     let alive = replay.alive(state.key);
-    let must = |alive: &&Alive| alive.is_sure && !is_haunted(replay, state.key, alive.write);
-    if let Some(missing) = alive.iter().filter(must).find(|alive| !has(shown, alive.write)) {
-        return Some(Difference::Missing(missing.write));
+    if let Some(missing) = must_have(replay, state.key).find(|write| !has(shown, *write)) {
+        return Some(Difference::Missing(missing));
     }
     let is_extra = |shown: &&ShownRecord| {
         !alive.iter().any(|alive| alive.write == shown.write) && !is_ghost(replay, state.key, shown.write)
@@ -107,14 +106,13 @@ fn compare_one(replay: &mut Replay<'_, '_>, state: &StateRecord, shown: &[ShownR
     if let Some(extra) = shown.iter().find(|shown| !is_known(shown.write)) {
         return Some(Difference::Extra(extra.write));
     }
-    let must = |alive: &&Alive| alive.is_sure && !is_haunted(replay, key, alive.write);
-    let least = alive.iter().filter(must).count();
+    let least = must_have(replay, key).count();
     let ghosts = replay.model.ghosts.of(key, &replay.closure);
     let has_ghosts = ghosts.clone().next().is_some();
     let most = alive.len() + ghosts.filter(|ghost| ghost.has_value).count();
     if shown.len() != siblings.min(1) || !(least..=most).contains(&siblings) {
-        let only = alive.iter().find(must).filter(|_| shown.is_empty());
-        return Some(only.map_or(Difference::Number { siblings, least, most }, |only| Difference::Missing(only.write)));
+        let only = must_have(replay, key).next().filter(|_| shown.is_empty());
+        return Some(only.map_or(Difference::Number { siblings, least, most }, Difference::Missing));
     }
     if !has_ghosts && least < alive.len() {
         let is_shown = |alive: &Alive| has(shown, alive.write);
@@ -148,8 +146,7 @@ pub(crate) fn tell(
             (None, format!("it has {siblings} siblings, not {least} to {most}"))
         }
     };
-    let events: Vec<usize> =
-        write.map(|write| model.event_of(write)).into_iter().chain([station.event as usize]).collect();
+    let events: Vec<u32> = write.map(|write| model.event_of(write)).into_iter().chain([station.event]).collect();
     verdict.fail(station.property, &events, || {
         format!("{:?} at {}: {what}", model.keys[key as usize], model.vector_text(station.vector))
     });

@@ -17,9 +17,8 @@ pub(crate) fn check_absent(replay: &Replay<'_, '_>, station: &Station, states: &
         if std::mem::replace(&mut is_listed[key as usize], true) {
             continue;
         }
-        let missing = exact_reads::must_have(replay, key).map(Difference::Missing);
-        if let Some(missing) = missing {
-            exact_reads::tell(replay, station, states, key, missing, verdict);
+        if let Some(missing) = exact_reads::must_have(replay, key).next() {
+            exact_reads::tell(replay, station, states, key, Difference::Missing(missing), verdict);
         }
     }
 }
@@ -58,12 +57,12 @@ pub(crate) fn check_acknowledged(model: &Model<'_>, verdict: &mut Verdict) {
 fn tell_lost(model: &Model<'_>, event: u32, after: u64, last: Entry, verdict: &mut Verdict) {
     let lost = model.known_between(after, last);
     for (_, write) in lost {
-        verdict.fail(Property::FinalState, &[model.event_of(*write), event as usize], || {
+        verdict.fail(Property::FinalState, &[model.event_of(*write), event], || {
             format!("{} was acknowledged, and is lost", model.write_text(*write))
         });
     }
     if lost.is_empty() {
-        verdict.fail(Property::FinalState, &[event as usize], || {
+        verdict.fail(Property::FinalState, &[event], || {
             format!("{} was in an answered state, and is lost", model.origins.dot_text(last))
         });
     }

@@ -22,7 +22,7 @@ pub(crate) fn judge(
     verdict.count(Property::NoPhantoms, 1);
     let key_name = model.keys[key as usize];
     let Some(number) = write else {
-        verdict.fail(Property::NoPhantoms, &[event as usize], || {
+        verdict.fail(Property::NoPhantoms, &[event], || {
             format!("{key_name:?} shows a value that nobody wrote: {:?}", sibling.value)
         });
         return None;
@@ -38,7 +38,7 @@ pub(crate) fn judge(
         sibling.detail.and_then(|detail| learn(model, number, detail))
     };
     let Some(wrong) = wrong else { return Some(number) };
-    verdict.fail(Property::NoPhantoms, &[event as usize, model.event_of(number)], || {
+    verdict.fail(Property::NoPhantoms, &[event, model.event_of(number)], || {
         format!("{key_name:?} shows a value {wrong}: {:?}", sibling.value)
     });
     None
@@ -58,22 +58,15 @@ fn learn(model: &mut Model<'_>, write: u32, detail: Detail) -> Option<&'static s
 
 /// Reports two writes of the same value, because reads can't distinguish them.
 pub(crate) fn same_value(value: u64, one: u32, other: u32, verdict: &mut Verdict) {
-    verdict.fail(Property::NoPhantoms, &[one as usize, other as usize], || {
-        format!("two writes of the value {value}: this is no history")
-    });
+    verdict
+        .fail(Property::NoPhantoms, &[one, other], || format!("two writes of the value {value}: this is no history"));
 }
 
 /// Checks that a read answers every key that it was asked for.
 pub(crate) fn check_all_keys_answered(event: u32, asked: usize, answered: usize, verdict: &mut Verdict) {
     if asked != answered {
-        verdict.fail(Property::NoPhantoms, &[event as usize], || {
-            format!("asked for {asked} keys, answered with {answered}")
-        });
+        verdict.fail(Property::NoPhantoms, &[event], || format!("asked for {asked} keys, answered with {answered}"));
     }
-}
-
-pub(crate) fn count_names(vectors: usize, verdict: &mut Verdict) {
-    verdict.count(Property::NoPhantoms, vectors);
 }
 
 /// Reports a dot that no write can have.
@@ -81,7 +74,7 @@ pub(crate) fn unknown_name(model: &Model<'_>, dot: Entry, verdict: &mut Verdict)
     let covers = |vector| model.origins.covers(model.vector(vector), dot);
     let answers = model.answers.iter().filter(|answer| covers(answer.context)).map(|answer| answer.event);
     let finals = model.finals.iter().filter(|held| covers(held.vector)).map(|held| held.event);
-    let first: Vec<usize> = answers.chain(finals).take(1).map(|event| event as usize).collect();
+    let first: Vec<u32> = answers.chain(finals).take(1).collect();
     verdict.fail(Property::NoPhantoms, &first, || {
         format!("{} is in a vector, but is no write's name", model.origins.dot_text(dot))
     });

@@ -12,7 +12,7 @@ use crate::report::{Property, Verdict};
 static NOTHING: Context = Context { wait: Vec::new(), seen: Vec::new(), dots: Vec::new(), chars: 0 };
 
 pub(crate) fn check(events: &[Event], verdict: &mut Verdict) {
-    for (index, event) in events.iter().enumerate() {
+    for (index, event) in (0..).zip(events) {
         let Event::Request(request) = event else { continue };
         let (dot, context) = match (&request.outcome, &request.call) {
             (Outcome::Written { dot, context }, Call::Write { replaces: Replaces::Seen, .. }) => (dot, context),

@@ -12,7 +12,7 @@ pub(crate) fn broken(model: &Model<'_>, one: &Station, other: &Station, verdict:
     let overlap = one.start <= other.end && other.start <= one.end;
     let is_final = [one, other].iter().any(|station| station.property == Property::FinalState);
     if overlap && !is_final {
-        verdict.fail(Property::StateOrder, &[one.event as usize, other.event as usize], || {
+        verdict.fail(Property::StateOrder, &[one.event, other.event], || {
             format!("node {} was in two states of which neither includes the other", model.nodes.id(one.node))
         });
     }
