@@ -1,12 +1,10 @@
 //! Builds small histories by hand. Dots are written `node:counter` or `node.incarnation:counter` (the default
 //! incarnation is 1), vectors as dots with spaces between, keys as names with spaces between. `-name` deletes a key.
 
-use std::sync::Arc;
-
 use causeway_checker::check;
 use causeway_checker::history::{
     Bound, Call, Context, Detail, Dot, Event, Final, Key, Micros, NodeEvent, NodeId, Origin, Outcome, Refusal,
-    Replaces, Request, Resolve, Shown, State, Value, Vector, What,
+    Replaces, Request, Resolve, Shown, State, Value, Vector, Volume, What,
 };
 
 pub(crate) fn dot(text: &str) -> Dot {
@@ -42,7 +40,7 @@ fn list(siblings: Listed<'_>) -> Vec<Shown> {
 }
 
 /// A history under construction. Each request begins after the previous one has ended.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct History {
     pub(crate) events: Vec<Event>,
     pub(crate) now: Micros,
@@ -53,7 +51,7 @@ impl History {
     pub(crate) fn of_nodes(nodes: u32) -> Self {
         let mut history = Self::default();
         for node in 0..nodes {
-            history.node(node, What::Up(causeway_checker::history::Volume::Empty));
+            history.node(node, What::Up(Volume::Empty));
         }
         history
     }
@@ -203,8 +201,4 @@ fn write(value: Value, keys: &str, replaces: Replaces) -> Call {
     let (deletes, keys): (Vec<&str>, Vec<&str>) = keys.split_whitespace().partition(|key| key.starts_with('-'));
     let deletes = deletes.into_iter().map(|key| Key::from(&key[1..])).collect();
     Call::Write { value, keys: keys.into_iter().map(Key::from).collect(), deletes, replaces }
-}
-
-pub(crate) fn shared(context: Context) -> Arc<Context> {
-    context.into()
 }

@@ -2,7 +2,6 @@
 //! bugs.
 #![allow(clippy::unwrap_used)]
 
-mod bug;
 mod builder;
 mod cluster;
 mod dice;

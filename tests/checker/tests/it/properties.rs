@@ -1,8 +1,10 @@
 //! For every property: a small history that keeps it, and others that violate only this property.
 
-use causeway_checker::history::{Detail, Event, Outcome, Refusal, Resolve, Shown, State, Volume, What};
+use causeway_checker::history::{
+    Call, Context, Detail, Event, Outcome, Refusal, Replaces, Request, Resolve, Volume, What,
+};
 
-use crate::builder::{History, dot, seen, shared, state};
+use crate::builder::{History, Listed, dot, seen, state};
 
 /// Nodes 0 and 1 write `x` without knowing of each other; both writes arrive on both nodes.
 fn two_siblings() -> History {
@@ -23,23 +25,15 @@ fn exact_reads() {
     history.one(3, 0, "0:3 1:1", Resolve::Newest, ("x", None, 0));
     history.passes("exact-reads");
 
-    let wrong: [fn(&mut History); 6] = [
-        |history| _ = history.all(3, 0, "0:1 1:1", &[("x", &[(2, "1:1", 2)])]),
-        |history| _ = history.all(3, 0, "0:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])]),
-        |history| _ = history.one(3, 0, "0:1 1:1", Resolve::Arrival, ("x", Some(1), 1)),
-        |history| _ = history.one(3, 0, "0:1", Resolve::Newest, ("x", Some(2), 1)),
-        |history| _ = history.one(3, 0, "0:1 1:1", Resolve::Newest, ("x", None, 0)),
-        |history| {
-            // The context of a client's own write does not cover the sibling that the client never saw.
-            history.seen(3, 0, 3, "x", state("0:1"), ("0:2", seen("0:2", "0:2", "")));
-            history.all(3, 0, "0:2 1:1", &[("x", &[(3, "0:2", 3)])]);
-        },
-    ];
-    for wrong in wrong {
-        let mut history = two_siblings();
-        wrong(&mut history);
-        history.breaks("exact-reads");
-    }
+    two_siblings().all(3, 0, "0:1 1:1", &[("x", &[(2, "1:1", 2)])]).breaks("exact-reads");
+    two_siblings().all(3, 0, "0:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])]).breaks("exact-reads");
+    two_siblings().one(3, 0, "0:1 1:1", Resolve::Arrival, ("x", Some(1), 1)).breaks("exact-reads");
+    two_siblings().one(3, 0, "0:1", Resolve::Newest, ("x", Some(2), 1)).breaks("exact-reads");
+    two_siblings().one(3, 0, "0:1 1:1", Resolve::Newest, ("x", None, 0)).breaks("exact-reads");
+    // The context of a client's own write does not cover the sibling that the client never saw.
+    let mut unseen = two_siblings();
+    unseen.seen(3, 0, 3, "x", state("0:1"), ("0:2", seen("0:2", "0:2", "")));
+    unseen.all(3, 0, "0:2 1:1", &[("x", &[(3, "0:2", 3)])]).breaks("exact-reads");
 }
 
 /// The answer to a repeated write does not tell what the write replaced. It does tell that it took place once, and its
@@ -57,21 +51,13 @@ fn retried_write_takes_effect_once() {
     history.all(3, 0, "0:3 1:1", &[("x", &[(2, "1:1", 2), (4, "0:3", 4)])]);
     history.passes("no-phantoms");
 
-    type Wrong = fn(&mut History);
-    let wrong: [(&str, Wrong); 4] = [
-        // The node wrote both attempts.
-        ("no-phantoms", |history| _ = history.all(3, 0, "0:3 1:1", &[("x", &[(2, "1:1", 2), (3, "0:3", 4)])])),
-        ("no-phantoms", |history| _ = history.one(3, 0, "0:3 1:1", Resolve::Arrival, ("x", Some(3), 2))),
-        // The state includes the dot, but the read does not show the value.
-        ("exact-reads", |history| _ = history.all(3, 0, "0:2 1:1", &[("x", &[(2, "1:1", 2)])])),
-        // The answered context covers a write that the client had not seen.
-        ("only-seen", |history| _ = history.repeated(4, 0, 4, "x", ("0:3", state("0:3 1:1")))),
-    ];
-    for (property, wrong) in wrong {
-        let mut history = again();
-        wrong(&mut history);
-        history.breaks(property);
-    }
+    // The node wrote both attempts.
+    again().all(3, 0, "0:3 1:1", &[("x", &[(2, "1:1", 2), (3, "0:3", 4)])]).breaks("no-phantoms");
+    again().one(3, 0, "0:3 1:1", Resolve::Arrival, ("x", Some(3), 2)).breaks("no-phantoms");
+    // The state includes the dot, but the read does not show the value.
+    again().all(3, 0, "0:2 1:1", &[("x", &[(2, "1:1", 2)])]).breaks("exact-reads");
+    // The answered context covers a write that the client had not seen.
+    again().repeated(4, 0, 4, "x", ("0:3", state("0:3 1:1"))).breaks("only-seen");
 }
 
 #[test]
@@ -87,38 +73,32 @@ fn delete_loses_to_a_concurrent_write() {
 #[test]
 fn no_phantoms() {
     two_siblings().passes("no-phantoms");
-    let cases: [fn(&mut History); 7] = [
-        |history| _ = history.one(3, 0, "0:1", Resolve::Arrival, ("x", Some(9), 1)),
-        |history| _ = history.all(3, 0, "0:1", &[("x", &[(1, "1:1", 1)])]),
-        |history| _ = history.one(3, 0, "0:1", Resolve::Arrival, ("y", Some(1), 1)),
-        |history| {
-            history.refused(3, 0, 3, "x", Refusal::TooManySiblings).with(state("0:1"));
-            history.edit(|request| {
-                if let causeway_checker::history::Call::Write { replaces, .. } = &mut request.call {
-                    *replaces = causeway_checker::history::Replaces::Seen;
-                }
-            });
-            history.one(3, 0, "0:1", Resolve::Arrival, ("x", Some(3), 1));
-        },
-        |history| {
-            history.one(3, 0, "0:1", Resolve::Arrival, ("x", Some(3), 1));
-            history.held(3, 0, 3, "x", ["0:2", "0:2"]);
-        },
-        |history| {
-            let shown = vec![Shown { value: None, detail: None }];
-            history.one(3, 0, "0:1", Resolve::Arrival, ("x", Some(3), 1)).edit(|request| {
-                let states = vec![State { siblings: 1, shown }];
-                request.outcome = Outcome::Read { states, context: shared(state("0:1")) };
-            });
-        },
-        // A vector has a dot that no write has.
-        |history| _ = history.one(3, 0, "0:2", Resolve::Arrival, ("x", Some(1), 1)),
-    ];
-    for case in cases {
-        let mut history = two_siblings();
-        case(&mut history);
-        history.breaks("no-phantoms");
-    }
+    two_siblings().one(3, 0, "0:1", Resolve::Arrival, ("x", Some(9), 1)).breaks("no-phantoms");
+    two_siblings().all(3, 0, "0:1", &[("x", &[(1, "1:1", 1)])]).breaks("no-phantoms");
+    two_siblings().one(3, 0, "0:1", Resolve::Arrival, ("y", Some(1), 1)).breaks("no-phantoms");
+    // A vector has a dot that no write has.
+    two_siblings().one(3, 0, "0:2", Resolve::Arrival, ("x", Some(1), 1)).breaks("no-phantoms");
+
+    let mut refused = two_siblings();
+    refused.refused(3, 0, 3, "x", Refusal::TooManySiblings).with(state("0:1"));
+    refused.edit(|request| {
+        if let Call::Write { replaces, .. } = &mut request.call {
+            *replaces = Replaces::Seen;
+        }
+    });
+    refused.one(3, 0, "0:1", Resolve::Arrival, ("x", Some(3), 1)).breaks("no-phantoms");
+
+    let mut early = two_siblings();
+    early.one(3, 0, "0:1", Resolve::Arrival, ("x", Some(3), 1));
+    early.held(3, 0, 3, "x", ["0:2", "0:2"]).breaks("no-phantoms");
+
+    let mut invented = two_siblings();
+    invented.one(3, 0, "0:1", Resolve::Arrival, ("x", Some(3), 1)).edit(|request| {
+        if let Outcome::Read { states, .. } = &mut request.outcome {
+            states[0].shown[0].value = None;
+        }
+    });
+    invented.breaks("no-phantoms");
 }
 
 #[test]
@@ -133,12 +113,8 @@ fn dot_reuse() {
 fn no_cycles() {
     let mut history = History::of_nodes(2);
     history.held(1, 0, 1, "x", ["0:1", "0:1 1:1"]);
-    history.held(2, 1, 2, "y", ["1:1", "1:1"]);
-    history.passes("no-cycles");
-    let mut history = History::of_nodes(2);
-    history.held(1, 0, 1, "x", ["0:1", "0:1 1:1"]);
-    history.held(2, 1, 2, "y", ["1:1", "0:1 1:1"]);
-    history.breaks("no-cycles");
+    history.clone().held(2, 1, 2, "y", ["1:1", "1:1"]).passes("no-cycles");
+    history.held(2, 1, 2, "y", ["1:1", "0:1 1:1"]).breaks("no-cycles");
 }
 
 #[test]
@@ -158,12 +134,11 @@ fn read_your_writes() {
 fn monotonic_reads() {
     let mut history = two_siblings();
     history.all(3, 0, "0:1", &[("x", &[(1, "0:1", 1)])]);
+    let mut stale = history.clone();
     history.all(3, 1, "0:1 1:1", &[("x", &[(2, "1:1", 1), (1, "0:1", 2)])]).with(state("0:1"));
     history.passes("monotonic-reads");
-    let mut history = two_siblings();
-    history.all(3, 0, "0:1", &[("x", &[(1, "0:1", 1)])]);
-    history.all(3, 1, "1:1", &[("x", &[(2, "1:1", 1)])]).with(state("0:1"));
-    history.breaks("monotonic-reads");
+    stale.all(3, 1, "1:1", &[("x", &[(2, "1:1", 1)])]).with(state("0:1"));
+    stale.breaks("monotonic-reads");
 }
 
 /// Session 1 writes `x` on node 0, then `y` on node 1 with its context; session 2 reads on node 2.
@@ -204,20 +179,15 @@ fn causal_delivery() {
 fn final_state() {
     let mut history = two_siblings();
     history.held(1, 0, 3, "z", ["0:2", "0:2 1:1"]);
-    let ends: [(&str, &[(&str, crate::builder::Listed<'_>)]); 4] = [
-        ("0:2 1:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)]), ("z", &[(3, "0:2", 3)])]),
-        ("0:2 1:1", &[("x", &[(2, "1:1", 2)]), ("z", &[(3, "0:2", 3)])]),
-        ("0:2 1:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])]),
-        ("0:1 1:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])]),
-    ];
-    for (case, (vector, keys)) in ends.iter().enumerate() {
-        let mut history = History { events: history.events.clone(), now: history.now };
+    let ending = |vector: &str, keys: &[(&str, Listed<'_>)]| {
+        let mut history = history.clone();
         history.held_in_the_end(0, vector, keys).held_in_the_end(1, vector, keys);
-        match case {
-            0 => history.passes("final-state"),
-            _ => history.breaks("final-state"),
-        }
-    }
+        history
+    };
+    ending("0:2 1:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)]), ("z", &[(3, "0:2", 3)])]).passes("final-state");
+    ending("0:2 1:1", &[("x", &[(2, "1:1", 2)]), ("z", &[(3, "0:2", 3)])]).breaks("final-state");
+    ending("0:2 1:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])]).breaks("final-state");
+    ending("0:1 1:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])]).breaks("final-state");
 }
 
 #[test]
@@ -230,19 +200,19 @@ fn final_state_detects_resurrected_values() {
 
 #[test]
 fn convergence() {
-    let both: &[(&str, crate::builder::Listed<'_>)] = &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])];
-    let swapped: &[(&str, crate::builder::Listed<'_>)] = &[("x", &[(2, "1:1", 1), (1, "0:1", 2)])];
+    let both: &[(&str, Listed<'_>)] = &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])];
+    let swapped: &[(&str, Listed<'_>)] = &[("x", &[(2, "1:1", 1), (1, "0:1", 2)])];
     let mut history = two_siblings();
     history.all(3, 0, "0:1 1:1", both).all(3, 1, "0:1 1:1", swapped);
     history.one(3, 0, "0:1 1:1", Resolve::Newest, ("x", Some(2), 2));
     history.held_in_the_end(0, "0:1 1:1", both).held_in_the_end(1, "0:1 1:1", swapped);
     history.passes("convergence");
 
-    let mut reads = History { events: history.events.clone(), now: history.now };
+    let mut reads = history.clone();
     reads.one(3, 1, "0:1 1:1", Resolve::Newest, ("x", Some(1), 2));
     reads.breaks("convergence");
 
-    let mut clocks = History { events: history.events, now: history.now };
+    let mut clocks = history;
     if let Some(Event::Final(held)) = clocks.events.last_mut() {
         let sibling = &mut held.keys.get_mut("x").unwrap()[0];
         sibling.detail.as_mut().unwrap().written_at += 1;
@@ -258,7 +228,7 @@ fn convergence() {
 #[test]
 fn convergence_is_checked_after_an_unknown_write() {
     // Nobody can tell whether value 3 replaced value 1, but two states with the same vector must agree.
-    let history = |second: crate::builder::Listed<'_>| {
+    let history = |second: Listed<'_>| {
         let mut history = two_siblings();
         history.node(1, What::Down).unknown(3, 1, 3, "x").node(1, What::Up(Volume::Kept));
         history.all(4, 0, "0:1 1:2", &[("x", &[(1, "0:1", 1), (3, "1:2", 2)])]);
@@ -271,7 +241,7 @@ fn convergence_is_checked_after_an_unknown_write() {
 
 #[test]
 fn atomicity() {
-    let history = |context: &str, y: crate::builder::Listed<'_>| {
+    let history = |context: &str, y: Listed<'_>| {
         let mut history = History::of_nodes(2);
         history.held(1, 0, 1, "y", ["0:1", "0:1"]).held(1, 0, 2, "x y", ["0:2", "0:2"]);
         history.all(2, 1, context, &[("x", &[(2, "0:2", 2)]), ("y", y)]);
@@ -293,7 +263,7 @@ fn atomicity() {
 
 #[test]
 fn durability() {
-    let restart = |vector: &str, listed: crate::builder::Listed<'_>| {
+    let restart = |vector: &str, listed: Listed<'_>| {
         let mut history = History::of_nodes(2);
         history.held(1, 0, 1, "x", ["0:1", "0:1"]).held(1, 0, 2, "x", ["0:2", "0:2"]);
         history.node(0, What::Down).node(0, What::Up(Volume::Kept));
@@ -323,7 +293,7 @@ fn state_order() {
 
 #[test]
 fn arrival_order() {
-    let siblings = |later: crate::builder::Listed<'_>| {
+    let siblings = |later: Listed<'_>| {
         let mut history = two_siblings();
         history.all(3, 0, "0:1 1:1", &[("x", &[(1, "0:1", 1), (2, "1:1", 2)])]);
         history.node(0, What::Down).node(0, What::Up(Volume::Kept));
@@ -345,18 +315,17 @@ fn arrival_order() {
 
 #[test]
 fn availability() {
-    let refused = |refusal, change: fn(&mut causeway_checker::history::Request)| {
+    let refused = |refusal, change: fn(&mut Request)| {
         let mut history = two_siblings();
         history.refused(3, 0, 3, "x", refusal).edit(change);
         history
     };
-    let sent = |request: &mut causeway_checker::history::Request| request.context = Some(shared(state("1:1")));
+    let sent = |request: &mut Request| request.context = Some(state("1:1").into());
     refused(Refusal::ContextNotReached, sent).passes("availability");
     refused(Refusal::ContextNotReached, |_| {}).breaks("availability");
     refused(Refusal::TooManySiblings, sent).breaks("availability");
     refused(Refusal::Overloaded, sent).breaks("availability");
-    let mut unknown = two_siblings();
-    unknown.unknown(3, 0, 3, "x").breaks("availability");
+    two_siblings().unknown(3, 0, 3, "x").breaks("availability");
     let mut down = two_siblings();
     down.unknown(3, 0, 3, "x").node(0, What::Down);
     down.edit_time().refused(3, 0, 4, "x", Refusal::Unreachable).passes("availability");
@@ -378,11 +347,11 @@ fn bounds() {
     let mut history = two_siblings();
     history.bound(7, 8).passes("bounds");
     history.bound(9, 8).breaks("bounds");
-    let answered = |context: causeway_checker::history::Context| {
+    let answered = |context: Context| {
         let mut history = two_siblings();
         history.all(3, 0, "0:1", &[("x", &[(1, "0:1", 1)])]).edit(|request| {
             if let Outcome::Read { context: answered, .. } = &mut request.outcome {
-                *answered = shared(context);
+                *answered = context.into();
             }
         });
         history
@@ -404,14 +373,11 @@ fn unknown_write_may_or_may_not_apply() {
         history
     };
     // It did not take place.
-    let mut none = unknown();
-    none.all(4, 1, "1:1", &[("x", &[(2, "1:1", 1)])]).passes("exact-reads");
+    unknown().all(4, 1, "1:1", &[("x", &[(2, "1:1", 1)])]).passes("exact-reads");
     unknown().all(4, 1, "1:1", &[("x", &[])]).breaks("exact-reads");
     // It took place, and certainly replaced the earlier write of its own node.
-    let mut there = unknown();
-    there.all(4, 1, "1:2", &[("x", &[(3, "1:2", 1)])]).passes("exact-reads");
-    let mut beside = unknown();
-    beside.all(4, 1, "1:2", &[("x", &[(2, "1:1", 1), (3, "1:2", 2)])]).breaks("exact-reads");
+    unknown().all(4, 1, "1:2", &[("x", &[(3, "1:2", 1)])]).passes("exact-reads");
+    unknown().all(4, 1, "1:2", &[("x", &[(2, "1:1", 1), (3, "1:2", 2)])]).breaks("exact-reads");
     // A sibling that was missing once must not come back.
     let mut back = unknown();
     back.all(4, 0, "0:1 1:2", &[("x", &[(3, "1:2", 2)])]).passes("exact-reads");
@@ -427,9 +393,8 @@ fn unknown_write_may_or_may_not_apply() {
 fn dots_are_bounded_by_the_unknown_writes() {
     let mut history = two_siblings();
     history.node(1, What::Down).unknown(3, 1, 3, "x").unknown(4, 1, 4, "x").node(1, What::Up(Volume::Kept));
-    let before = History { events: history.events.clone(), now: history.now };
+    let mut third = history.clone();
     history.one(5, 1, "1:2", Resolve::Arrival, ("x", Some(4), 1)).passes("exact-reads");
-    let mut third = History { events: before.events.clone(), now: before.now };
     third.one(5, 1, "1:4", Resolve::Arrival, ("x", Some(4), 1)).breaks("no-phantoms");
 }
 

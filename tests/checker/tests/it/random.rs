@@ -1,12 +1,11 @@
 //! The checker accepts random histories of a correct cluster, and rejects those of a cluster with a planted bug.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causeway_checker::history::Event;
 use causeway_checker::{Report, check};
 
-use crate::bug::Bug;
-use crate::cluster::Cluster;
+use crate::cluster::{Bug, Cluster};
 
 /// Checks that no property is violated.
 #[track_caller]
@@ -14,10 +13,6 @@ pub(crate) fn assert_passes(events: &[Event]) -> Report {
     let report = check(events);
     assert!(report.violations.is_empty(), "{:#?}", report.violations);
     report
-}
-
-fn properties(report: &Report) -> Vec<&'static str> {
-    report.violations.iter().map(|violation| violation.property).collect()
 }
 
 #[test]
@@ -70,9 +65,7 @@ fn check_planted_bugs(seeds: u64, too_few_finds: u64) {
         let mut found: BTreeMap<&str, u64> = BTreeMap::new();
         for seed in 0..seeds {
             let report = check(&Cluster::history(seed, 300, Some(bug)));
-            let mut broken = properties(&report);
-            broken.sort_unstable();
-            broken.dedup();
+            let broken: BTreeSet<_> = report.violations.iter().map(|violation| violation.property).collect();
             broken.into_iter().for_each(|property| *found.entry(property).or_default() += 1);
         }
         println!("{bug:?}: {found:?}");

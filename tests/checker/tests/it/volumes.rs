@@ -125,7 +125,7 @@ fn writes_of_both_volume_copies_must_survive() {
     history.node(5, What::Down).unknown(2, 5, 4, "y").node(5, What::Up(Volume::Kept));
     let held: &[(&str, Listed<'_>)] = &[("x", &[(2, "0.9:1", 3), (3, "0.1:2", 4)]), ("y", &[(4, "0.9:2", 5)])];
     let ancestry = &[("0.9:1", "0.1:1")];
-    let mut lost = History { events: history.events.clone(), now: history.now };
+    let mut lost = history.clone();
     for node in [0, 1, 5] {
         history.held_in_the_end_of(node, "0.1:2 0.9:2", ancestry, held);
         lost.held_in_the_end_of(node, "0.9:2", ancestry, &[held[0], held[1]]);
