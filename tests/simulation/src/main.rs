@@ -189,15 +189,7 @@ fn explain(suite: Suite, seed: u64, shrinks: bool) {
     let places = shrink::shrink(suite.steps(seed), fails);
     let list: Vec<String> = places.iter().map(usize::to_string).collect();
     println!("{} of its {} steps are enough. To see it happen:", places.len(), suite.steps(seed));
-    let flag = match suite {
-        Suite::Plain => "",
-        Suite::Extended => " --extended",
-        Suite::Messages => " --messages",
-        Suite::Types => " --types",
-        Suite::HyperLogLogs => " --hyperloglogs",
-        Suite::Ordered => " --ordered",
-        Suite::Streams => " --streams",
-    };
+    let flag = if suite == Suite::Plain { String::new() } else { format!(" --{suite:?}").to_lowercase() };
     println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));
 }
 

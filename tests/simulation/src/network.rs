@@ -44,8 +44,8 @@ pub struct OpenAttempt {
 pub enum Kind {
     /// A push of ops, or a digest.
     Push,
-    /// A chunk of the sender's state: the id of the state transfer, and the key after which the chunk begins.
-    Chunk(u64, Option<Address>),
+    /// A chunk of the sender's state: the key after which the chunk begins.
+    Chunk(Option<Address>),
 }
 
 /// The connections between machines.

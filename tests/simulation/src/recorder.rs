@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use causeway_checker::history::{Event, NodeEvent, Volume, What};
+use causeway_checker::history::{Event, NodeEvent, What};
 use causeway_checker::values::journal::Observation;
 use causeway_protocol::causality::{Dot, Origin};
 use causeway_protocol::replica::OpRange;
@@ -47,15 +47,7 @@ impl Record {
         }
     }
 
-    pub fn up(&mut self, at: Micros, machine: usize, volume: Volume) {
-        self.node(at, machine, What::Up(volume));
-    }
-
-    pub fn down(&mut self, at: Micros, machine: usize) {
-        self.node(at, machine, What::Down);
-    }
-
-    fn node(&mut self, at: Micros, machine: usize, what: What) {
+    pub fn note_node(&mut self, at: Micros, machine: usize, what: What) {
         self.history.push(Event::Node(NodeEvent { at, node: machine as u32, what }));
     }
 }

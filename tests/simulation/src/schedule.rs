@@ -2,13 +2,12 @@
 //! steps can be removed from a schedule, and the others keep their meaning.
 
 mod extended;
-mod messages;
 mod state_transfer;
 
+use causeway_checker::history::Resolve;
 use causeway_protocol::types::{Change, Ttl};
-pub use extended::generate_extended;
+pub use extended::{generate_extended, generate_with_messages};
 use fastrand::Rng;
-pub use messages::generate_with_messages;
 pub use state_transfer::{TransferFault, TransferPoint};
 
 use crate::Micros;
@@ -60,7 +59,6 @@ pub struct Settings {
     pub has_messages: bool,
 }
 
-/// One step of a schedule.
 #[derive(Clone, Debug)]
 pub struct Step {
     pub at: Micros,
@@ -98,15 +96,10 @@ pub enum ContextFrom {
     Session(usize),
 }
 
-/// The request of a client.
 #[derive(Clone, Debug)]
 pub enum ClientCall {
     /// Reads keys from one state.
-    Read {
-        keys: Vec<usize>,
-        /// Which siblings are shown. 0: the last to arrive, 1: the newest, 2: all.
-        resolve: u8,
-    },
+    Read { keys: Vec<usize>, resolve: Resolve },
     /// Writes and deletes keys atomically.
     Write {
         keys: Vec<usize>,
@@ -266,19 +259,19 @@ fn client_steps(rng: &mut Rng, settings: &Settings, end: Micros) -> Vec<Step> {
 }
 
 fn read(rng: &mut Rng, settings: &Settings) -> ClientCall {
-    let several = rng.u64(0..4) == 0;
-    let keys = if several { some_keys(rng, settings) } else { vec![rng.usize(0..settings.keys)] };
-    ClientCall::Read { keys, resolve: rng.u8(0..4).min(2) }
+    let resolves = [Resolve::Arrival, Resolve::Newest, Resolve::All, Resolve::All];
+    ClientCall::Read { keys: some_keys(rng, settings), resolve: resolves[usize::from(rng.u8(0..4))] }
 }
 
 fn write(rng: &mut Rng, settings: &Settings) -> ClientCall {
-    let several = rng.u64(0..4) == 0;
-    let all = if several { some_keys(rng, settings) } else { vec![rng.usize(0..settings.keys)] };
-    let (deletes, keys) = all.into_iter().partition(|_| rng.u64(0..8) == 0);
+    let (deletes, keys) = some_keys(rng, settings).into_iter().partition(|_| rng.u64(0..8) == 0);
     ClientCall::Write { keys, deletes, held: rng.u64(0..5) == 0 }
 }
 
 fn some_keys(rng: &mut Rng, settings: &Settings) -> Vec<usize> {
+    if rng.u64(0..4) > 0 {
+        return vec![rng.usize(0..settings.keys)];
+    }
     let mut keys: Vec<usize> = (0..settings.keys).collect();
     rng.shuffle(&mut keys);
     keys.truncate(rng.usize(1..settings.keys + 1));
@@ -287,99 +280,62 @@ fn some_keys(rng: &mut Rng, settings: &Settings) -> Vec<usize> {
 
 /// Adds faults: a few kinds for each schedule, each several times (Groce et al., "Swarm Testing", 2012).
 fn faults(rng: &mut Rng, settings: &Settings, end: Micros, steps: &mut Vec<Step>) {
-    let mut kinds: Vec<Kind> = KINDS.to_vec();
+    let mut kinds: Vec<usize> = (0..FAULT_KINDS).collect();
     rng.shuffle(&mut kinds);
     kinds.truncate(rng.usize(1..5));
     for _ in 0..rng.usize(5..16) {
         let kind = *pick(rng, &kinds);
         let at = rng.u64(SECOND / 5..end);
         let length = rng.u64(SECOND / 100..3 * SECOND);
-        kind(rng, settings.nodes, at, at + length, steps);
+        push(steps, &fault_of_kind(kind, rng, settings.nodes, at, at + length));
     }
 }
 
-type Kind = fn(&mut Rng, usize, Micros, Micros, &mut Vec<Step>);
+const FAULT_KINDS: usize = 16;
 
-const KINDS: [Kind; 16] = [
-    |rng, nodes, from, to, steps| {
-        let (a, b) = two(rng, nodes);
-        push(steps, &[(from, Fault::CutOneWay(a, b)), (to, Fault::HealAll)]);
-    },
-    |rng, nodes, from, to, steps| {
-        let side = (0..nodes).filter(|_| rng.bool()).collect();
-        push(steps, &[(from, Fault::Split(side)), (to, Fault::HealAll)]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Split(vec![node])), (to, Fault::HealAll)]);
-    },
-    |rng, nodes, from, to, steps| {
-        let (a, b) = two(rng, nodes);
-        push(steps, &[(from, Fault::CutPair(a, b)), (to, Fault::HealAll)]);
-    },
-    // A connection that flaps.
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        for at in (from..to).step_by(SECOND as usize / 5) {
-            push(steps, &[(at, Fault::Split(vec![node])), (at + SECOND / 10, Fault::HealAll)]);
+/// Returns the steps of a fault that lasts from one time to another.
+fn fault_of_kind(kind: usize, rng: &mut Rng, nodes: usize, from: Micros, to: Micros) -> Vec<(Micros, Fault)> {
+    let lasting = |fault, end| vec![(from, fault), (to, end)];
+    // All other kinds hit a chosen node.
+    if kind == 1 {
+        return lasting(Fault::Split((0..nodes).filter(|_| rng.bool()).collect()), Fault::HealAll);
+    }
+    let node = rng.usize(0..nodes);
+    match kind {
+        0 => lasting(Fault::CutOneWay(node, other_than(node, rng, nodes)), Fault::HealAll),
+        2 => lasting(Fault::Split(vec![node]), Fault::HealAll),
+        3 => lasting(Fault::CutPair(node, other_than(node, rng, nodes)), Fault::HealAll),
+        // A connection that flaps.
+        4 => {
+            let flap = |at: Micros| [(at, Fault::Split(vec![node])), (at + SECOND / 10, Fault::HealAll)];
+            (from..to).step_by(SECOND as usize / 5).flat_map(flap).collect()
         }
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Kill(node)), (to, Fault::Start(node))]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::KillInRecovery(node)), (to, Fault::Start(node))]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Pause(node)), (to, Fault::Resume(node))]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Slow(node)), (to, Fault::Quick(node))]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        let off = *pick(rng, &[86_400_000, -86_400_000, -3_600_000, 700, -700]);
-        push(steps, &[(from, Fault::Clock(node, off)), (to, Fault::Clock(node, 0))]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Freeze(node)), (to, Fault::Clock(node, 0))]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        let fault = *pick(rng, &[Fault::WriteError as fn(usize) -> Fault, Fault::SyncError, Fault::DiskFull]);
-        push(steps, &[(from, fault(node)), (to, Fault::Kill(node)), (to + SECOND / 10, Fault::Start(node))]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Copy(node)), (to, Fault::Restore(node))]);
-    },
-    |rng, nodes, from, _, steps| {
-        let node = rng.usize(0..nodes);
-        let fault = if rng.bool() { Fault::Wipe(node) } else { Fault::StartDuplicate(node) };
-        push(steps, &[(from, fault)]);
-    },
-    |rng, nodes, from, to, steps| {
-        let (a, b) = two(rng, nodes);
-        push(steps, &[(from, Fault::SwapAddresses(a, b)), (to, Fault::RestoreAddresses)]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Replay(node)), (to, Fault::Replay(node))]);
-    },
-];
+        5 => lasting(Fault::Kill(node), Fault::Start(node)),
+        6 => lasting(Fault::KillInRecovery(node), Fault::Start(node)),
+        7 => lasting(Fault::Pause(node), Fault::Resume(node)),
+        8 => lasting(Fault::Slow(node), Fault::Quick(node)),
+        9 => {
+            let off = *pick(rng, &[86_400_000, -86_400_000, -3_600_000, 700, -700]);
+            lasting(Fault::Clock(node, off), Fault::Clock(node, 0))
+        }
+        10 => lasting(Fault::Freeze(node), Fault::Clock(node, 0)),
+        11 => {
+            let fault = pick(rng, &[Fault::WriteError(node), Fault::SyncError(node), Fault::DiskFull(node)]).clone();
+            vec![(from, fault), (to, Fault::Kill(node)), (to + SECOND / 10, Fault::Start(node))]
+        }
+        12 => lasting(Fault::Copy(node), Fault::Restore(node)),
+        13 => vec![(from, if rng.bool() { Fault::Wipe(node) } else { Fault::StartDuplicate(node) })],
+        14 => lasting(Fault::SwapAddresses(node, other_than(node, rng, nodes)), Fault::RestoreAddresses),
+        _ => lasting(Fault::Replay(node), Fault::Replay(node)),
+    }
+}
 
 fn push(steps: &mut Vec<Step>, faults: &[(Micros, Fault)]) {
     steps.extend(faults.iter().map(|(at, fault)| Step { at: *at, action: Action::Fault(fault.clone()) }));
 }
 
-fn two(rng: &mut Rng, nodes: usize) -> (usize, usize) {
-    let first = rng.usize(0..nodes);
-    (first, (first + rng.usize(1..nodes)) % nodes)
+pub(crate) fn other_than(node: usize, rng: &mut Rng, nodes: usize) -> usize {
+    (node + rng.usize(1..nodes)) % nodes
 }
 
 pub(crate) fn pick<'a, T>(rng: &mut Rng, choices: &'a [T]) -> &'a T {

@@ -66,8 +66,8 @@ impl Session {
 }
 
 /// One request, as it is sent once. A repetition is a new `Request`.
+#[derive(Clone)]
 pub struct Request {
-    pub session: usize,
     pub step: ClientStep,
     pub context: Option<ClientContext>,
     /// The value that a write writes; unused for a read.

@@ -26,9 +26,7 @@ pub fn shrink(steps: usize, fails: impl Fn(&[usize]) -> bool) -> Vec<usize> {
         if chunk == 1 && !dropped {
             break;
         }
-        if !dropped || chunk > 1 {
-            chunk = if chunk == 1 { 1 } else { chunk.div_ceil(2) };
-        }
+        chunk = chunk.div_ceil(2);
     }
     kept
 }

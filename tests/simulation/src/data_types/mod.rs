@@ -8,7 +8,7 @@ mod clients;
 mod exchange;
 pub mod hyperloglogs;
 mod member;
-mod ports;
+pub(crate) mod ports;
 mod ranked;
 mod rare_paths;
 pub mod scenario;

@@ -13,7 +13,7 @@ use causeway_protocol::types::{
 
 use super::ranked;
 
-pub(super) const LIMITS: KeyspaceLimits =
+pub(crate) const LIMITS: KeyspaceLimits =
     KeyspaceLimits { key_bytes: 1 << 10, value_bytes: 1 << 10, op_keys: 100, op_bytes: 1 << 20 };
 
 /// The second is too long for an address.

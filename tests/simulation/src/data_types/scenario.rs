@@ -9,7 +9,7 @@ use fastrand::Rng;
 pub use moves::{KeyCall, KeyCommand, Move};
 use ranked::RankedClients;
 
-use crate::schedule::pick;
+use crate::schedule::{other_than, pick};
 
 const MINUTE: Millis = 60_000;
 const DAY: Millis = 24 * 60 * MINUTE;
@@ -247,7 +247,7 @@ impl ScenarioGenerator {
     fn any_move(&mut self) -> Move {
         let nodes = self.layout.nodes;
         let node = self.rng.usize(0..nodes);
-        let other = (node + self.rng.usize(1..nodes)) % nodes;
+        let other = other_than(node, &mut self.rng, nodes);
         if self.rng.u8(0..100) < self.requests {
             return Move::Request { node, call: self.call(), commits: self.rng.u8(0..5) > 0 && !self.has_slow_disks };
         }

@@ -1,10 +1,10 @@
 //! Extended schedules: clients use bytes, times to live, touches, counters and transactions, clocks are wrong, and much
-//! time passes.
+//! time passes. In schedules with messages, clients also publish.
 
 use causeway_protocol::types::{Add, Change, ExpiryChange, Ttl, Value};
 use fastrand::Rng;
 
-use super::{Action, ClientCall, Command, Fault, SECOND, Schedule, Step, pick, push};
+use super::{Action, ClientCall, ClientStep, Command, ContextFrom, Fault, SECOND, Schedule, Step, pick, push};
 
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
@@ -38,6 +38,31 @@ pub fn generate_extended(seed: u64) -> Schedule {
         push(&mut schedule.steps, &[(rng.u64(SECOND / 5..schedule.end), skip)]);
     }
     schedule.steps.sort_by_key(|step| step.at);
+    schedule
+}
+
+/// Returns the extended schedule of the seed, with messages in transactions and after other requests.
+pub fn generate_with_messages(seed: u64) -> Schedule {
+    let mut schedule = generate_extended(seed);
+    let mut rng = Rng::with_seed(seed ^ 0x0070_7562);
+    schedule.settings.has_messages = true;
+    for mut step in std::mem::take(&mut schedule.steps) {
+        let mut follower = None;
+        if let Action::Client(client) = &mut step.action
+            && rng.bool()
+        {
+            let publish = (0..rng.usize(1..4)).map(|_| (0, Command::Publish));
+            match &mut client.call {
+                ClientCall::Transaction(commands) => commands.extend(publish),
+                _ => {
+                    let call = ClientCall::Transaction(publish.collect());
+                    let action = Action::Client(ClientStep { call, context: ContextFrom::Nowhere, ..client.clone() });
+                    follower = Some(Step { at: step.at, action });
+                }
+            }
+        }
+        schedule.steps.extend([step].into_iter().chain(follower));
+    }
     schedule
 }
 

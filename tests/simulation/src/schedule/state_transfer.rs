@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::{Fault, Kind, SECOND, Settings, Step, pick, push, two};
+use super::{Fault, SECOND, Settings, Step, other_than, pick, push};
 use crate::Micros;
 
 /// The progress of a chunk of a state transfer.
@@ -48,10 +48,10 @@ pub(super) fn add(seed: u64, settings: &mut Settings, end: Micros, steps: &mut V
     settings.log_runs = Some(rng.usize(1..6));
     settings.chunk_keys = rng.usize(1..4);
     for _ in 0..rng.usize(2..6) {
-        let kind = *pick(&mut rng, &STATE_KINDS);
+        let kind = rng.usize(0..STATE_KINDS);
         let at = rng.u64(SECOND / 5..end);
         let length = rng.u64(SECOND..5 * SECOND);
-        kind(&mut rng, settings.nodes, at, at + length, steps);
+        push(steps, &fault_of_kind(kind, &mut rng, settings.nodes, at, at + length));
     }
     for _ in 0..rng.usize(0..4) {
         let points = [
@@ -82,38 +82,28 @@ const TRANSFER_FAULTS: [TransferFault; 10] = [
     TransferFault::FailReceiver,
 ];
 
-/// Faults after which a node lacks ops that the other nodes have trimmed.
-const STATE_KINDS: [Kind; 6] = [
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Split(vec![node])), (to, Fault::HealAll)]);
-    },
-    |rng, nodes, from, to, steps| {
-        let (a, b) = two(rng, nodes);
-        push(steps, &[(from, Fault::Split(vec![a])), (to, Fault::HealAll), (to + SECOND / 5, Fault::Wipe(b))]);
-    },
-    |rng, nodes, from, _, steps| push(steps, &[(from, Fault::Wipe(rng.usize(0..nodes)))]),
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(steps, &[(from, Fault::Copy(node)), (to, Fault::Restore(node))]);
-    },
-    // The node is restored while it is cut off.
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        let (cut, healed) = (to - SECOND / 2, to + SECOND);
-        push(steps, &[(from, Fault::Copy(node)), (cut, Fault::Split(vec![node]))]);
-        push(steps, &[(to, Fault::Restore(node)), (healed, Fault::HealAll)]);
-    },
-    |rng, nodes, from, to, steps| {
-        let node = rng.usize(0..nodes);
-        push(
-            steps,
-            &[
-                (from, Fault::StartDuplicate(node)),
-                (to, Fault::RouteToDuplicate(node)),
-                (to + SECOND, Fault::RestoreAddresses),
-            ],
-        );
-        push(steps, &[(from + SECOND / 2, Fault::Split(vec![node])), (to, Fault::HealAll)]);
-    },
-];
+const STATE_KINDS: usize = 6;
+
+/// Returns the steps of a fault after which a node lacks ops that the other nodes have trimmed.
+fn fault_of_kind(kind: usize, rng: &mut Rng, nodes: usize, from: Micros, to: Micros) -> Vec<(Micros, Fault)> {
+    let node = rng.usize(0..nodes);
+    let cut_off = Fault::Split(vec![node]);
+    match kind {
+        0 => vec![(from, cut_off), (to, Fault::HealAll)],
+        1 => vec![(from, cut_off), (to, Fault::HealAll), (to + SECOND / 5, Fault::Wipe(other_than(node, rng, nodes)))],
+        2 => vec![(from, Fault::Wipe(node))],
+        3 => vec![(from, Fault::Copy(node)), (to, Fault::Restore(node))],
+        // The node is restored while it is cut off.
+        4 => {
+            let (cut, healed) = (to - SECOND / 2, to + SECOND);
+            vec![(from, Fault::Copy(node)), (cut, cut_off), (to, Fault::Restore(node)), (healed, Fault::HealAll)]
+        }
+        _ => vec![
+            (from, Fault::StartDuplicate(node)),
+            (to, Fault::RouteToDuplicate(node)),
+            (to + SECOND, Fault::RestoreAddresses),
+            (from + SECOND / 2, cut_off),
+            (to, Fault::HealAll),
+        ],
+    }
+}

@@ -44,8 +44,4 @@ impl World {
             told.is_none_or(|told| told || self.live(own) < 2)
         })
     }
-
-    pub(super) fn check_duplicates_detected(&self) {
-        assert!(self.are_duplicates_detected(), "two processes have one id, and one of them does not know it");
-    }
 }

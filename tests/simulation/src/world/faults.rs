@@ -1,11 +1,9 @@
 //! Injects faults, and ends them.
 
-use std::collections::BTreeSet;
-
-use causeway_checker::history::Volume as VolumeOf;
-use causeway_protocol::causality::WallMs;
+use causeway_checker::history::{Volume as VolumeOf, What};
 use causeway_protocol::format::frame;
 
+use super::triggers::Trigger;
 use super::{World, WorldEvent};
 use crate::machine::{DiskFault, Machine};
 use crate::network::{Kind, Packet};
@@ -27,10 +25,7 @@ impl World {
             Fault::CutPair(a, b) => {
                 self.cut("cut between two", |from, to| [from, to] == [a, b] || [from, to] == [b, a])
             }
-            Fault::Split(ref side) => {
-                let side: BTreeSet<usize> = side.iter().copied().collect();
-                self.cut("split", |from, to| side.contains(&from) != side.contains(&to));
-            }
+            Fault::Split(ref side) => self.cut("split", |from, to| side.contains(&from) != side.contains(&to)),
             Fault::HealAll => self.network.heal(),
             Fault::Kill(machine) => self.kill(machine, "crash"),
             Fault::KillInRecovery(machine) => {
@@ -73,7 +68,7 @@ impl World {
             Fault::RestoreAddresses => self.network.restore_addresses(),
             Fault::Replay(machine) => self.replay(machine),
             Fault::RouteToDuplicate(machine) => self.route_to_duplicate(machine),
-            Fault::Trigger(left, point, kind, length) => self.add_trigger(left, point, kind, length),
+            Fault::Trigger(left, point, kind, length) => self.triggers.push(Trigger { left, point, kind, length }),
         }
     }
 
@@ -116,7 +111,7 @@ impl World {
             }
         }
         self.crash_while_installing(machine, process.installation.take());
-        self.record.down(self.now, machine);
+        self.record.note_node(self.now, machine, What::Down);
         let held_back = process.held_back.into_iter().filter_map(|event| match event {
             WorldEvent::Asked(index) => Some(index),
             _ => None,
@@ -136,14 +131,14 @@ impl World {
         if process.is_some() && paused.is_none() {
             *paused = Some(Vec::new());
             self.record.coverage.count("pause");
-            self.record.down(self.now, machine);
+            self.record.note_node(self.now, machine, What::Down);
         }
     }
 
     pub(super) fn resume(&mut self, machine: usize) {
         let Some(backlog) = self.machines[machine].paused.take() else { return };
         if self.machines[machine].is_well() {
-            self.record.up(self.now, machine, VolumeOf::Kept);
+            self.record.note_node(self.now, machine, What::Up(VolumeOf::Kept));
         }
         for event in backlog {
             self.after(0, event);
@@ -154,12 +149,9 @@ impl World {
         if skew_ms != 0 {
             self.wrong_clocks.insert(self.machines[machine].node);
         }
-        match skew_ms {
-            0 => {}
-            1.. => self.record.coverage.count("clock ahead"),
-            _ => self.record.coverage.count("clock back"),
-        }
-        (self.machines[machine].skew_ms, self.machines[machine].frozen) = (skew_ms, None::<WallMs>);
+        self.record.coverage.count_if(skew_ms > 0, "clock ahead");
+        self.record.coverage.count_if(skew_ms < 0, "clock back");
+        (self.machines[machine].skew_ms, self.machines[machine].frozen) = (skew_ms, None);
         self.machines[machine].remembers_since = self.now;
     }
 
@@ -167,7 +159,7 @@ impl World {
         if self.machines[machine].is_well() {
             self.record.coverage.count(what);
             self.machines[machine].disk_fault = Some(fault);
-            self.record.down(self.now, machine);
+            self.record.note_node(self.now, machine, What::Down);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The end of a simulation: heals all faults, waits until the cluster rests, and records what each node holds.
 
-use causeway_checker::history::{Bound, Event, Final};
+use causeway_checker::history::{Bound, Event, Final, Resolve};
 
 use super::{World, WorldEvent, requests};
 use crate::Micros;
@@ -32,8 +32,7 @@ impl World {
                 self.set_clock(machine, 0);
             }
         }
-        let until = self.now + REST;
-        self.rest_by = until;
+        self.rest_by = self.now + REST;
         self.after(POLL, WorldEvent::Poll);
     }
 
@@ -55,7 +54,7 @@ impl World {
             return;
         }
         self.is_over = true;
-        self.check_duplicates_detected();
+        assert!(self.are_duplicates_detected(), "two processes have one id, and one of them does not know it");
         for machine in 0..self.machines.len() {
             self.note_bounds(machine);
         }
@@ -108,7 +107,7 @@ impl World {
     fn note_final(&mut self, node: usize) {
         let volume = &self.machines[node].volume;
         let recovered = volume.recover();
-        let keys = volume.states().map(|(key, siblings)| (key.clone(), requests::state(siblings, 2).shown));
+        let keys = volume.states().map(|(key, siblings)| (key.clone(), requests::state(siblings, Resolve::All).shown));
         let ancestry =
             recovered.ancestry.iter().map(|(of, parents)| (origin(of), parents.iter().copied().map(dot).collect()));
         self.record.history.push(Event::Final(Final {

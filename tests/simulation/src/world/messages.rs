@@ -1,7 +1,7 @@
 //! Messages: notes in the journal what the subscribers of each process hear. Each message has a number as its payload.
 
 use causeway_checker::values::journal::{Fact, MessageId};
-use causeway_protocol::replica::{Effect, Input, Visible};
+use causeway_protocol::replica::{Effect, Visible};
 use causeway_protocol::types::Message;
 
 use super::World;
@@ -14,23 +14,6 @@ pub(super) fn id_of(message: &Message) -> MessageId {
     MessageId::from_be_bytes(message.payload[..].try_into().expect("a payload is a number"))
 }
 
-/// What an input means for subscribers.
-pub(super) enum Occasion {
-    Commit,
-    Installation,
-    Other,
-}
-
-impl From<&Input> for Occasion {
-    fn from(input: &Input) -> Self {
-        match input {
-            Input::Persisted { .. } => Self::Commit,
-            Input::Installed(_) => Self::Installation,
-            _ => Self::Other,
-        }
-    }
-}
-
 impl World {
     /// Notes that subscribers begin to listen, or are told of a loss. Does nothing in a schedule without messages.
     pub(super) fn journal_listener(&mut self, machine: usize, fact: Fact) {
@@ -39,11 +22,8 @@ impl World {
         }
     }
 
-    /// Notes the messages that an input delivered.
-    pub(super) fn journal_messages(&mut self, machine: usize, occasion: Occasion, effects: &[Effect]) {
-        if let Occasion::Installation = occasion {
-            self.journal_listener(machine, Fact::Installed);
-        }
+    /// Notes the messages that an input delivered; after a commit, also if there are none.
+    pub(super) fn journal_messages(&mut self, machine: usize, is_commit: bool, effects: &[Effect]) {
         let mut messages = Vec::new();
         for effect in effects {
             if let Effect::Visible(visible) = effect
@@ -53,7 +33,7 @@ impl World {
                 messages.extend(visible.messages().iter().map(id_of));
             }
         }
-        if matches!(occasion, Occasion::Commit) || !messages.is_empty() {
+        if is_commit || !messages.is_empty() {
             let dropped = self.machines[machine].process.as_ref().expect("it runs").replica.view().late_messages;
             self.journal_listener(machine, Fact::Heard { clock: self.clock(machine), messages, dropped });
         }

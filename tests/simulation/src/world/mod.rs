@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use causeway_checker::history::Volume as VolumeOf;
+use causeway_checker::history::{Outcome, Volume as VolumeOf, What};
 use causeway_checker::values::journal::{Fact, MessageId};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::state_transfer::TransferChunk;
@@ -30,8 +30,8 @@ use crate::Micros;
 use crate::machine::{DiskFault, Machine};
 use crate::network::{Network, Packet};
 use crate::recorder::{Record, short_dot, short_dots};
-use crate::schedule::{Action, Fault, Schedule, Settings};
-use crate::session::{Request, Session};
+use crate::schedule::{Action, ClientStep, Fault, Schedule, Settings};
+use crate::session::{ClientContext, Request, Session};
 use crate::volume::Commit;
 
 /// How much longer a commit of a slow disk can take.
@@ -61,15 +61,14 @@ pub enum ProcessEvent {
     RemoveExpired(Vec<(Key, Change)>),
 }
 
-/// A future event.
 #[derive(Clone, Debug)]
 pub enum WorldEvent {
-    Step(usize),
+    Client(ClientStep),
     /// The machine, and the run of its process for which the event is meant.
     Process(usize, u64, ProcessEvent),
     /// A push, or a chunk of a state transfer, reaches a machine.
     Push(usize, Packet),
-    /// A fault begins or ends that is not a step of the schedule.
+    /// A fault begins or ends.
     Fault(Fault),
     /// The sender of a push gets the answer, or learns that the connection was refused (`None`).
     Pushed(Packet, Option<Vec<u8>>),
@@ -80,7 +79,7 @@ pub enum WorldEvent {
     /// A request has waited long enough for the node to include its context.
     ContextDeadline(usize),
     /// An answer reaches its client.
-    Answered(usize, requests::Reply),
+    Answered(usize, Outcome, Option<ClientContext>),
     /// A client has waited long enough.
     ClientGivesUp(usize),
     /// A client sends a request again.
@@ -137,8 +136,11 @@ impl World {
         for machine in 0..self.machines.len() {
             self.start(machine, VolumeOf::Empty);
         }
-        for (index, step) in schedule.steps.iter().enumerate() {
-            self.at(step.at, WorldEvent::Step(index));
+        for step in &schedule.steps {
+            match step.action.clone() {
+                Action::Client(request) => self.at(step.at, WorldEvent::Client(request)),
+                Action::Fault(fault) => self.at(step.at, WorldEvent::Fault(fault)),
+            }
         }
         self.at(schedule.end, WorldEvent::End);
         while !self.is_over {
@@ -146,13 +148,7 @@ impl World {
             let event = *self.events[number].take().expect("what is queued is there");
             self.now = at;
             self.record.events += 1;
-            match event {
-                WorldEvent::Step(index) => match &schedule.steps[index].action {
-                    Action::Client(step) => self.client_step(step.clone()),
-                    Action::Fault(fault) => self.fault(fault),
-                },
-                other => self.handle_event(other),
-            }
+            self.handle_event(event);
         }
     }
 
@@ -214,7 +210,7 @@ impl World {
             return;
         }
         match event {
-            WorldEvent::Step(_) => unreachable!("taken by `run`, which has the schedule"),
+            WorldEvent::Client(step) => self.client_step(step),
             WorldEvent::Process(machine, boot, event) if self.runs(machine, boot) => self.wake(machine, event),
             WorldEvent::Process(..) => {}
             WorldEvent::Fault(fault) => self.fault(&fault),
@@ -223,7 +219,7 @@ impl World {
             WorldEvent::GiveUp(packet) => self.give_up(&packet),
             WorldEvent::Asked(request) => self.asked(request),
             WorldEvent::ContextDeadline(request) => self.context_deadline(request),
-            WorldEvent::Answered(request, reply) => self.answered(request, reply),
+            WorldEvent::Answered(request, outcome, context) => self.answered(request, outcome, context),
             WorldEvent::ClientGivesUp(request) => self.client_gives_up(request),
             WorldEvent::SendAgain(request) => self.send_again(request),
             WorldEvent::End => self.heal_everything(),
@@ -262,7 +258,7 @@ impl World {
         let (now, settings) = (self.now, self.settings.clone());
         self.machines[machine].start(machine, &settings, now);
         self.record.coverage.count_if(self.machines[machine].volume.is_trimmed(), "start with a trimmed log");
-        self.record.up(now, machine, volume);
+        self.record.note_node(now, machine, What::Up(volume));
         let vector = self.machines[machine].volume.vector();
         self.record.say(now, || format!("node{machine} starts on {}", short_dots(vector.entries())));
         self.wake_after(machine as Micros * 1_000, machine, ProcessEvent::Tick);
@@ -289,13 +285,13 @@ impl World {
             }
             _ => None,
         };
-        let occasion = self.settings.has_messages.then(|| (&input).into());
+        let is_commit = matches!(input, Input::Persisted { .. });
         let effects = process.replica.handle(now, input, volume);
         if let Some((write, before)) = journaled {
             self.journal_write(machine, &write, &before, &effects);
         }
-        if let Some(occasion) = occasion {
-            self.journal_messages(machine, occasion, &effects);
+        if self.settings.has_messages {
+            self.journal_messages(machine, is_commit, &effects);
         }
         for effect in effects {
             self.carry_out(machine, effect);
@@ -311,11 +307,8 @@ impl World {
                     self.count_append(machine, &append);
                 }
                 let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
-                match append.op.parents.len() {
-                    0 => {}
-                    1 => self.record.coverage.count("incarnation with a parent"),
-                    _ => self.record.coverage.count("incarnation with several parents"),
-                }
+                self.record.coverage.count_if(append.op.parents.len() == 1, "incarnation with a parent");
+                self.record.coverage.count_if(append.op.parents.len() > 1, "incarnation with several parents");
                 process.staged.push(append);
             }
             Effect::Written { request, outcome } => self.written(machine, request, outcome),

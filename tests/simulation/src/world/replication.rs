@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use causeway_protocol::causality::{Dot, Origin};
-use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome};
+use causeway_protocol::format::state_transfer::ChunkOutcome;
 use causeway_protocol::format::{message, state_transfer};
 use causeway_protocol::replica::{
     Input, LinkId, MonoMs, OpRange, PushAnswer, Rejection, RequestId, SendOrder, TICK_MS,
@@ -24,7 +24,8 @@ impl World {
     pub(super) fn send(&mut self, machine: usize, send: SendOrder) {
         let SendOrder { link, push, ops, probe, state } = send;
         if !state && !probe && !ops.is_empty() {
-            self.end_transfer(machine, link);
+            // The log has the ops that the peer lacks, so a state transfer to it ends.
+            self.machines[machine].process.as_mut().expect("its replica just spoke").outgoing[link.0] = None;
         }
         let own = self.machines[machine].node;
         let stored =
@@ -86,11 +87,8 @@ impl World {
             self.network.remember(to, packet.kind.clone(), packet.bytes.clone());
         }
         let times = self.network.send(machine, to);
-        match times.len() {
-            0 => self.record.coverage.count("message lost"),
-            1 => {}
-            _ => self.record.coverage.count("message twice"),
-        }
+        self.record.coverage.count_if(times.is_empty(), "message lost");
+        self.record.coverage.count_if(times.len() > 1, "message twice");
         for takes in times {
             self.after(takes, WorldEvent::Push(to, packet.clone()));
         }
@@ -126,39 +124,28 @@ impl World {
 
     pub(super) fn pushed(&mut self, machine: usize, request: RequestId, outcome: Result<PushAnswer, Rejection>) {
         let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
-        let packet = match process.pushes.remove(&request) {
-            Some(PendingPush::Push(packet)) => packet,
-            Some(PendingPush::Chunk(packet, chunk)) => {
-                self.chunk_pushed(machine, packet, chunk, outcome);
-                return;
-            }
-            Some(PendingPush::Installed(packet)) => {
-                match outcome {
-                    Ok(answer) => {
-                        self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome: ChunkOutcome::All });
-                    }
-                    Err(rejection) => self.refuse(machine, &packet, &rejection),
-                }
-                return;
-            }
-            None => return,
-        };
+        let Some(pending) = process.pushes.remove(&request) else { return };
         let coverage = &mut self.record.coverage;
-        match &outcome {
-            Ok(answer) => {
+        match (pending, outcome) {
+            (PendingPush::Push(packet), Ok(answer)) => {
                 coverage.count_if(!answer.missing.is_empty(), "op refused: buffer full");
                 coverage.count_if(answer.redundant > 0, "redundant op");
                 coverage.count_if(!answer.implied.is_empty(), "entry known only by implication");
+                self.answer(machine, &packet, [&[1], &*message::encode_answer(&answer)].concat());
             }
-            Err(Rejection::Misdirected { .. }) => coverage.count("push misdirected"),
-            Err(Rejection::ReadOnly) => coverage.count("push refused: read only"),
-            Err(_) => {}
+            (PendingPush::Push(packet), Err(rejection)) => {
+                coverage.count_if(matches!(rejection, Rejection::Misdirected { .. }), "push misdirected");
+                coverage.count_if(matches!(rejection, Rejection::ReadOnly), "push refused: read only");
+                self.refuse(machine, &packet, &rejection);
+            }
+            (PendingPush::Chunk(packet, chunk), Ok(answer)) => self.write_chunk(machine, packet, chunk, answer),
+            (PendingPush::Installed(packet), Ok(answer)) => {
+                self.answer_chunk(machine, &packet, answer, ChunkOutcome::All);
+            }
+            (PendingPush::Chunk(packet, _) | PendingPush::Installed(packet), Err(rejection)) => {
+                self.refuse(machine, &packet, &rejection);
+            }
         }
-        let bytes = match &outcome {
-            Ok(answer) => message::encode_answer(answer),
-            Err(rejection) => message::encode_rejection(rejection),
-        };
-        self.answer(machine, &packet, [&[u8::from(outcome.is_ok())], &*bytes].concat());
     }
 
     /// Sends an answer back, if the sender waits for one.
@@ -177,7 +164,7 @@ impl World {
             return;
         }
         let input = match (answer.as_deref().and_then(<[u8]>::split_first), &packet.kind) {
-            (Some((1, bytes)), Kind::Chunk(_, behind)) => {
+            (Some((1, bytes)), Kind::Chunk(behind)) => {
                 let answer = state_transfer::decode_answer(bytes).expect("as it was encoded");
                 self.chunk_answered(packet, answer, behind)
             }

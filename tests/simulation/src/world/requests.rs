@@ -24,9 +24,6 @@ const PAUSE: Micros = 300_000;
 /// How often a client repeats such a write.
 const MAX_REPEATS: u8 = 10;
 
-#[derive(Clone, Debug)]
-pub struct Reply(Outcome, Option<ClientContext>);
-
 impl World {
     pub(super) fn client_step(&mut self, step: ClientStep) {
         let session = step.session;
@@ -45,7 +42,6 @@ impl World {
         let is_write = step.call.is_write();
         self.next_value += u64::from(is_write);
         self.send_request(Request {
-            session,
             step,
             context,
             value: self.next_value,
@@ -62,7 +58,7 @@ impl World {
     fn send_request(&mut self, request: Request) {
         let answer_lost = !self.healed && self.clients.u64(0..1_000) < self.settings.client_loss;
         let index = self.requests.len();
-        self.sessions[request.session].request = Some(index);
+        self.sessions[request.step.session].request = Some(index);
         self.record.requests += 1;
         self.requests.push(Request { answer_lost, ..request });
         let way = self.clients.u64(50..300);
@@ -73,21 +69,16 @@ impl World {
     /// Repeats a write with the same idempotency key at the same machine.
     pub(super) fn send_again(&mut self, index: usize) {
         self.record.coverage.count("write sent again under its name");
-        let Request { session, ref step, ref context, value, start, ref first, repeats, answer_lost, .. } =
-            self.requests[index];
-        let came_of_it = if answer_lost { Outcome::Lost } else { Outcome::Unknown };
+        let earlier = &self.requests[index];
+        let came_of_it = if earlier.answer_lost { Outcome::Lost } else { Outcome::Unknown };
         let again = Request {
-            session,
-            step: ClientStep { retries: false, ..step.clone() },
-            context: context.clone(),
-            value,
-            start,
-            first: Some(first.clone().unwrap_or(came_of_it)),
-            repeats: repeats + 1,
+            step: ClientStep { retries: false, ..earlier.step.clone() },
+            first: Some(earlier.first.clone().unwrap_or(came_of_it)),
+            repeats: earlier.repeats + 1,
             boot: 0,
             deadline: self.now + CONTEXT_WAIT,
-            answer_lost: false,
             is_done: false,
+            ..earlier.clone()
         };
         self.send_request(again);
     }
@@ -104,9 +95,8 @@ impl World {
     }
 
     fn is_named(&self, index: usize) -> bool {
-        let Request { session, step, .. } = &self.requests[index];
-        self.sessions[*session].names_writes
-            && matches!(step.call, ClientCall::Write { .. } | ClientCall::Change { .. })
+        let ClientStep { session, call, .. } = &self.requests[index].step;
+        self.sessions[*session].names_writes && matches!(call, ClientCall::Write { .. } | ClientCall::Change { .. })
     }
 
     /// Whether the machine may have forgotten the idempotency key since the write was first sent.
@@ -191,7 +181,7 @@ impl World {
         if self.holds_back(index) {
             return;
         }
-        let Request { session, step, value, .. } = &self.requests[index];
+        let Request { step, value, .. } = &self.requests[index];
         let machine = step.machine;
         if self.machines[machine].process.as_ref().is_some_and(|process| process.incoming.is_some()) {
             let is_read = matches!(step.call, ClientCall::Read { .. });
@@ -202,12 +192,8 @@ impl World {
             ClientCall::Read { keys, resolve } => {
                 let volume = &self.machines[machine].volume;
                 let context = ClientContext::new(&CausalContext::of_state(volume.vector()));
-                let states: Option<Vec<State>> =
-                    keys.iter().map(|key| Some(state(&volume.siblings(&self.keys[*key]).ok()?, *resolve))).collect();
-                let Some(states) = states else {
-                    self.reply(index, Outcome::Refused { refusal: Refusal::Unreadable }, None);
-                    return;
-                };
+                let read = |key: &usize| volume.siblings(&self.keys[*key]).expect("nothing damages simulated records");
+                let states: Vec<State> = keys.iter().map(|key| state(&read(key), *resolve)).collect();
                 self.record.coverage.count_if(states.iter().any(|state| state.siblings > 1), "siblings shown");
                 if self.settings.is_extended {
                     self.journal_read(machine, &keys.clone());
@@ -223,7 +209,7 @@ impl World {
                     Some(context) if !held => Replaces::Seen(context),
                     _ => Replaces::Held,
                 };
-                let is_named = self.sessions[*session].names_writes;
+                let is_named = self.sessions[step.session].names_writes;
                 let once = is_named.then(|| IdempotentRequest { key: value.to_string().into(), context: seen });
                 self.submit(index, Write { replaces, once, ..Write::new(entries) });
             }
@@ -281,11 +267,8 @@ impl World {
                     WriteError::ReadOnly | WriteError::TooManyIncarnations { .. } => Refusal::ReadOnly,
                     _ => Refusal::Unreadable,
                 };
-                match refusal {
-                    Refusal::TooManySiblings => self.record.coverage.count("too many siblings"),
-                    Refusal::ReadOnly => self.record.coverage.count("read only"),
-                    _ => {}
-                }
+                self.record.coverage.count_if(refusal == Refusal::TooManySiblings, "too many siblings");
+                self.record.coverage.count_if(refusal == Refusal::ReadOnly, "read only");
                 self.reply(index, Outcome::Refused { refusal }, None);
             }
         }
@@ -298,12 +281,12 @@ impl World {
             self.after(BROKEN, WorldEvent::ClientGivesUp(index));
         } else {
             let way = self.clients.u64(50..300);
-            self.after(way, WorldEvent::Answered(index, Reply(outcome, context)));
+            self.after(way, WorldEvent::Answered(index, outcome, context));
         }
     }
 
-    pub(super) fn answered(&mut self, index: usize, Reply(outcome, context): Reply) {
-        let session = self.requests[index].session;
+    pub(super) fn answered(&mut self, index: usize, outcome: Outcome, context: Option<ClientContext>) {
+        let session = self.requests[index].step.session;
         if let Some(context) = context.filter(|_| !self.requests[index].is_done) {
             self.sessions[session].remember(context);
         }
@@ -316,7 +299,7 @@ impl World {
     }
 
     pub(super) fn client_gives_up(&mut self, index: usize) {
-        let Request { is_done, answer_lost, session, ref step, .. } = self.requests[index];
+        let Request { is_done, answer_lost, ref step, .. } = self.requests[index];
         if is_done {
             return;
         }
@@ -327,7 +310,7 @@ impl World {
         if sends_again {
             self.record.coverage.count("write sent again");
             let again = ClientStep { retries: false, ..self.requests[index].step.clone() };
-            self.sessions[session].steps.push_front(again);
+            self.sessions[again.session].steps.push_front(again);
         }
         self.finish(index, if answer_lost { Outcome::Lost } else { Outcome::Unknown });
     }
@@ -343,7 +326,7 @@ impl World {
             (Some(first), Outcome::Refused { .. } | Outcome::Unknown) => first,
             (_, outcome) => outcome,
         };
-        let session = request.session;
+        let session = request.step.session;
         let call = call(&request.step.call, request.value, request.context.is_some(), &self.keys);
         if let Some(call) = call.filter(|_| !self.settings.is_extended) {
             self.record.say(self.now, || {
@@ -372,18 +355,16 @@ impl World {
 }
 
 /// The siblings of a key that a read shows.
-pub(super) fn state(siblings: &Siblings, resolve: u8) -> State {
-    let number = |sibling: &Sibling| sibling.value.text()?.parse().ok();
+pub(super) fn state(siblings: &Siblings, resolve: Resolve) -> State {
+    let show = |sibling: &Sibling| {
+        let value = sibling.value.text().and_then(|text| text.parse().ok());
+        let detail = Detail { dot: dot(sibling.dot), written_at: sibling.hlc.0, arrival: sibling.arrival };
+        Shown { value, detail: (resolve == Resolve::All).then_some(detail) }
+    };
     let shown = match resolve {
-        0 => siblings.latest().map(|latest| Shown { value: number(latest), detail: None }).into_iter().collect(),
-        1 => siblings.newest().map(|newest| Shown { value: number(newest), detail: None }).into_iter().collect(),
-        _ => siblings
-            .iter()
-            .map(|sibling| Shown {
-                value: number(sibling),
-                detail: Some(Detail { dot: dot(sibling.dot), written_at: sibling.hlc.0, arrival: sibling.arrival }),
-            })
-            .collect(),
+        Resolve::Arrival => siblings.latest().into_iter().map(show).collect(),
+        Resolve::Newest => siblings.newest().into_iter().map(show).collect(),
+        Resolve::All => siblings.iter().map(show).collect(),
     };
     State { siblings: siblings.len(), shown }
 }
@@ -393,10 +374,7 @@ fn call(call: &ClientCall, value: u64, has_context: bool, keys: &[Key]) -> Optio
     let named = |indices: &[usize]| indices.iter().map(|key| keys[*key].clone()).collect();
     Some(match call {
         ClientCall::Change { .. } | ClientCall::Transaction(_) => return None,
-        ClientCall::Read { keys, resolve } => Call::Read {
-            keys: named(keys),
-            resolve: [Resolve::Arrival, Resolve::Newest, Resolve::All][usize::from(*resolve)],
-        },
+        ClientCall::Read { keys, resolve } => Call::Read { keys: named(keys), resolve: *resolve },
         ClientCall::Write { keys, deletes, held } => Call::Write {
             value,
             keys: named(keys),
@@ -419,12 +397,9 @@ fn describe(call: &Call) -> String {
 fn came_of(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Read { states, .. } => {
+            let value = |shown: &Shown| shown.value.map_or("?".to_owned(), |value| value.to_string());
             let values = |state: &State| {
-                let shown: Vec<String> = state
-                    .shown
-                    .iter()
-                    .map(|shown| shown.value.map_or("?".to_owned(), |value| value.to_string()))
-                    .collect();
+                let shown: Vec<String> = state.shown.iter().map(value).collect();
                 format!("[{}] of {}", shown.join(" "), state.siblings)
             };
             states.iter().map(values).collect::<Vec<_>>().join(", ")

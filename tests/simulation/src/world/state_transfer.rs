@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use causeway_checker::values::journal::Fact;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::message;
 use causeway_protocol::format::state_transfer::{self, ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
@@ -96,22 +97,14 @@ impl World {
         let (keys, is_last) = outgoing.snapshot.chunk(after.as_ref(), self.settings.chunk_keys);
         let head = after.is_none().then_some(&outgoing.head);
         let bytes = state_transfer::encode_chunk(&push, outgoing.transfer, after.as_ref(), head, &keys, is_last);
-        let kind = Kind::Chunk(outgoing.transfer, after);
         self.record.say(now, || {
             let lacks = short_ranges(&ops);
-            let (after, last) = (send_after(&kind), if is_last { ", the last" } else { "" });
-            format!(
-                "node{machine} → node{peer}: {} keys of its state behind {after}{last} (it lacks {lacks})",
-                keys.len()
-            )
+            let after = after.as_ref().map_or("nothing", |after| &after.key);
+            let last = if is_last { ", the last" } else { "" };
+            let count = keys.len();
+            format!("node{machine} → node{peer}: {count} keys of its state behind {after}{last} (it lacks {lacks})")
         });
-        self.post(machine, link, kind, Vec::new(), bytes.into());
-    }
-
-    /// Ends the state transfer to a peer, because the log has the ops that the peer lacks.
-    pub(super) fn end_transfer(&mut self, machine: usize, link: LinkId) {
-        let process = self.machines[machine].process.as_mut().expect("its replica just spoke");
-        process.outgoing[link.0] = None;
+        self.post(machine, link, Kind::Chunk(after), Vec::new(), bytes.into());
     }
 
     pub(super) fn chunk_arrives(&mut self, machine: usize, packet: Packet) {
@@ -125,24 +118,15 @@ impl World {
     }
 
     /// The replica has answered the push of a chunk: now the disk writes the chunk.
-    pub(super) fn chunk_pushed(
-        &mut self,
-        machine: usize,
-        packet: Packet,
-        chunk: Rc<TransferChunk>,
-        outcome: Result<PushAnswer, Rejection>,
-    ) {
+    pub(super) fn write_chunk(&mut self, machine: usize, packet: Packet, chunk: Rc<TransferChunk>, answer: PushAnswer) {
         let process = self.machines[machine].process.as_ref().expect("its replica just spoke");
-        let is_read_only = process.replica.view().read_only;
-        match outcome {
-            Ok(_) if is_read_only => self.refuse(machine, &packet, &Rejection::ReadOnly),
-            Err(rejection) => self.refuse(machine, &packet, &rejection),
-            Ok(answer) => {
-                let (shortest, longest) = self.settings.commit;
-                let takes = self.machines[machine].rng.u64(shortest..longest);
-                self.wake_after(takes, machine, ProcessEvent::ChunkWritten(packet, chunk, answer.into()));
-            }
+        if process.replica.view().read_only {
+            self.refuse(machine, &packet, &Rejection::ReadOnly);
+            return;
         }
+        let (shortest, longest) = self.settings.commit;
+        let takes = self.machines[machine].rng.u64(shortest..longest);
+        self.wake_after(takes, machine, ProcessEvent::ChunkWritten(packet, chunk, answer.into()));
     }
 
     /// Now and then, the receiver has dropped its transfer, and a late copy of the first chunk begins it again. Faults alone
@@ -159,20 +143,20 @@ impl World {
     pub(super) fn chunk_written(&mut self, machine: usize, packet: Packet, chunk: &TransferChunk, answer: PushAnswer) {
         self.rewind_transfer(machine, &packet, chunk, &answer);
         if let Some(outcome) = self.begin_transfer(machine, &packet, chunk) {
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome });
+            self.answer_chunk(machine, &packet, answer, outcome);
             return;
         }
         let now = self.now;
         let process = self.machines[machine].process.as_mut().expect("it runs");
         let Some(incoming) = process.incoming.as_mut() else {
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome: ChunkOutcome::UpTo(None) });
+            self.answer_chunk(machine, &packet, answer, ChunkOutcome::UpTo(None));
             return;
         };
         incoming.heard = now;
         if chunk.after != incoming.through {
             self.record.coverage.count("chunk came again");
             let outcome = ChunkOutcome::UpTo(incoming.through.clone());
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome });
+            self.answer_chunk(machine, &packet, answer, outcome);
             return;
         }
         let through = chunk.keys.last().map(|(key, _)| key.clone()).or_else(|| incoming.through.clone());
@@ -184,7 +168,7 @@ impl World {
         }
         self.fire_trigger(TransferPoint::Merged, packet.sender.0, machine);
         if !chunk.is_last {
-            self.answer_chunk(machine, &packet, ChunkAnswer { answer, outcome: ChunkOutcome::UpTo(through) });
+            self.answer_chunk(machine, &packet, answer, ChunkOutcome::UpTo(through));
             return;
         }
         let Machine { process, volume, .. } = &mut self.machines[machine];
@@ -247,9 +231,8 @@ impl World {
     fn count_both_ways(&mut self, machine: usize) {
         let sender_to = |machine: &Machine| Some(machine.process.as_ref()?.incoming.as_ref()?.from);
         let from = sender_to(&self.machines[machine]);
-        if from.and_then(|from| sender_to(&self.machines[from])) == Some(machine) {
-            self.record.coverage.count("states both ways at once");
-        }
+        let is_mutual = from.and_then(|from| sender_to(&self.machines[from])) == Some(machine);
+        self.record.coverage.count_if(is_mutual, "states both ways at once");
     }
 
     /// Lets the disk replace the node's state with the merged one.
@@ -275,9 +258,8 @@ impl World {
             self.record.coverage.count("installation failed");
             Err(())
         } else {
-            if volume.checkpoint().position > incoming.began_at {
-                self.record.coverage.count("installed with ops that came meanwhile");
-            }
+            let has_new_ops = volume.checkpoint().position > incoming.began_at;
+            self.record.coverage.count_if(has_new_ops, "installed with ops that came meanwhile");
             if let Some(what) = replaced.take() {
                 self.record.coverage.count(what);
             }
@@ -301,21 +283,20 @@ impl World {
         process.is_committing = false;
         let Some(Installation { packet, push, .. }) = process.installation.take() else { return };
         let held_back = std::mem::take(&mut process.held_back);
-        if outcome.is_ok() && held_back.iter().any(|event| matches!(event, WorldEvent::Asked(_))) {
-            self.record.coverage.count("installed while writes wait");
-        }
         let is_installed = outcome.is_ok();
         if let Ok(installed) = outcome {
+            let writes_wait = held_back.iter().any(|event| matches!(event, WorldEvent::Asked(_)));
+            self.record.coverage.count_if(writes_wait, "installed while writes wait");
             let waiting = process.replica.view().waiting_ops;
             self.record.say(self.now, || {
                 let vector = short_dots(installed.checkpoint.vector.entries());
                 format!("node{machine} installs a state: it has {vector} now")
             });
+            self.journal_listener(machine, Fact::Installed);
             self.feed(machine, Input::Installed(installed));
             let view = self.machines[machine].process.as_ref().map(|process| process.replica.view());
-            if view.is_some_and(|view| view.waiting_ops < waiting) {
-                self.record.coverage.count("ops that waited looked at after an installation");
-            }
+            let fewer_wait = view.is_some_and(|view| view.waiting_ops < waiting);
+            self.record.coverage.count_if(fewer_wait, "ops that waited looked at after an installation");
         }
         for event in held_back {
             self.handle_event(event);
@@ -345,8 +326,8 @@ impl World {
         }
     }
 
-    pub(super) fn answer_chunk(&mut self, machine: usize, packet: &Packet, answer: ChunkAnswer) {
-        let bytes = [&[1], &*state_transfer::encode_answer(&answer)].concat();
+    pub(super) fn answer_chunk(&mut self, machine: usize, packet: &Packet, answer: PushAnswer, outcome: ChunkOutcome) {
+        let bytes = [&[1], &*state_transfer::encode_answer(&ChunkAnswer { answer, outcome })].concat();
         self.answer(machine, packet, bytes);
     }
 
@@ -394,12 +375,5 @@ impl World {
         let own = self.machines[machine].node;
         let address = peers(own, self.settings.nodes).nth(link.0).expect("links are the configured peers");
         self.network.routes[address]
-    }
-}
-
-fn send_after(kind: &Kind) -> &str {
-    match kind {
-        Kind::Chunk(_, Some(after)) => &after.key,
-        _ => "nothing",
     }
 }

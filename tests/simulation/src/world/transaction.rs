@@ -2,15 +2,13 @@
 
 use causeway_checker::values::journal::MessageId;
 use causeway_protocol::replica::Write;
-use causeway_protocol::types::{Change, ExpiryChange, Keyspace, KeyspaceError, KeyspaceLimits, ShownValue};
+use causeway_protocol::types::{Change, ExpiryChange, Keyspace, KeyspaceError, ShownValue};
 
 use super::World;
 use super::messages::message;
+use crate::data_types::ports::LIMITS;
 use crate::machine::Machine;
 use crate::schedule::Command;
-
-const LIMITS: KeyspaceLimits =
-    KeyspaceLimits { key_bytes: 1 << 10, value_bytes: 1 << 10, op_keys: 100, op_bytes: 1 << 20 };
 
 impl World {
     /// Runs commands on the staged state of a machine, and returns their net effect.
@@ -34,12 +32,7 @@ impl World {
                 }
                 Change::Add(_) => coverage.count("transaction added"),
                 Change::Touch(_) => coverage.count("transaction renewed"),
-                Change::Set(..)
-                | Change::Delete
-                | Change::Elements(..)
-                | Change::RemoveExpired(_)
-                | Change::HyperLogLog(_)
-                | Change::Caused(..) => {}
+                _ => {}
             }
         }
         Write { messages, ..Write::new(changes) }

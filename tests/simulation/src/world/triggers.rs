@@ -6,17 +6,13 @@ use crate::schedule::{Fault, TransferFault, TransferPoint};
 
 /// A fault that waits for a state transfer. The first `left` chunks that reach `point` pass.
 pub(super) struct Trigger {
-    left: usize,
-    point: TransferPoint,
-    kind: TransferFault,
-    length: Micros,
+    pub(super) left: usize,
+    pub(super) point: TransferPoint,
+    pub(super) kind: TransferFault,
+    pub(super) length: Micros,
 }
 
 impl World {
-    pub(super) fn add_trigger(&mut self, left: usize, point: TransferPoint, kind: TransferFault, length: Micros) {
-        self.triggers.push(Trigger { left, point, kind, length });
-    }
-
     pub(super) fn fire_trigger(&mut self, point: TransferPoint, sender: usize, receiver: usize) {
         let is_there = |trigger: &mut Trigger| {
             let is_there = trigger.point == point && trigger.left == 0;

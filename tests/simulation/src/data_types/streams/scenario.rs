@@ -8,7 +8,7 @@ use fastrand::Rng;
 use super::port::UNLIMITED;
 use crate::data_types::BEGIN_MS;
 use crate::data_types::scenario::{Forms, Layout, Move};
-use crate::schedule::pick;
+use crate::schedule::{other_than, pick};
 
 pub(super) const CONSUMERS: u8 = 2;
 /// After this pause, a node removes an expired stream even if a member is away.
@@ -89,7 +89,7 @@ impl StreamGenerator {
 
     fn any_move(&mut self) -> StreamMove {
         let node = self.rng.usize(0..self.nodes);
-        let other = (node + self.rng.usize(1..self.nodes)) % self.nodes;
+        let other = other_than(node, &mut self.rng, self.nodes);
         if self.rng.u8(0..100) < 55 {
             let commands = (0..*pick(&mut self.rng, &[1, 1, 2, 2, 3, 5])).map(|_| self.command()).collect();
             return StreamMove::Request { node, commands, commits: self.rng.u8(0..5) > 0 };
