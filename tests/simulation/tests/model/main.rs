@@ -48,12 +48,6 @@ pub(crate) enum Change {
     Add,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
-    pub(crate) names: Names,
-    pub(crate) variant: Variant,
-}
-
 /// The model: how much exists, and how much may happen.
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
@@ -66,7 +60,8 @@ pub(crate) struct Bounds {
     /// id.
     pub(crate) is_reduced: bool,
     pub(crate) left: EventBudget,
-    pub(crate) rules: Rules,
+    pub(crate) names: Names,
+    pub(crate) variant: Variant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -118,7 +113,7 @@ impl Bounds {
         for (process, receiver) in state.processes.iter().enumerate().filter(|(_, process)| process.is_synced()) {
             let holding = &receiver.durable;
             let new = shown.without(holding.held).iter();
-            let ready = new.filter(|id| holding.first_missing(&state.ops[*id].op, self.rules.variant).is_none());
+            let ready = new.filter(|id| holding.first_missing(&state.ops[*id].op, self.variant).is_none());
             steps.extend(ready.map(|op| Step::Deliver { process, op }));
         }
     }
@@ -160,13 +155,13 @@ impl Model for Bounds {
 
     fn next_state(&self, last: &State, step: Step) -> Option<State> {
         let mut state = last.clone();
-        let variant = self.rules.variant;
+        let variant = self.variant;
         match step {
             Step::Write { mut process, client, shape } => {
                 if self.is_reduced {
                     process = state.make_room_among_writers(process);
                 }
-                state.write(process, client, &self.shapes[shape], self.rules);
+                state.write(process, client, shape, self);
                 // Between a write and its sync, only a crash or a restore of that process makes a difference.
                 if state.left.crashes == 0 && state.left.restores == 0 {
                     state.sync(process, variant);

@@ -9,7 +9,7 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::state::{EventBudget, Names};
 use crate::truth::{COUNTED, COVERED, DELETED, DOTS, REPLACED, SIBLINGS};
-use crate::{Bounds, Change, Rules, Variant};
+use crate::{Bounds, Change, Variant};
 
 /// Nodes with different ids.
 const TWO: &[u32] = &[0, 1];
@@ -25,10 +25,10 @@ const BOTH_KEYS: usize = 3;
 fn bounds(nodes: &[u32], shapes: usize, [writes, crashes, restores]: [usize; 3]) -> Bounds {
     let all = vec![vec![(0, Change::Set)], vec![(0, Change::Delete)], vec![(0, Change::Set), (1, Change::Set)]];
     let shapes = all.into_iter().take(shapes).collect();
-    let rules = Rules { names: Names::Ascending, variant: Variant::Right };
     let is_reduced = nodes != TWO_OWNERS;
     let left = EventBudget { writes, crashes, restores };
-    Bounds { nodes: nodes.to_vec(), shapes, clients: 1, is_reduced, left, rules }
+    let nodes = nodes.to_vec();
+    Bounds { nodes, shapes, clients: 1, is_reduced, left, names: Names::Ascending, variant: Variant::Right }
 }
 
 const SESSION: &[Change] = &[Change::Set, Change::Touch, Change::Delete];
@@ -38,21 +38,6 @@ const COUNTER: &[Change] = &[Change::Add, Change::Delete];
 fn one_key(nodes: &[u32], changes: &[Change], events: [usize; 3]) -> Bounds {
     let shapes = changes.iter().map(|change| vec![(0, *change)]).collect();
     Bounds { shapes, clients: 0, ..bounds(nodes, 0, events) }
-}
-
-fn descending(mut bounds: Bounds) -> Bounds {
-    bounds.rules.names = Names::Descending;
-    bounds
-}
-
-fn two_clients(mut bounds: Bounds) -> Bounds {
-    bounds.clients = 2;
-    bounds
-}
-
-fn unreduced(mut bounds: Bounds) -> Bounds {
-    bounds.is_reduced = false;
-    bounds
 }
 
 /// Visits every state, breadth first, and checks all properties.
@@ -79,7 +64,7 @@ fn three_nodes_write_and_delete_both_keys() {
 /// The other runs skip states that differ only in the names of nodes. This one visits all.
 #[test]
 fn three_nodes_without_symmetry_reduction() {
-    explore(unreduced(bounds(THREE, VALUES, [3, 0, 0])));
+    explore(Bounds { is_reduced: false, ..bounds(THREE, VALUES, [3, 0, 0]) });
 }
 
 #[test]
@@ -105,14 +90,14 @@ fn counters_survive_crashes_restored_and_copied_volumes() {
 
 #[test]
 fn two_clients_carry_contexts() {
-    explore(two_clients(bounds(THREE, DELETES, [3, 0, 0])));
+    explore(Bounds { clients: 2, ..bounds(THREE, DELETES, [3, 0, 0]) });
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes a minute without --release")]
 fn three_nodes_crash_and_come_back_from_copies() {
     explore(bounds(THREE, VALUES, [3, 1, 1]));
-    explore(descending(bounds(THREE, VALUES, [3, 1, 1])));
+    explore(Bounds { names: Names::Descending, ..bounds(THREE, VALUES, [3, 1, 1]) });
 }
 
 #[test]
@@ -131,7 +116,7 @@ fn two_nodes_write_on_after_crash_and_restore() {
 #[cfg_attr(debug_assertions, ignore = "takes a minute without --release")]
 fn two_processes_share_a_node_id() {
     explore(bounds(TWO_OWNERS, VALUES, [3, 1, 0]));
-    explore(descending(bounds(TWO_OWNERS, VALUES, [3, 1, 0])));
+    explore(Bounds { names: Names::Descending, ..bounds(TWO_OWNERS, VALUES, [3, 1, 0]) });
 }
 
 #[test]
@@ -155,45 +140,23 @@ fn endurance_two_processes_share_a_node_id() {
 }
 
 /// Checks that a wrong variant of the model breaks the property that it should break, and prints the steps to it.
+#[track_caller]
 fn must_break(property: &'static str, variant: Variant, mut bounds: Bounds) {
-    bounds.rules.variant = variant;
+    bounds.variant = variant;
     let until = HasDiscoveries::AllOf(BTreeSet::from([property]));
     let checker = bounds.checker().finish_when(until).spawn_bfs().join();
     let steps = checker.discovery(property).map(|path| path.into_actions());
-    println!("{variant:?}: {:?}", steps.unwrap_or_else(|| panic!("{variant:?} does not break '{property}'")));
+    let Some(steps) = steps else { panic!("{variant:?} does not break '{property}'") };
+    println!("{variant:?}: {steps:?}");
 }
 
 #[test]
-fn context_of_the_whole_vector_replaces_unseen_values() {
+fn each_wrong_variant_breaks_its_property() {
     must_break(REPLACED, Variant::TokenCoversVector, bounds(TWO, VALUES, [3, 0, 0]));
-}
-
-#[test]
-fn folding_without_regard_to_parents_loses_writes_after_a_restore() {
     must_break(COVERED, Variant::FoldingDropsAllOlder, bounds(TWO, VALUES, [3, 0, 1]));
-}
-
-#[test]
-fn an_incarnation_that_survives_a_crash_uses_a_dot_twice() {
     must_break(DOTS, Variant::IncarnationSurvivesCrash, bounds(TWO, VALUES, [3, 1, 0]));
-}
-
-#[test]
-fn restored_copy_without_new_incarnation_reuses_a_dot() {
     must_break(DOTS, Variant::IncarnationSurvivesCrash, bounds(TWO, VALUES, [3, 0, 1]));
-}
-
-#[test]
-fn a_renewal_that_writes_again_undoes_a_delete() {
     must_break(DELETED, Variant::RenewalWritesAgain, one_key(TWO, SESSION, [3, 0, 0]));
-}
-
-#[test]
-fn inherited_sum_counts_twice_after_a_restore() {
     must_break(COUNTED, Variant::SumIsTakenOver, one_key(TWO, COUNTER, [3, 0, 1]));
-}
-
-#[test]
-fn out_of_order_delivery_resurrects_replaced_values() {
     must_break(SIBLINGS, Variant::DependenciesAreIgnored, bounds(THREE, VALUES, [2, 0, 0]));
 }

@@ -14,7 +14,7 @@ use causeway_protocol::causality::{
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::{Entry, Expiry, LegacyValue, Sibling, Siblings, Ttl, Value};
 
-use crate::{Change, Rules, Variant};
+use crate::{Bounds, Change, Variant};
 
 /// A set of ops, as indices into [`State::ops`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -232,17 +232,16 @@ impl Process {
 }
 
 impl State {
-    /// Accepts a write and leaves it unsynced. Without a `client`, the write has no context. `entries` are the keys,
-    /// each with its change.
-    pub(crate) fn write(&mut self, process: usize, client: Option<usize>, entries: &[(usize, Change)], rules: Rules) {
+    /// Accepts a write and leaves it unsynced. Without a `client`, the write has no context.
+    pub(crate) fn write(&mut self, process: usize, client: Option<usize>, shape: usize, bounds: &Bounds) {
         let id = self.ops.len();
-        let name = rules.names.of(self.incarnations + 1);
+        let name = bounds.names.of(self.incarnations + 1);
         let writer = &mut self.processes[process];
         let (before, held) = (writer.staged.held, writer.staged.clone());
         let (dot, parents, deps) = writer.next_dot(name);
         self.incarnations += u64::from(dot.counter == 1);
-        let change = entries[0].1;
-        let entries = entries.iter().map(|(key, change)| {
+        let change = bounds.shapes[shape][0].1;
+        let entries = bounds.shapes[shape].iter().map(|(key, change)| {
             let dots = held.keys[*key].iter().map(|sibling| sibling.dot);
             let replaces = match client {
                 None => dots.collect(),
@@ -254,13 +253,13 @@ impl State {
             match change {
                 Change::Set => Entry::new(KEYS[*key].into(), Some("v".into()), replaces),
                 Change::Delete => Entry::new(KEYS[*key].into(), None, replaces),
-                Change::Touch => held.touch(*key, id, rules.variant),
-                Change::Add => held.add(*key, id, dot.origin, rules.variant),
+                Change::Touch => held.touch(*key, id, bounds.variant),
+                Change::Add => held.add(*key, id, dot.origin, bounds.variant),
             }
         });
         let entries = entries.collect();
         let op = Op { parents, deps, ..Op::new(dot, Hlc(0), entries) };
-        Arc::make_mut(&mut writer.staged).deliver(id, &op, rules.variant);
+        Arc::make_mut(&mut writer.staged).deliver(id, &op, bounds.variant);
         writer.waiting.push((id, client));
         let of_origin = before.iter().filter(|id| self.ops[*id].op.dot.origin == dot.origin);
         let seen = match change {

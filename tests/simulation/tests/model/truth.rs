@@ -30,7 +30,7 @@ pub(crate) fn properties() -> Vec<Property<Bounds>> {
         Property::always(REPLACED, last_write_replaces_exactly_seen_siblings),
         Property::always(WAITED, contexts_wait_for_exactly_their_ops),
         Property::always(FOLDED, writers_have_one_entry),
-        Property::always(SETTLED, |bounds, state| settles(state, bounds.rules.variant)),
+        Property::always(SETTLED, |bounds, state| settles(state, bounds.variant)),
         Property::always(DELETED, |_, state| holdings(state).all(|holding| stays_deleted(state, holding))),
         Property::always(RENEWED, |_, state| holdings(state).all(|holding| last_touch_counts(state, holding))),
         Property::always(COUNTED, |_, state| holdings(state).all(|holding| adds_count_once(state, holding))),
