@@ -9,23 +9,12 @@ use crate::common::json;
 use crate::common::options::HttpLimits;
 use crate::common::problem::Problem;
 
-/// Why a body is refused, for people.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct BodyRefusal(String);
-
-impl From<Problem> for BodyRefusal {
-    fn from(problem: Problem) -> Self {
-        Self(problem.detail().to_owned())
-    }
-}
-
 /// The entries of a body of `PATCH /set`.
-pub fn values(body: &[u8], limits: &HttpLimits) -> Result<Vec<(Key, Change)>, BodyRefusal> {
-    Ok(json::changes(&decode(body)?, limits)?)
+pub fn values(body: &[u8], limits: &HttpLimits) -> Result<Vec<(Key, Change)>, Problem> {
+    json::changes(&decode(body)?, limits)
 }
 
 /// The keys of a body of `POST /read`.
-pub fn keys(body: &[u8], limits: &HttpLimits) -> Result<Vec<Key>, BodyRefusal> {
-    Ok(json::keys(&decode(body)?, limits)?)
+pub fn keys(body: &[u8], limits: &HttpLimits) -> Result<Vec<Key>, Problem> {
+    json::keys(&decode(body)?, limits)
 }

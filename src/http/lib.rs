@@ -36,8 +36,9 @@ pub use common::metrics::HttpMetrics;
 pub use common::options::{HttpLimits, HttpOptions};
 use common::problem::{self, Kind, Problem};
 pub use common::view::Resolve;
-use common::{access_control, metrics, spans};
+use common::{access, metrics, spans};
 use tower::ServiceBuilder;
+use tower::layer::layer_fn;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::set_header::SetResponseHeaderLayer;
 
@@ -46,6 +47,8 @@ pub fn router(node: NodeHandle, options: HttpOptions) -> Router {
     let options = Arc::new(options);
     let metrics = options.metrics.clone();
     let answers = Arc::new(AnswerMemory::new(options.answers.clone(), metrics.clone()));
+    let scheme = if options.tls { "https" } else { "http" };
+    let tracing = options.sampler.clone().map(|sampler| Arc::new(spans::Tracing { sampler, scheme }));
     let routes = data::router(node.clone(), options.clone(), answers.clone())
         .merge(cluster::router(node.clone(), options.clone(), answers.clone()))
         .merge(admin::router(node.clone(), options.clone(), answers))
@@ -54,13 +57,12 @@ pub fn router(node: NodeHandle, options: HttpOptions) -> Router {
         .fallback(unknown_path)
         // This turns the fallbacks into services once, instead of for each request.
         .with_state(())
-        .layer(access_control::layer(options.clone()));
-    let scheme = if options.tls { "https" } else { "http" };
-    with_layers(routes, options.sampler.clone().map(|sampler| spans::Tracing { sampler, scheme }), metrics)
+        .layer(layer_fn(move |inner| access::guarded(inner, options.clone())));
+    with_layers(routes, tracing, metrics)
 }
 
 /// Adds the layers that all routes share. Panics become problems inside the request's span, so that it shows them.
-fn with_layers(routes: Router, tracing: Option<spans::Tracing>, metrics: HttpMetrics) -> Router {
+fn with_layers(routes: Router, tracing: Option<Arc<spans::Tracing>>, metrics: HttpMetrics) -> Router {
     let panics = CatchPanicLayer::custom(|_| {
         tracing::error!("a request hit a bug in this server");
         // The panic's message is on standard error already. It is not for clients.
@@ -72,8 +74,11 @@ fn with_layers(routes: Router, tracing: Option<spans::Tracing>, metrics: HttpMet
     // The layers are combined into one, because the router allocates a box per request for each layer.
     let around = ServiceBuilder::new().layer(no_sniff);
     match tracing {
-        Some(tracing) => routes.layer(around.layer(metrics::layer(metrics)).layer(spans::layer(tracing)).layer(panics)),
-        None => routes.layer(around.layer(metrics::layer(metrics)).layer(panics)),
+        Some(tracing) => {
+            let around = around.layer_fn(move |inner| metrics::counted(inner, metrics.clone()));
+            routes.layer(around.layer_fn(move |inner| spans::traced(inner, tracing.clone())).layer(panics))
+        }
+        None => routes.layer(around.layer_fn(move |inner| metrics::counted(inner, metrics.clone())).layer(panics)),
     }
 }
 

@@ -113,7 +113,6 @@ fn utf8_json_content_types_are_accepted() {
 
 #[test]
 fn first_wait_preference_is_used() {
-    let options = HttpOptions::default();
     for (prefer, seconds) in [
         (&[][..], 2.0),
         (&["return=minimal"], 2.0),
@@ -123,7 +122,7 @@ fn first_wait_preference_is_used() {
         (&["wait=0"], 0.0),
         (&["wait=31"], 30.0),
     ] {
-        let wait = session::wait(&with(HeaderName::from_static("prefer"), prefer), &options);
+        let wait = session::wait(&with(HeaderName::from_static("prefer"), prefer));
         assert_eq!(wait.as_secs_f64(), seconds, "{prefer:?}");
     }
 }

@@ -26,11 +26,10 @@ use tracing::Instrument;
 
 use super::{AdminState, SharedAdminState};
 use crate::common::access::KeyAccess;
-use crate::common::blocking::blocking;
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::view::NO_STORE;
-use crate::common::{query, sse};
+use crate::common::{blocking, query, sse};
 
 /// Concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
 pub(super) const MAX_BACKUPS: usize = 2;
@@ -77,20 +76,11 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
     let (parts, from) = mpsc::channel(1);
     let sending = async move {
         let stopping = state.options.stopping.clone();
-        let why = tokio::select! {
+        tokio::select! {
             biased;
-            () = sse::stopped(stopping) => Err(BackupFailure::Stopping),
-            () = parts.closed() => Err(BackupFailure::Gone),
-            outcome = send(&state, &access, snapshot, &head, &parts) => outcome,
-        };
-        match why {
-            Err(BackupFailure::TooSlow) => {
-                tracing::warn!("a backup was cut off: its client read nothing for {:?}", state.options.backup_timeout);
-            }
-            Err(BackupFailure::TokenWithdrawn) => {
-                tracing::warn!("a backup was cut off: its token was withdrawn")
-            }
-            _ => {}
+            () = sse::stopped(stopping) => {}
+            () = parts.closed() => {}
+            _ = send(&state, &access, snapshot, &head, &parts) => {}
         }
         drop(permit);
     };
@@ -128,41 +118,31 @@ async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, Back
     Ok((snapshot, head))
 }
 
-/// Why a backup was interrupted.
-enum BackupFailure {
-    /// The client reads nothing any more.
-    TooSlow,
-    /// The client closed the connection.
-    Gone,
-    Stopping,
-    /// The client's token was withdrawn, or permits less.
-    TokenWithdrawn,
-    /// A record can't be read. The error was logged.
-    Failed,
-}
-
 /// A part of the answer.
 struct BackupChunk {
     bytes: Bytes,
     is_last: bool,
 }
 
+/// Returns `None` if the backup is cut off. The log says why, unless the client has closed the connection.
 async fn send(
     state: &AdminState,
     access: &KeyAccess,
     snapshot: Arc<dyn Snapshot>,
     head: &BackupHead,
     parts: &mpsc::Sender<BackupChunk>,
-) -> Result<(), BackupFailure> {
+) -> Option<()> {
     let send = async |bytes: Vec<u8>, is_last| {
         if !access.stands(&state.options.clients) {
-            return Err(BackupFailure::TokenWithdrawn);
+            tracing::warn!("a backup was cut off: its token was withdrawn");
+            return None;
         }
         let sent = parts.send(BackupChunk { bytes: bytes.into(), is_last });
-        match timeout(state.options.backup_timeout, sent).await {
-            Ok(sent) => sent.map_err(|_| BackupFailure::Gone),
-            Err(_) => Err(BackupFailure::TooSlow),
-        }
+        let Ok(sent) = timeout(state.options.backup_timeout, sent).await else {
+            tracing::warn!("a backup was cut off: its client read nothing for {:?}", state.options.backup_timeout);
+            return None;
+        };
+        sent.ok()
     };
     let (mut writer, first) = BackupWriter::begin(head);
     send(first, false).await?;
@@ -178,7 +158,7 @@ async fn send(
             })?;
             Ok((chunk.keys.last().map(|(key, _)| key.clone()), chunk.is_last, writer, bytes))
         });
-        let (last, is_last, returned, bytes) = read.await.map_err(|_| BackupFailure::Failed)?;
+        let (last, is_last, returned, bytes) = read.await.ok()?;
         (after, writer) = (last, returned);
         if !bytes.is_empty() {
             send(bytes, false).await?;

@@ -19,11 +19,10 @@ use utoipa::ToSchema;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128};
 
 use super::{AdminState, SharedAdminState};
-use crate::common::blocking::blocking;
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::view::{self, ValueBudget, vector};
-use crate::common::{params, query};
+use crate::common::{blocking, params, query};
 
 /// Concurrent requests. Each reads the whole store.
 pub(super) const MAX_WALKS: usize = 2;
@@ -32,7 +31,6 @@ const BUCKETS: usize = 256;
 
 /// The state to which the fingerprints belong.
 #[derive(Serialize, ToSchema)]
-#[schema(as = FingerprintInstant)]
 struct FingerprintInstant {
     node: u32,
     /// For each origin, the last of its ops that the state includes.
@@ -73,7 +71,6 @@ struct KeyFingerprint {
 /// The fingerprints of the whole state, or of the keys in one bucket.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "for the document")]
-#[schema(as = FingerprintAnswer)]
 #[serde(untagged)]
 enum FingerprintAnswer {
     Whole(StoreFingerprint),

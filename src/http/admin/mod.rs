@@ -2,8 +2,7 @@
 
 pub(super) mod backup;
 pub(super) mod fingerprint;
-pub(super) mod health;
-pub(super) mod scrape;
+pub(super) mod monitoring;
 
 use std::sync::Arc;
 
@@ -38,10 +37,10 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         answers,
     };
     Router::new()
-        .route(routes::LIVEZ, get(health::live))
-        .route(routes::READYZ, get(health::ready))
-        .route(routes::READYZ_STRICT, get(health::strictly_ready))
-        .route(routes::METRICS, get(scrape::metrics))
+        .route(routes::LIVEZ, get(monitoring::live))
+        .route(routes::READYZ, get(monitoring::ready))
+        .route(routes::READYZ_STRICT, get(monitoring::strictly_ready))
+        .route(routes::METRICS, get(monitoring::metrics))
         .route(routes::BACKUP, get(backup::backup))
         .route(routes::FINGERPRINT, get(fingerprint::fingerprint))
         .with_state(Arc::new(state))

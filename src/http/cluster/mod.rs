@@ -2,7 +2,6 @@
 
 pub(super) mod draining;
 pub(super) mod latency;
-mod ordering;
 pub(super) mod overview;
 pub(super) mod pending;
 pub(super) mod status;

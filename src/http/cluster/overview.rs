@@ -17,15 +17,13 @@ use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::ordering::OrderedDatabasesView;
-use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
+use super::status::{DamageView, OrderedDatabasesView, ReachabilityView, TransferView, UnknownMemberView};
 use super::{ClusterState, SharedClusterState};
-use crate::common::blocking::blocking;
 use crate::common::problem::{self, Kind, Problem};
-use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 use crate::common::view::{self, time, vector};
+use crate::common::{blocking, query};
 
 /// How long this node waits for the reports of others.
 pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -247,49 +245,44 @@ pub(super) async fn events(State(state): SharedClusterState, request: Request) -
     })?;
     let nodes = nodes(&state, state.inspector.ask(None, FIRST_REPORT_TIMEOUT).await).await?;
     let first = event(&state, &nodes);
-    let watcher = ClusterWatcher { state: state.clone(), shown: nodes, at: Instant::now() };
-    Ok(sse::answer(&request, &state.options, &state.answers, first, place, |events| watcher.run(events)))
+    let write = |events| send_changes(state.clone(), nodes, events);
+    Ok(sse::answer(&request, &state.options, &state.answers, first, place, write))
 }
 
 fn event(state: &ClusterState, nodes: &[ClusterNodeView]) -> Bytes {
     sse::event(EventName::Cluster, None, &whole(state, nodes))
 }
 
-/// The state of one stream: the nodes that it showed last, and when.
-struct ClusterWatcher {
+async fn send_changes(
     state: Arc<ClusterState>,
-    shown: Vec<ClusterNodeView>,
-    at: Instant,
+    mut shown: Vec<ClusterNodeView>,
+    events: EventSender,
+) -> Result<Infallible, StreamEnd> {
+    loop {
+        shown = changed(&state, &shown).await?;
+        events.send(event(&state, &shown)).await?;
+    }
 }
 
-impl ClusterWatcher {
-    async fn run(mut self, events: EventSender) -> Result<Infallible, StreamEnd> {
-        loop {
-            let nodes = self.changed().await?;
-            events.send(event(&self.state, &nodes)).await?;
-            (self.shown, self.at) = (nodes, Instant::now());
+/// Waits until something besides ages has changed, or until the longest pause is over.
+async fn changed(state: &Arc<ClusterState>, shown: &[ClusterNodeView]) -> Result<Vec<ClusterNodeView>, StreamEnd> {
+    let began = Instant::now();
+    loop {
+        let node = &state.node;
+        let before = away(&node.view());
+        // A link that fails or recovers is shown at once.
+        node.views().until(SHORTEST_PAUSE, |view| away(view) != before).await;
+        // If the node has ended, the call above does not wait.
+        if node.views().has_ended() {
+            return Err(StreamEnd::Stopping);
         }
-    }
-
-    /// Waits until something besides ages has changed, or until the longest pause is over.
-    async fn changed(&self) -> Result<Vec<ClusterNodeView>, StreamEnd> {
-        loop {
-            let node = &self.state.node;
-            let before = away(&node.view());
-            // A link that fails or recovers is shown at once.
-            node.views().until(SHORTEST_PAUSE, |view| away(view) != before).await;
-            // If the node has ended, the call above does not wait.
-            if node.views().has_ended() {
-                return Err(StreamEnd::Stopping);
-            }
-            let asking = node.clone();
-            // Nodes that don't answer must not delay this event. New reports are in the next one.
-            tokio::spawn(async move { asking.inspector().ask(None, REPORT_TIMEOUT).await });
-            // The error was logged already.
-            let nodes = nodes(&self.state, node.inspector().last_reports()).await.map_err(|_| StreamEnd::Failed)?;
-            if self.at.elapsed() >= LONGEST_PAUSE || !same(&nodes, &self.shown) {
-                return Ok(nodes);
-            }
+        let asking = node.clone();
+        // Nodes that don't answer must not delay this event. New reports are in the next one.
+        tokio::spawn(async move { asking.inspector().ask(None, REPORT_TIMEOUT).await });
+        // The error was logged already.
+        let nodes = nodes(state, node.inspector().last_reports()).await.map_err(|_| StreamEnd::Failed)?;
+        if began.elapsed() >= LONGEST_PAUSE || !same(&nodes, shown) {
+            return Ok(nodes);
         }
     }
 }

@@ -51,12 +51,6 @@ struct PendingKeyView {
     dot: String,
 }
 
-impl From<(Key, Dot)> for PendingKeyView {
-    fn from((key, dot): (Key, Dot)) -> Self {
-        Self { key: key.to_string(), dot: dot.to_string() }
-    }
-}
-
 refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::UnknownPeer]);
 
 /// Show the writes that a peer lacks
@@ -92,12 +86,13 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
         keys.extend(decoded.entries.into_iter().map(|entry| (entry.key, op.dot)));
     }
     let keys_left_out = keys.len().saturating_sub(MAX_KEYS);
+    let shown = keys.into_iter().take(MAX_KEYS);
     Ok(PendingView {
         peer: peer.0,
         ops: lacks.iter().map(OpRange::count).sum(),
         bytes: state.node.disk().op_bytes(&lacks)?,
         oldest: state.inspector.oldest(&lacks)?.map(time),
-        keys: keys.into_iter().take(MAX_KEYS).map(PendingKeyView::from).collect(),
+        keys: shown.map(|(key, dot)| PendingKeyView { key: key.to_string(), dot: dot.to_string() }).collect(),
         keys_left_out,
         messages,
         ops_looked_at: stored.len(),

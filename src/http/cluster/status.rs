@@ -6,19 +6,19 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use causeway_node::NodeHandle;
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
+use causeway_protocol::format::report::{
+    DamageReport, LinkReport, NodeReport, TransferReport, TwoPrimariesReport, UnknownMember,
+};
 use causeway_protocol::replica::{LinkId, Protocol, View};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedClusterState;
 use super::draining::DrainView;
-use super::ordering::OrderedDatabasesView;
-use crate::common::blocking::blocking;
 use crate::common::problem::{self, Problem};
-use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::view::{self, time, vector};
+use crate::common::{blocking, query};
 
 /// How many incarnations of each node `ancestry` shows.
 const SHOWN_INCARNATIONS: usize = 256;
@@ -112,6 +112,60 @@ pub(super) struct DamageView {
 impl From<DamageReport> for DamageView {
     fn from(DamageReport { keys, log }: DamageReport) -> Self {
         Self { keys, log }
+    }
+}
+
+/// The ordered databases of a node. Their Redis writes run at the primary.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = OrderedDatabases)]
+pub(super) struct OrderedDatabasesView {
+    /// The numbers of the databases; empty if all are local.
+    databases: Vec<u32>,
+    /// Whether their writes are refused unless a majority follows the primary.
+    majority: bool,
+    /// `null` if the node has not noticed since its start that two primaries have written.
+    #[schema(required)]
+    two_primaries: Option<TwoPrimariesView>,
+}
+
+/// Ordered writes whose primary lacked an ordered write that this node had. All fields but `writes` describe the latest
+/// incident, which ends after a minute without such a write.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = TwoPrimaries)]
+struct TwoPrimariesView {
+    /// The number of these writes since the node started.
+    writes: u64,
+    /// The primaries of all sides.
+    nodes: Vec<u32>,
+    #[schema(format = DateTime)]
+    first_written: String,
+    #[schema(format = DateTime)]
+    last_written: String,
+    /// When the last of these writes arrived.
+    #[schema(format = DateTime)]
+    noticed: String,
+}
+
+impl From<&NodeReport> for OrderedDatabasesView {
+    fn from(report: &NodeReport) -> Self {
+        let settings = report.ordered.unwrap_or_default();
+        Self {
+            databases: settings.numbers().collect(),
+            majority: settings.needs_majority,
+            two_primaries: report.two_primaries.as_ref().map(TwoPrimariesView::from),
+        }
+    }
+}
+
+impl From<&TwoPrimariesReport> for TwoPrimariesView {
+    fn from(report: &TwoPrimariesReport) -> Self {
+        Self {
+            writes: report.writes,
+            nodes: report.nodes.clone(),
+            first_written: time(WallMs(report.first_written_ms)),
+            last_written: time(WallMs(report.last_written_ms)),
+            noticed: time(WallMs(report.noticed_ms)),
+        }
     }
 }
 
@@ -269,6 +323,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
     let ordered = OrderedDatabasesView::from(&report);
     let members = report.members.unwrap_or_default();
+    let twins = view.duplicate_ids.iter().map(|(node, since)| DuplicateIdView { node: node.0, since: time(*since) });
     Ok(StatusView {
         node: report.node,
         cluster: node.members().cluster.to_string(),
@@ -290,11 +345,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
         caught_up,
         read_only: report.read_only,
         damage: report.damage.map(DamageView::from),
-        twins: view
-            .duplicate_ids
-            .iter()
-            .map(|(node, since)| DuplicateIdView { node: node.0, since: time(*since) })
-            .collect(),
+        twins: twins.collect(),
         primary: report.primary,
         ordered,
         ordered_differs: node.inspector().differently_ordered_peers(),

@@ -15,12 +15,11 @@ use utoipa::ToSchema;
 use super::overview::REPORT_TIMEOUT;
 use super::status::names;
 use super::{ClusterState, SharedClusterState};
-use crate::common::blocking::blocking;
 use crate::common::params::DotInPath;
 use crate::common::problem::{self, Kind, Problem};
-use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::view::{self, time, trace_id};
+use crate::common::{blocking, query};
 
 /// The answer names at most this many keys.
 const MAX_KEYS: usize = 100;
@@ -208,10 +207,7 @@ fn blocked(view: &View, link: &LinkView, receipt: Option<&WriteReceipt>, why: Op
         (Some(since), _) => BlockedView {
             kind: "away",
             since: Some(time(since)),
-            detail: format!(
-                "it can't be reached from this node: {}",
-                why.unwrap_or_else(|| "it does not answer".into())
-            ),
+            detail: format!("it can't be reached from this node: {}", why.as_deref().unwrap_or("it does not answer")),
             ..waiting(None, "")
         },
         (None, Some(receipt)) => waiting(Some(receipt), why.as_deref().unwrap_or("it is on its way")),

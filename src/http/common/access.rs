@@ -1,18 +1,25 @@
-//! Checks the tokens of requests (docs/operating/security.md).
+//! Checks the host name, the origin and the token of each request (docs/operating/security.md).
 //!
 //! No part of a body is read before the token is known to permit the call. A call without a rule needs a token, too.
 //! Tokens are shown nowhere. This module does not know where they come from.
 
+use std::future::ready;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{Extensions, HeaderMap};
+use axum::response::IntoResponse;
 use causeway_net::security::auth::{ClientAccess, Grant, ends_with_hash};
+use futures_util::future::Either;
+use tower::service_fn;
 
 use super::metrics::HttpMetrics;
+use super::options::HttpOptions;
 use super::problem::{Kind, Problem, shown};
 use super::routes::{self, RequiredScope};
+use super::{RouteService, headers};
 
 /// The keys that the client of a request may read or write.
 #[derive(Clone)]
@@ -51,8 +58,22 @@ impl KeyAccess {
     }
 }
 
-/// Admits or refuses a request by its head.
-pub(crate) fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut Request) -> Result<(), Problem> {
+/// Passes admitted requests on, and refuses the others.
+pub(crate) fn guarded(mut inner: impl RouteService<Body>, options: Arc<HttpOptions>) -> impl RouteService<Body> {
+    service_fn(move |mut request: Request| {
+        let HttpOptions { hosts, clients, metrics, .. } = &*options;
+        match hosts.check(&request).and_then(|()| admit(clients, metrics, &mut request)) {
+            Ok(()) => Either::Right(inner.call(request)),
+            Err(problem) => {
+                metrics.access_denied(problem.kind());
+                Either::Left(ready(Ok(problem.into_response())))
+            }
+        }
+    })
+}
+
+/// Admits or refuses a request by its token.
+fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut Request) -> Result<(), Problem> {
     let Some(tokens) = clients.tokens() else { return Ok(()) };
     let needs = routes::needs(request.method(), request.uri().path());
     if matches!(needs, RequiredScope::Nothing) {
@@ -92,11 +113,8 @@ fn token(headers: &HeaderMap) -> Result<&str, Problem> {
             format!("{why}: this node needs 'Authorization: Bearer TOKEN', because it has CAUSEWAY_TOKENS_FILE");
         Problem::new(Kind::NotAuthenticated, detail)
     };
-    let mut values = headers.get_all(AUTHORIZATION).iter();
-    let value = values.next().ok_or_else(|| wanted("there is no token"))?;
-    if values.next().is_some() {
-        return Err(wanted("Authorization is given more than once"));
-    }
+    let value = headers::single(headers, AUTHORIZATION, || wanted("Authorization is given more than once"))?;
+    let value = value.ok_or_else(|| wanted("there is no token"))?;
     let (scheme, token) = value.to_str().ok().and_then(|value| value.split_once(' ')).unwrap_or_default();
     if scheme.eq_ignore_ascii_case("bearer") {
         Ok(token.trim())

@@ -14,7 +14,7 @@ use causeway_util::budget::{Budget, Lease};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::blocking::blocking;
+use super::blocking;
 use super::metrics::HttpMetrics;
 use super::problem::{Kind, Problem};
 
@@ -128,12 +128,11 @@ impl AnswerMemory {
     }
 
     fn refusal(&self, detail: String) -> Problem {
-        self.metrics.answer_refused();
+        self.metrics.shared().refused_answers.inc();
         Problem::new(Kind::Overloaded, detail)
     }
 }
 
-/// A body whose memory counts.
 struct CountedBody {
     body: Bytes,
     _lease: Lease,

@@ -226,7 +226,7 @@ impl BodyProgress {
         if came >= MIN_PROGRESS_BYTES || options.bodies.is_half_free() {
             return Ok(());
         }
-        options.metrics.body_refused();
+        options.metrics.shared().refused_bodies.inc();
         let detail = format!(
             "only {came} bytes of the body arrived in {} s, and other requests need the memory",
             PROGRESS_INTERVAL.as_secs()
@@ -240,7 +240,7 @@ fn grow(held: &mut Lease, bytes: usize, options: &HttpOptions) -> Result<(), Pro
     if held.grow(bytes) <= options.bodies.capacity() {
         return Ok(());
     }
-    options.metrics.body_refused();
+    options.metrics.shared().refused_bodies.inc();
     let limit = options.bodies.limit();
     let detail = format!("the bodies of requests in progress have reached their limit of {limit} bytes");
     Err(Problem::new(Kind::Overloaded, detail).with("limit", limit).set_by("CAUSEWAY_MAX_BODIES_BYTES"))

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::http::header::{
     ACCEPT, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
     TRANSFER_ENCODING,
 };
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use causeway_protocol::replica::MAX_IDEMPOTENCY_KEY_BYTES;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -21,7 +22,18 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
+pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// Returns the value of a header that may be given only once.
+pub(crate) fn single(
+    headers: &HeaderMap,
+    name: HeaderName,
+    if_repeated: impl FnOnce() -> Problem,
+) -> Result<Option<&HeaderValue>, Problem> {
+    let mut values = headers.get_all(name).iter();
+    let first = values.next();
+    if values.next().is_some() { Err(if_repeated()) } else { Ok(first) }
+}
 
 /// Refuses conditions, which writes don't support: ignoring one would change what the write means.
 pub(crate) fn no_conditions(headers: &HeaderMap) -> Result<(), Problem> {
@@ -42,11 +54,7 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Arc<str>>, P
         let detail = format!("the header Idempotency-Key {why}");
         Problem::new(Kind::BadHeader, detail).with("header", "Idempotency-Key").with("limit", MAX_IDEMPOTENCY_KEY_BYTES)
     };
-    let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
-    let Some(value) = values.next() else { return Ok(None) };
-    if values.next().is_some() {
-        return Err(bad("is given more than once"));
-    }
+    let Some(value) = single(headers, IDEMPOTENCY_KEY, || bad("is given more than once"))? else { return Ok(None) };
     let is_visible = |text: &&str| text.bytes().all(|byte| byte.is_ascii_graphic());
     let text = value.to_str().ok().filter(is_visible);
     let text = text.ok_or_else(|| bad("must consist of visible ASCII characters"))?;
@@ -141,6 +149,11 @@ pub(crate) fn unchanged(headers: &HeaderMap, etag: &HeaderValue) -> bool {
     given.any(|value| {
         value.split(',').map(str::trim).any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
     })
+}
+
+/// Returns the status and the body for a client that may have the body with this tag already.
+pub(crate) fn revalidate(headers: &HeaderMap, etag: &HeaderValue, body: Bytes) -> (StatusCode, Bytes) {
+    if unchanged(headers, etag) { (StatusCode::NOT_MODIFIED, Bytes::new()) } else { (StatusCode::OK, body) }
 }
 
 pub(crate) fn context_value(context: &str) -> HeaderValue {

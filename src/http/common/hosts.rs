@@ -9,7 +9,6 @@
 //! the host name that they use.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::header::{HOST, ORIGIN};
@@ -20,12 +19,9 @@ use super::problem::{Kind, Problem, shown};
 /// Public DNS has no names with these endings, so no stranger can own one.
 const NOT_PUBLIC: [&str; 5] = ["localhost", "local", "internal", "svc", "home.arpa"];
 
-/// The names that a node answers to, besides those that no stranger can own. Cheap to clone.
+/// The names that a node answers to, besides those that no stranger can own.
 #[derive(Clone, Debug, Default)]
-pub struct AllowedHosts(Arc<HostNames>);
-
-#[derive(Debug, Default)]
-struct HostNames {
+pub struct AllowedHosts {
     any: bool,
     names: Vec<String>,
     /// Without their leading dot.
@@ -35,7 +31,7 @@ struct HostNames {
 impl AllowedHosts {
     /// Allows these names. `.edge` stands for all names that end so, `*` for any name.
     pub fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut known = HostNames::default();
+        let mut known = Self::default();
         for name in names {
             match name.strip_prefix('.') {
                 _ if name == "*" => known.any = true,
@@ -43,7 +39,7 @@ impl AllowedHosts {
                 None => known.names.push(name.to_owned()),
             }
         }
-        Self(Arc::new(known))
+        known
     }
 
     /// Refuses a request that may come from a stranger's page.
@@ -66,7 +62,7 @@ impl AllowedHosts {
     fn answers_to(&self, host: &str) -> bool {
         let name = host.strip_suffix('.').unwrap_or(host);
         let is_address = host.parse::<Ipv4Addr>().is_ok() || bracketed(host).is_some();
-        self.0.any
+        self.any
             || is_address
             || !name.contains(['.', '['])
             || NOT_PUBLIC.iter().any(|ending| is_below(name, ending))
@@ -75,8 +71,8 @@ impl AllowedHosts {
 
     /// Returns whether the settings allow the name, apart from `*`.
     fn names(&self, name: &str) -> bool {
-        self.0.names.iter().any(|known| known.eq_ignore_ascii_case(name))
-            || self.0.endings.iter().any(|ending| is_below(name, ending))
+        self.names.iter().any(|known| known.eq_ignore_ascii_case(name))
+            || self.endings.iter().any(|ending| is_below(name, ending))
     }
 
     fn check_origin(&self, origin: &HeaderValue, headers: &HeaderMap) -> Result<(), Problem> {

@@ -3,22 +3,18 @@
 //! Clients can't choose labels: each has a fixed set of values. To count a request takes no lock and allocates nothing,
 //! except for the first one with its labels.
 
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{self, Poll};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::extract::Request;
-use axum::http::{Method, StatusCode};
-use axum::response::Response;
+use axum::http::StatusCode;
 use causeway_observability::register;
 use causeway_observability::requests::{RequestMetrics, SECONDS};
-use pin_project_lite::pin_project;
+use futures_util::TryFutureExt;
 use prometheus::{Histogram, HistogramVec, Opts, Registry};
-use tower::layer::layer_fn;
-use tower::{Layer, Service};
+use tower::service_fn;
 
+use super::RouteService;
 use super::problem::Kind;
 use super::routes::{PATHS, route};
 
@@ -73,21 +69,9 @@ impl HttpMetrics {
         &self.0.shared
     }
 
-    pub(crate) fn body_refused(&self) {
-        self.0.shared.refused_bodies.inc();
-    }
-
-    pub(crate) fn answer_refused(&self) {
-        self.0.shared.refused_answers.inc();
-    }
-
     /// Counts a request that access control refused.
     pub(crate) fn access_denied(&self, kind: Kind) {
         self.0.shared.access_denied.with_label_values(&[kind.slug()]).inc();
-    }
-
-    pub(crate) fn written(&self, took: Duration) {
-        self.0.shared.writes.observe(took.as_secs_f64());
     }
 
     fn answered(&self, asked: RequestLabels, status: StatusCode) {
@@ -117,64 +101,16 @@ struct RequestLabels {
 impl RequestLabels {
     fn now(request: &Request) -> Self {
         let route = route(request.uri().path()).unwrap_or(PATHS.len());
-        let method: &Method = request.method();
-        let method = METHODS.iter().position(|known| method == *known).unwrap_or(METHODS.len());
+        let method = METHODS.iter().position(|known| request.method() == *known).unwrap_or(METHODS.len());
         Self { began: Instant::now(), route, method }
     }
 }
 
-/// Counts the requests that go through.
-pub(crate) fn layer<S>(metrics: HttpMetrics) -> impl Layer<S, Service = CountedRequests<S>> + Clone {
-    layer_fn(move |inner| CountedRequests { inner, metrics: metrics.clone() })
-}
-
-/// Answers requests and counts them.
-#[derive(Clone)]
-pub(crate) struct CountedRequests<S> {
-    inner: S,
-    metrics: HttpMetrics,
-}
-
-impl<S, B> Service<Request> for CountedRequests<S>
-where
-    S: Service<Request, Response = Response<B>, Error = Infallible>,
-{
-    type Response = S::Response;
-    type Error = Infallible;
-    type Future = CountedAnswer<S::Future>;
-
-    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request) -> Self::Future {
+/// Counts each answer when it is ready. Every request passes through this, so it allocates nothing.
+pub(crate) fn counted<B: 'static>(mut inner: impl RouteService<B>, metrics: HttpMetrics) -> impl RouteService<B> {
+    service_fn(move |request: Request| {
         let asked = RequestLabels::now(&request);
-        CountedAnswer { answer: self.inner.call(request), asked, metrics: self.metrics.clone() }
-    }
-}
-
-pin_project! {
-    /// Counts an answer when it is ready. Every request passes through this, so it allocates nothing.
-    pub(crate) struct CountedAnswer<F> {
-        #[pin]
-        answer: F,
-        asked: RequestLabels,
-        metrics: HttpMetrics,
-    }
-}
-
-impl<F, B> Future for CountedAnswer<F>
-where
-    F: Future<Output = Result<Response<B>, Infallible>>,
-{
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, context: &mut task::Context<'_>) -> Poll<Self::Output> {
-        let this = self.project();
-        let answer = this.answer.poll(context);
-        if let Poll::Ready(Ok(response)) = &answer {
-            this.metrics.answered(*this.asked, response.status());
-        }
-        answer
-    }
+        let metrics = metrics.clone();
+        inner.call(request).inspect_ok(move |response| metrics.answered(asked, response.status()))
+    })
 }

@@ -2,9 +2,7 @@
 //! handler.
 
 pub(super) mod access;
-pub(super) mod access_control;
 pub(super) mod answers;
-pub(super) mod blocking;
 pub(super) mod body;
 pub(super) mod encoding;
 pub(super) mod headers;
@@ -22,3 +20,37 @@ pub(super) mod sse;
 pub(super) mod ttl;
 pub(super) mod values;
 pub(super) mod view;
+
+use std::convert::Infallible;
+
+use axum::extract::Request;
+use axum::response::Response;
+use opentelemetry::Context;
+use tower::Service;
+
+use self::problem::{Kind, Problem};
+
+/// A route with some of its layers. A route of axum is always ready, so a layer need not call `poll_ready`.
+pub(crate) trait RouteService<B>:
+    Service<Request, Response = Response<B>, Error = Infallible, Future: Send> + Clone + 'static
+{
+}
+
+impl<S, B> RouteService<B> for S where
+    S: Service<Request, Response = Response<B>, Error = Infallible, Future: Send> + Clone + 'static
+{
+}
+
+/// Runs `work`, which may read much from the disk, on a blocking thread, as part of the request's trace.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let context = Context::current();
+    let traced = move || {
+        let _trace = context.attach();
+        work()
+    };
+    tokio::task::spawn_blocking(traced).await.unwrap_or_else(|_| {
+        Err(Problem::new(Kind::Internal, "the request hit a bug in this server; it changed nothing"))
+    })
+}

@@ -52,7 +52,7 @@ impl Kind {
 
 /// A refusal: its kind, a sentence for people, and members for programs.
 #[derive(Debug)]
-pub(crate) struct Problem(Box<ProblemParts>);
+pub struct Problem(Box<ProblemParts>);
 
 #[derive(Debug)]
 struct ProblemParts {
@@ -71,11 +71,6 @@ impl Problem {
 
     pub(crate) fn kind(&self) -> Kind {
         self.0.kind
-    }
-
-    /// The sentence for people.
-    pub(crate) fn detail(&self) -> &str {
-        &self.0.detail
     }
 
     /// Adds a member such as `key` or `limit`.

@@ -44,6 +44,13 @@ pub(crate) fn missing(name: &'static str, expected: &str) -> Problem {
     Problem::new(Kind::BadParameter, detail).with("parameter", name)
 }
 
+/// Parses the parameter `limit` of a page.
+pub(crate) fn page_limit(parameter: Option<&str>, max: usize) -> Result<usize, Problem> {
+    let Some(text) = parameter else { return Ok(max.min(100)) };
+    let limit = text.parse().ok().filter(|limit| (1..=max).contains(limit));
+    limit.ok_or_else(|| bad_value("limit", text, &format!("a number from 1 to {max}")).with("limit", max))
+}
+
 fn unknown(name: &str, known: &[&'static str]) -> Problem {
     let known = match known {
         [] => "this call takes none".to_owned(),

@@ -31,7 +31,6 @@ macro_rules! refusals {
 }
 pub(crate) use refusals;
 
-/// Answers by status.
 pub(crate) type AnswersByStatus = BTreeMap<String, RefOr<Response>>;
 
 /// Why any request can be refused.
@@ -132,7 +131,7 @@ pub(crate) const fn members(kind: Kind) -> &'static [&'static str] {
         Kind::UnknownParameter | Kind::DuplicateParameter | Kind::ContextNeeded => &["parameter"],
         Kind::BadHeader => &["header", "limit"],
         Kind::NotSupported => &["header"],
-        Kind::NotJson => &["line", "column"],
+        Kind::NotJson | Kind::BadUtf8 => &["line", "column"],
         Kind::BodyTooSlow
         | Kind::RequestTooLarge
         | Kind::TooManyEntries
@@ -146,7 +145,6 @@ pub(crate) const fn members(kind: Kind) -> &'static [&'static str] {
         Kind::UnknownPeer => &["peer"],
         Kind::TooManySiblings => &["key", "siblings", "limit"],
         Kind::KeyTooLong | Kind::ValueTooLong | Kind::CollectionTooLarge => &["key", "limit"],
-        Kind::BadUtf8 => &["line", "column"],
         Kind::WrongType => &["key", "expected", "found", "line", "column"],
         Kind::UnknownField => &["fields"],
         Kind::MissingField | Kind::DuplicateField | Kind::NoEntries => &["field"],

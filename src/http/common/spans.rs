@@ -1,28 +1,26 @@
 //! Makes a server span for each sampled request, and returns the trace context for writes.
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::task::{self, Poll};
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use causeway_observability::requests::{is_sampled, trace_context};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::TraceContext;
-use futures_util::future::{BoxFuture, Either, MapOk};
-use futures_util::{FutureExt as _, TryFuture, TryFutureExt as _};
+use futures_util::future::Either;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use opentelemetry::Context;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{FutureExt, SpanContext, TraceContextExt};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::Sampler;
-use tower::layer::layer_fn;
-use tower::{Layer, Service};
+use tower::service_fn;
 use tracing::field::{Empty, display};
 use tracing::{Instrument, Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
+use super::RouteService;
 use super::routes::{self, PATHS};
 
 /// The header that names a client's trace.
@@ -80,55 +78,27 @@ impl Tracing {
     }
 }
 
-/// Puts a span around requests.
-pub(crate) fn layer<S>(tracing: Tracing) -> impl Layer<S, Service = TracedService<S>> + Clone {
-    let tracing = Arc::new(tracing);
-    layer_fn(move |inner| TracedService { inner, tracing: tracing.clone() })
-}
-
-/// Answers requests, with a span around those that are sampled. The others pass unchanged.
-#[derive(Clone)]
-pub(crate) struct TracedService<S> {
-    inner: S,
-    tracing: Arc<Tracing>,
-}
-
-impl<S> Service<Request> for TracedService<S>
-where
-    S: Service<Request, Error = Infallible>,
-    S::Response: IntoResponse + 'static,
-    S::Future: Send + 'static,
-{
-    type Response = Response;
-    type Error = Infallible;
-    type Future = Either<ServiceResult<S::Future>, BoxFuture<'static, Result<Response, Infallible>>>;
-
-    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request) -> Self::Future {
-        let mut answer = |request| self.inner.call(request).map_ok(IntoResponse::into_response as fn(_) -> _);
+/// Puts a span around the requests that are sampled. The others pass unchanged.
+pub(crate) fn traced<B: 'static>(mut inner: impl RouteService<B>, tracing: Arc<Tracing>) -> impl RouteService<B> {
+    service_fn(move |request: Request| {
         if routes::route(request.uri().path()).is_some_and(|route| UNTRACED.contains(&PATHS[route])) {
-            return Either::Left(answer(request));
+            return Either::Left(inner.call(request));
         }
         let parent = remote_context(request.headers());
-        if is_sampled(&self.tracing.sampler, parent.as_ref()) {
-            let span = self.tracing.span(&request, parent);
-            let answered = span.in_scope(|| answer(request)).inspect_ok(note_status);
+        if is_sampled(&tracing.sampler, parent.as_ref()) {
+            let span = tracing.span(&request, parent);
+            let answered = span.in_scope(|| inner.call(request)).inspect_ok(note_status);
             return Either::Right(answered.instrument(span).boxed());
         }
         match parent {
             // A write of this request still belongs to the client's trace.
-            Some(parent) => Either::Right(answer(request).with_context(parent).boxed()),
-            None => Either::Left(answer(request)),
+            Some(parent) => Either::Right(inner.call(request).with_context(parent).boxed()),
+            None => Either::Left(inner.call(request)),
         }
-    }
+    })
 }
 
-type ServiceResult<F> = MapOk<F, fn(<F as TryFuture>::Ok) -> Response>;
-
-fn note_status(response: &Response) {
+fn note_status<B>(response: &Response<B>) {
     let (status, span) = (response.status(), Span::current());
     span.record("http.response.status_code", i64::from(status.as_u16()));
     if status.is_server_error() {

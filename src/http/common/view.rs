@@ -16,7 +16,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::encoding::{EncodedValue, Encoding};
-use super::headers::{CAUSAL_CONTEXT, CAUSEWAY_CATCHING_UP, CAUSEWAY_EXPIRES, context_value};
+use super::headers::{CAUSAL_CONTEXT, CAUSEWAY_CATCHING_UP, CAUSEWAY_EXPIRES, JSON, context_value};
 use super::problem::Problem;
 use super::query::bad_value;
 use super::values::collection_type;
@@ -260,7 +260,7 @@ pub(crate) fn trace_id(op: &Op) -> Option<String> {
 pub(crate) fn json(body: &impl Serialize) -> Response {
     let bytes = serde_json::to_vec(body).expect("text, numbers, lists and maps by text become JSON");
     let mut response = Response::new(bytes.into());
-    response.headers_mut().insert(CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
     response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
     response
 }

@@ -82,10 +82,8 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
         state.answers.scan(0, move || DeleteBatch::select(&scanned, &prefix, replaces)).await?;
     if entries.is_empty() {
         let context = &context::encode(&context);
-        return Ok(view::json_with_context(
-            &DeletedPrefix { dot: None, context, durable_on: &[], deleted, more },
-            context,
-        ));
+        let answer = DeletedPrefix { dot: None, context, durable_on: &[], deleted, more };
+        return Ok(view::json_with_context(&answer, context));
     }
     let held = body::hold_entries(&state.options, entries.len(), entries.iter().map(|(key, _)| key.len()).sum())?;
     let outcome = write.submit(entries, held).await?;

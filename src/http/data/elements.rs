@@ -11,7 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::session::{self, RequestSession};
-use super::{DataState, SharedDataState, paging};
+use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::Encoding;
 use crate::common::params::{PageOfElements, SessionHeaders};
@@ -167,10 +167,10 @@ pub(super) async fn elements(State(state): SharedDataState, request: Request) ->
         key,
         kind: kind.or(after.as_ref().map(Name::kind)),
         after,
-        limit: paging::page_limit(limit.as_deref(), state.options.limits.page_keys)?,
+        limit: query::page_limit(limit.as_deref(), state.options.limits.page_keys)?,
         encoding: Encoding::of(values.as_deref())?,
     };
-    RequestSession::of(request.headers(), &state.options)?.reached(&state.node).await?;
+    RequestSession::of(request.headers())?.reached(&state.node).await?;
     state.answers.clone().make(state.options.limits.answer_bytes, move || page(&state, query)).await
 }
 

@@ -1,26 +1,52 @@
-//! `GET /keys`: the keys there are, in byte order, a page at a time.
+//! Lists keys in byte order, a page at a time. `GET /keys` has all keys; `GET /conflicts` has those with several siblings.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::paging::KeyRange;
-use super::{DataState, SharedDataState, session};
+use super::session::{self, RequestSession};
+use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::Encoding;
-use crate::common::params::{ListedValues, PageOfKeys, SessionHeaders};
+use crate::common::params::{Base64Values, ListedValues, PageOfKeys, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::values::ValueReader;
-use crate::common::view::{self, Resolve, ValueDetails};
+use crate::common::view::{self, CatchingUp, KeySiblings, Resolve, ValueDetails};
+
+/// The keys that a client asks for.
+struct KeyRange {
+    prefix: String,
+    /// Only keys after this one.
+    after: Option<String>,
+    /// The most keys on the page.
+    limit: usize,
+}
+
+impl KeyRange {
+    /// Parses the parameters, and waits for the state that the request asks for.
+    async fn of(
+        state: &DataState,
+        [prefix, after, limit]: [Option<Cow<'_, str>>; 3],
+        headers: &HeaderMap,
+        access: KeyAccess,
+    ) -> Result<Self, Problem> {
+        access.to_prefix(prefix.as_deref().unwrap_or_default())?;
+        let limit = query::page_limit(limit.as_deref(), state.options.limits.page_keys)?;
+        RequestSession::of(headers)?.reached(&state.node).await?;
+        let (prefix, after) = (prefix.unwrap_or_default().into_owned(), after.map(|after| after.into_owned()));
+        Ok(Self { prefix, after, limit })
+    }
+}
 
 /// A page of keys.
 #[derive(Serialize, ToSchema)]
-#[schema(as = KeysPage)]
 struct KeysPage {
     keys: Vec<ListedKeyView>,
     context: String,
@@ -92,7 +118,7 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
 
 /// Without an `encoding`, the page has no values.
 fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<Encoding>) -> Result<Response, Problem> {
-    let catching_up = view::CatchingUp::of(&state.node);
+    let catching_up = CatchingUp::of(&state.node);
     let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
     let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut keys, mut next) = (Vec::<ListedKeyView>::new(), None);
@@ -116,4 +142,72 @@ fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<E
     }
     let page = KeysPage { keys, context: state.contexts.of(snapshot.vector()).text.clone(), next };
     Ok(view::json_of_state(catching_up, &page, &page.context))
+}
+
+/// A page of keys.
+#[derive(Serialize, ToSchema)]
+struct ConflictsPage<'a> {
+    keys: &'a [KeySiblings<'a>],
+    context: &'a str,
+    /// The value of `after` for the next page; `null` on the last page.
+    #[schema(required)]
+    next: Option<&'a str>,
+}
+
+/// List the keys that have several siblings
+///
+/// In byte order, with the siblings. A write with the context of a page resolves the conflicts on it. A key that has only
+/// HyperLogLogs is not listed, because they merge.
+#[utoipa::path(
+    get, path = "/conflicts", operation_id = "conflicts", tag = "data",
+    params(
+        PageOfKeys,
+        SessionHeaders,
+        Base64Values,
+    ),
+    responses(
+        (
+            status = 200,
+            description = "A page",
+            headers(("Causal-Context" = String, description = "The causal context to send with the next request")),
+            body = ConflictsPage,
+        ),
+        Refusals,
+    ),
+)]
+pub(super) async fn conflicts(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
+    let access = KeyAccess::of(request.extensions());
+    let [prefix, after, limit, values] = query::params(request.uri().query(), ["prefix", "after", "limit", "values"])?;
+    let encoding = Encoding::of(values.as_deref())?;
+    let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;
+    state
+        .answers
+        .clone()
+        .make(state.options.limits.answer_bytes, move || conflicts_page(&state, wanted, encoding))
+        .await
+}
+
+fn conflicts_page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Response, Problem> {
+    let catching_up = CatchingUp::of(&state.node);
+    let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
+    let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
+    let (mut shown, mut more) = (Vec::new(), false);
+    for found in snapshot.walk_conflicts(&range.prefix, range.after.as_deref()) {
+        let (key, stored) = found?;
+        if !reader.show(&key, &stored.clone().blanked())?.is_conflict() {
+            continue;
+        }
+        if shown.len() < limit
+            && let siblings = reader.show(&key, &snapshot.load(&key, stored)?)?
+            && let Some(view) = reader.siblings(key.to_string().into(), &siblings, Resolve::All, encoding)?
+        {
+            shown.push(view);
+        } else {
+            more = true;
+            break;
+        }
+    }
+    let next = shown.last().filter(|_| more).map(KeySiblings::key);
+    let context = state.contexts.of(snapshot.vector());
+    Ok(view::json_of_state(catching_up, &ConflictsPage { keys: &shown, context: &context.text, next }, &context.text))
 }

@@ -1,12 +1,9 @@
 //! The routes that applications use: read, write, list and watch keys.
 
-pub(super) mod conflicts;
-mod contexts;
 pub(super) mod delete_prefix;
 pub(super) mod elements;
 pub(super) mod key;
 pub(super) mod keys;
-mod paging;
 pub(super) mod read;
 pub(super) mod read_many;
 pub(super) mod session;
@@ -21,7 +18,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, patch};
 use causeway_node::NodeHandle;
-use contexts::StateContexts;
+use session::StateContexts;
 use sibling_json::SiblingJson;
 use tokio::sync::Semaphore;
 use watch::{ProcessId, WatchedLog};
@@ -64,7 +61,7 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         .route(routes::KEYS, get(keys::keys).delete(delete_prefix::delete_prefix))
         .route(&format!("{}{{*key}}", routes::BEFORE_KEY), get(key::get).put(key::put).delete(key::delete))
         .route(routes::ELEMENTS, get(elements::elements))
-        .route(routes::CONFLICTS, get(conflicts::conflicts))
+        .route(routes::CONFLICTS, get(keys::conflicts))
         .route(routes::WATCH, get(watch::watch))
         .with_state(Arc::new(state))
 }

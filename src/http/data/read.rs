@@ -10,13 +10,12 @@ use axum::response::{IntoResponse, Response};
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{ByteString, ShownValue, Siblings, Value};
 
-use super::contexts::StateContext;
-use super::session::{self, RequestSession};
+use super::session::{self, RequestSession, StateContext};
 use super::sibling_json::AllSiblings;
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::Encoding;
-use crate::common::headers::{self, CAUSAL_CONTEXT, CAUSEWAY_SIBLINGS};
+use crate::common::headers::{self, CAUSAL_CONTEXT, CAUSEWAY_SIBLINGS, JSON};
 use crate::common::params::{Base64Values, IfNoneMatch, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
@@ -27,7 +26,6 @@ use crate::common::view::{self, CatchingUp, NO_STORE, Resolve};
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const MSGPACK: HeaderValue = HeaderValue::from_static("application/msgpack");
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 refusals!(
     Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE,
@@ -89,12 +87,11 @@ refusals!(
 pub(super) async fn read(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
     let [key, resolve, values] = query::params(request.uri().query(), ["key", "resolve", "values"])?;
-    let key = key
-        .filter(|key| !key.is_empty())
-        .ok_or_else(|| Problem::new(Kind::MissingKey, "a read needs a key: /read?key=KEY"))?;
+    let missing = || Problem::new(Kind::MissingKey, "a read needs a key: /read?key=KEY");
+    let key = key.filter(|key| !key.is_empty()).ok_or_else(missing)?;
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
-    RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
+    RequestSession::of(headers)?.reached(&state.node).await?;
     answer(&state, &key, query, headers).await
 }
 
@@ -142,17 +139,19 @@ pub(super) async fn answer(
         KeyRead { state, key, query, is_json, context: &context.text }.body(&siblings, reader)?
     };
     let Some(ReadBody { bytes, kind, siblings, expires }) = body else {
-        return Ok(ReadAnswer { status: StatusCode::NOT_FOUND, body: "key not found".into(), kind: TEXT, etag: None }
-            .with_state(catching_up, &context, 0));
+        let mut response = response_of(StatusCode::NOT_FOUND, "key not found".into(), TEXT, &context, 0);
+        catching_up.set_header(response.headers_mut());
+        return Ok(response);
     };
-    let mut shown = ReadAnswer::of(bytes, kind, headers);
-    shown.body = state.answers.hold(shown.body)?;
-    let mut response = shown.with_state(catching_up, &context, siblings);
+    let etag = headers::etag(&bytes);
+    let (status, bytes) = headers::revalidate(headers, &etag, bytes);
+    let mut response = response_of(status, state.answers.hold(bytes)?, kind, &context, siblings);
+    response.headers_mut().insert(ETAG, etag);
+    catching_up.set_header(response.headers_mut());
     view::set_expiry_header(response.headers_mut(), expires);
     Ok(response)
 }
 
-/// A read of one key.
 struct KeyRead<'a> {
     state: &'a DataState,
     key: &'a str,
@@ -199,34 +198,18 @@ fn body_of(value: &ShownValue) -> Bytes {
     }
 }
 
-/// An answer to a read, without the headers that describe the node's state.
-struct ReadAnswer {
+fn response_of(
     status: StatusCode,
     body: Bytes,
     kind: HeaderValue,
-    etag: Option<HeaderValue>,
-}
-
-impl ReadAnswer {
-    fn of(body: Bytes, kind: HeaderValue, headers: &HeaderMap) -> Self {
-        let etag = headers::etag(&body);
-        if headers::unchanged(headers, &etag) {
-            return Self { status: StatusCode::NOT_MODIFIED, body: Bytes::new(), kind, etag: Some(etag) };
-        }
-        Self { status: StatusCode::OK, body, kind, etag: Some(etag) }
-    }
-
-    fn with_state(self, catching_up: CatchingUp, context: &StateContext, siblings: usize) -> Response {
-        let mut response = (self.status, self.body).into_response();
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, self.kind);
-        headers.insert(CACHE_CONTROL, NO_STORE);
-        headers.insert(CAUSAL_CONTEXT, context.header.clone());
-        headers.insert(CAUSEWAY_SIBLINGS, HeaderValue::from(siblings));
-        if let Some(etag) = self.etag {
-            headers.insert(ETAG, etag);
-        }
-        catching_up.set_header(headers);
-        response
-    }
+    context: &StateContext,
+    siblings: usize,
+) -> Response {
+    let mut response = (status, body).into_response();
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, kind);
+    headers.insert(CACHE_CONTROL, NO_STORE);
+    headers.insert(CAUSAL_CONTEXT, context.header.clone());
+    headers.insert(CAUSEWAY_SIBLINGS, HeaderValue::from(siblings));
+    response
 }

@@ -9,10 +9,9 @@ use causeway_protocol::types::Key;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::DataState;
-use super::SharedDataState;
 use super::read::ReadQuery;
 use super::session::{self, RequestSession};
+use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::EncodedValue;
 use crate::common::params::{Base64Values, SessionHeaders};
@@ -80,7 +79,7 @@ refusals!(
 pub(super) async fn read_many(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let [resolve, values] = query::params(request.uri().query(), ["resolve", "values"])?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
-    let session = RequestSession::of(request.headers(), &state.options)?;
+    let session = RequestSession::of(request.headers())?;
     let access = KeyAccess::of(request.extensions());
     let text = body::json(&state.options, request).await?;
     let keys = json::keys(&text.as_str()?, &state.options.limits)?;

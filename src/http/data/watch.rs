@@ -36,12 +36,11 @@ use self::log::ChangeBatch;
 pub(super) use self::log::WatchedLog;
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
-use crate::common::blocking::blocking;
 use crate::common::params::Cursors;
 use crate::common::problem::{self, Kind, Problem};
-use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::sse::{self, EventName, EventSender, StreamEnd};
+use crate::common::{blocking, query};
 
 /// A watch collects changes for this long. Under load, it sends a hundred pieces a second, not one per commit.
 const GATHER_TIME: Duration = Duration::from_millis(10);
@@ -173,7 +172,6 @@ async fn op_at(node: &NodeHandle, position: u64) -> Result<Option<Dot>, Problem>
     Ok(found.filter(|op| op.position == position).map(|op| op.dot))
 }
 
-/// The state of one watch.
 struct WatchStream {
     state: Arc<DataState>,
     keys: WatchedKeys,

@@ -50,7 +50,7 @@ impl<'a> WriteRequest<'a> {
         Ok(Self {
             state,
             idempotency_key: headers::idempotency_key(headers)?,
-            session: RequestSession::of(headers, &state.options)?,
+            session: RequestSession::of(headers)?,
             replaces: Replaces::Held,
             acks: 1,
             trace: spans::of_write(headers),
@@ -77,7 +77,7 @@ impl<'a> WriteRequest<'a> {
         let AcceptedWrite { dot, context, replayed, results } =
             node.write(Write { replaces: self.replaces, trace: self.trace, once, ..Write::new(entries) }).await?;
         if !replayed {
-            options.metrics.written(began.elapsed());
+            options.metrics.shared().writes.observe(began.elapsed().as_secs_f64());
         }
         spans::note_dot(dot);
         drop(held);

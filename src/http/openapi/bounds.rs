@@ -43,10 +43,7 @@ pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value>
         },
         "Backup": {"type": "string", "format": "binary"},
     });
-    match schemas {
-        Value::Object(schemas) => schemas,
-        _ => Map::new(),
-    }
+    serde_json::from_value(schemas).expect("it is an object")
 }
 
 /// Rules about several fields are only in the description: generators make unusable types of `anyOf`.

@@ -18,21 +18,22 @@ use std::sync::{Arc, LazyLock};
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 
 use self::generators::TextFirst;
-use crate::admin::{backup, fingerprint, health, scrape};
+use crate::admin::{backup, fingerprint, monitoring};
 use crate::cluster::{draining, latency, overview, pending, status, writes};
+use crate::common::headers::{self, JSON};
 use crate::common::options::HttpOptions;
 use crate::common::params::IfNoneMatch;
 use crate::common::problem::Problem;
 use crate::common::view::NO_STORE;
-use crate::common::{headers, query, refusals, routes};
-use crate::data::{conflicts, delete_prefix, elements, key, keys, read, read_many, set, watch};
+use crate::common::{query, refusals, routes};
+use crate::data::{delete_prefix, elements, key, keys, read, read_many, set, watch};
 
 /// The description of the whole API.
 const ABOUT: &str = "A replicated key-value store: causal, always writable, with siblings for writes that did not know \
@@ -64,7 +65,7 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         delete_prefix::delete_prefix,
         elements::elements,
         watch::watch,
-        conflicts::conflicts,
+        keys::conflicts,
         fingerprint::fingerprint,
         backup::backup,
         writes::receipt,
@@ -72,13 +73,13 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         latency::latency,
         overview::cluster,
         overview::events,
-        scrape::metrics,
+        monitoring::metrics,
         status::status,
         draining::shown,
         draining::set,
-        health::live,
-        health::ready,
-        health::strictly_ready,
+        monitoring::live,
+        monitoring::ready,
+        monitoring::strictly_ready,
         document,
     ),
 )]
@@ -208,11 +209,6 @@ refusals::refusals!(DocumentRefusals: query::NONE_KNOWN);
 fn document(document: &Document, uri: &Uri, request: &HeaderMap) -> Result<Response, Problem> {
     let [] = query::params(uri.query(), [])?;
     let Document { bytes, etag } = document;
-    let (status, body) = if headers::unchanged(request, etag) {
-        (StatusCode::NOT_MODIFIED, Bytes::new())
-    } else {
-        (StatusCode::OK, bytes.clone())
-    };
-    let kind = HeaderValue::from_static("application/json");
-    Ok((status, [(CONTENT_TYPE, kind), (CACHE_CONTROL, NO_STORE), (ETAG, etag.clone())], body).into_response())
+    let (status, body) = headers::revalidate(request, etag, bytes.clone());
+    Ok((status, [(CONTENT_TYPE, JSON), (CACHE_CONTROL, NO_STORE), (ETAG, etag.clone())], body).into_response())
 }

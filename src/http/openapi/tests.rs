@@ -20,15 +20,12 @@ fn operations(document: &Value) -> Vec<(String, &Value)> {
     operations.collect()
 }
 
-/// Every `$ref` below a value.
-fn references(value: &Value, found: &mut BTreeSet<String>) {
+/// Every object in a value, at any depth.
+fn objects(value: &Value) -> Vec<&Value> {
     match value {
-        Value::Object(members) => {
-            found.extend(members.get("$ref").and_then(Value::as_str).map(str::to_owned));
-            members.values().for_each(|member| references(member, found));
-        }
-        Value::Array(items) => items.iter().for_each(|item| references(item, found)),
-        _ => {}
+        Value::Object(members) => members.values().flat_map(objects).chain([value]).collect(),
+        Value::Array(items) => items.iter().flat_map(objects).collect(),
+        _ => Vec::new(),
     }
 }
 
@@ -50,8 +47,7 @@ fn every_route_requires_a_scope() {
 #[test]
 fn schemas_are_defined_and_used() {
     let document = document();
-    let mut named = BTreeSet::new();
-    references(&document, &mut named);
+    let named: BTreeSet<&str> = objects(&document).into_iter().filter_map(|object| object["$ref"].as_str()).collect();
     let schemas = document["components"]["schemas"].as_object().unwrap();
     for name in &named {
         assert!(document.pointer(name.trim_start_matches('#')).is_some(), "{name}");
@@ -59,7 +55,7 @@ fn schemas_are_defined_and_used() {
     // The router gives these answers, not an operation.
     let of_no_operation = ["NotFoundProblem", "MethodNotAllowedProblem"];
     for name in schemas.keys().filter(|name| !of_no_operation.contains(&name.as_str())) {
-        assert!(named.contains(&format!("#/components/schemas/{name}")), "{name} is not used");
+        assert!(named.contains(&*format!("#/components/schemas/{name}")), "{name} is not used");
     }
 }
 
@@ -123,18 +119,10 @@ fn schema_names_do_not_clash_with_generated_names() {
 
 #[test]
 fn every_integer_has_64_bits() {
-    fn check(value: &Value) {
-        match value {
-            Value::Object(members) => {
-                let kind = members.get("type").map(Value::to_string).unwrap_or_default();
-                assert!(!kind.contains("\"integer\"") || value["format"] == "int64", "{value}");
-                members.values().for_each(check);
-            }
-            Value::Array(items) => items.iter().for_each(check),
-            _ => {}
-        }
+    for object in objects(&document()) {
+        let kind = object.get("type").map(Value::to_string).unwrap_or_default();
+        assert!(!kind.contains("\"integer\"") || object["format"] == "int64", "{object}");
     }
-    check(&document());
 }
 
 #[test]

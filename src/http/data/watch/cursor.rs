@@ -9,12 +9,12 @@
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
-use std::str::FromStr;
 
 use axum::http::{HeaderMap, HeaderName};
 use causeway_protocol::causality::Dot;
 use causeway_storage::LogId;
 
+use crate::common::headers::single;
 use crate::common::problem::{Kind, Problem, shown};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -45,17 +45,29 @@ impl ProcessId {
 impl Cursor {
     /// Returns the cursor of a request: from the header, which reconnecting clients send, otherwise from the parameter.
     pub(super) fn given(headers: &HeaderMap, after: Option<&str>) -> Result<Option<Self>, Problem> {
-        let mut values = headers.get_all(LAST_EVENT_ID).iter();
-        let text = match (values.next(), values.next()) {
-            (None, _) => after,
-            (Some(value), None) => Some(value.to_str().map_err(|_| bad("the header Last-Event-ID is not ASCII"))?),
-            (Some(_), Some(_)) => return Err(bad("the header Last-Event-ID is given more than once")),
+        let text = match single(headers, LAST_EVENT_ID, || bad("the header Last-Event-ID is given more than once"))? {
+            None => after,
+            Some(value) => Some(value.to_str().map_err(|_| bad("the header Last-Event-ID is not ASCII"))?),
         };
         text.map(Self::parse).transpose()
     }
 
+    /// Only the spelling that this node writes is valid.
     fn parse(text: &str) -> Result<Self, Problem> {
-        text.parse().map_err(|()| bad(&format!("'{}' is not the id of an event of a watch", shown(text))))
+        let cursor = if text == "0" { Some(Self::Start) } else { Self::parse_parts(text) };
+        let cursor = cursor.filter(|cursor| cursor.to_string() == text);
+        cursor.ok_or_else(|| bad(&format!("'{}' is not the id of an event of a watch", shown(text))))
+    }
+
+    fn parse_parts(text: &str) -> Option<Self> {
+        let (position, rest) = text.split_once('-')?;
+        let (there, log) = rest.split_once('-')?;
+        let position = position.parse().ok().filter(|position| *position > 0)?;
+        let log = LogId(u64::from_str_radix(log, 16).ok()?);
+        if let Ok(process) = u64::from_str_radix(there, 16) {
+            return Some(Self::AfterPosition { position, process: ProcessId(process), log });
+        }
+        Some(Self::AfterOp { position, dot: there.parse().ok()?, log })
     }
 
     pub(super) fn position(self) -> u64 {
@@ -80,26 +92,6 @@ impl fmt::Display for Cursor {
     }
 }
 
-impl FromStr for Cursor {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        let parse = || {
-            let (position, rest) = text.split_once('-')?;
-            let (there, log) = rest.split_once('-')?;
-            let position = position.parse().ok().filter(|position| *position > 0)?;
-            let log = LogId(u64::from_str_radix(log, 16).ok()?);
-            if let Ok(process) = u64::from_str_radix(there, 16) {
-                return Some(Self::AfterPosition { position, process: ProcessId(process), log });
-            }
-            Some(Self::AfterOp { position, dot: there.parse().ok()?, log })
-        };
-        let cursor = if text == "0" { Some(Self::Start) } else { parse() };
-        // Only the spelling that this node writes is valid.
-        cursor.filter(|cursor| cursor.to_string() == text).ok_or(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -114,10 +106,10 @@ mod tests {
             .into_iter()
             .chain([&*format!("7-fedcba9876543210-{log}"), &format!("7-0000000000000001-{log}")])
         {
-            assert_eq!(text.parse::<Cursor>().unwrap().to_string(), text);
+            assert_eq!(Cursor::parse(text).unwrap().to_string(), text);
         }
         for text in ["", "00", "-", "--", "7", "7-", "7-0.00c0ffee00c0ffee.7", " 0", "0-0.00c0ffee00c0ffee.7"] {
-            text.parse::<Cursor>().unwrap_err();
+            Cursor::parse(text).unwrap_err();
         }
         for (place, log) in [
             ("0-0.00c0ffee00c0ffee.7", log),
@@ -139,7 +131,7 @@ mod tests {
             ("7-0.00c0ffee00c0ffee.7", "00123456789abcdef"),
             ("7-0.00c0ffee00c0ffee.7", "0123456789abcdef-"),
         ] {
-            format!("{place}-{log}").parse::<Cursor>().unwrap_err();
+            Cursor::parse(&format!("{place}-{log}")).unwrap_err();
         }
     }
 }

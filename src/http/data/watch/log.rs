@@ -17,7 +17,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::change::LoggedChange;
 use super::cursor::Cursor;
-use crate::common::blocking::blocking;
+use crate::common::blocking;
 use crate::common::problem::{Kind, Problem};
 
 /// The size of one read.

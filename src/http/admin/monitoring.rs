@@ -1,15 +1,20 @@
+//! The routes that monitors poll.
+//!
 //! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither depends on a peer.
-//! `/readyz/strict`: whether it has also caught up.
+//! `/readyz/strict`: whether it has also caught up. `/metrics`: all metrics of the node, for Prometheus.
 
-use axum::extract::State;
-use axum::http::header::{CACHE_CONTROL, HeaderName, HeaderValue};
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
+use axum::response::{IntoResponse, Response};
 use causeway_node::{Draining, ServiceState};
 use causeway_protocol::causality::MAX_INCARNATIONS;
+use prometheus::TextEncoder;
 
 use super::SharedAdminState;
 use crate::common::problem::{Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::view::NO_STORE;
+use crate::common::{blocking, query};
 
 /// The answer to a health check when all is well.
 type Healthy = ([(HeaderName, HeaderValue); 1], &'static str);
@@ -87,4 +92,27 @@ pub(super) async fn strictly_ready(state: SharedAdminState) -> Result<Healthy, P
         return Err(Problem::new(Kind::CatchingUp, "this node may still lack writes from before its start"));
     }
     Ok(healthy)
+}
+
+const PROMETHEUS_TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+
+refusals!(MetricsRefusals: query::NONE_KNOWN);
+
+/// Get this node's metrics for Prometheus
+#[utoipa::path(
+    get, path = "/metrics", operation_id = "metrics", tag = "node",
+    responses(
+        (status = 200, description = "Prometheus' text format", body = String, content_type = "text/plain; version=0.0.4; charset=utf-8"),
+        MetricsRefusals,
+    ),
+)]
+pub(super) async fn metrics(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
+    let [] = query::params(request.uri().query(), [])?;
+    let headers = [(CONTENT_TYPE, PROMETHEUS_TEXT), (CACHE_CONTROL, NO_STORE)];
+    // Some metrics are computed now, and may read from the disk.
+    let text = blocking(move || {
+        let families = state.options.metrics.registry().gather();
+        TextEncoder::new().encode_to_string(&families).map_err(|error| Problem::new(Kind::Internal, error.to_string()))
+    });
+    Ok((headers, text.await?).into_response())
 }
