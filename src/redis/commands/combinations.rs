@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sorted sets.
+//! Unions, intersections and differences of sorted sets. The commands for plain [sets](super::sets) use the same walk.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -6,13 +6,19 @@ use std::sync::Arc;
 use causeway_protocol::types::CollectionType::{self, Set, SortedSet};
 use causeway_protocol::types::{Element, KeyspaceError, NameRange, Score};
 
-use super::sets::SetOperation;
 use super::sorted_sets;
 use crate::call::Call;
 use crate::element_list::{Columns, DistinctElements, ElementList};
 use crate::error::{Result, SYNTAX, error};
 use crate::numbers::double;
 use crate::reply::Reply;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum SetOperation {
+    Intersection,
+    Union,
+    Difference,
+}
 
 /// What a union, an intersection or a difference does with its result.
 #[derive(Clone, Copy, PartialEq)]
@@ -31,10 +37,14 @@ struct Operand<'a> {
 }
 
 impl<'a> Operand<'a> {
-    fn new(call: &Call, key: Cow<'a, str>) -> Result<Self> {
-        let kind =
-            if call.keys.collection(&key, SortedSet).err() == Some(KeyspaceError::WrongType) { Set } else { SortedSet };
+    fn new(call: &Call, key: Cow<'a, str>, kind: CollectionType) -> Result<Self> {
         Ok(Self { length: call.keys.len(&key, kind)?, key, kind, weight: 1.0 })
+    }
+
+    /// Accepts a sorted set or a plain set.
+    fn of_either_type(call: &Call, key: Cow<'a, str>) -> Result<Self> {
+        let is_plain = call.keys.collection(&key, SortedSet).err() == Some(KeyspaceError::WrongType);
+        Self::new(call, key, if is_plain { Set } else { SortedSet })
     }
 
     fn weighted(&self, value: &[u8]) -> f64 {
@@ -42,7 +52,7 @@ impl<'a> Operand<'a> {
     }
 }
 
-struct Combination<'a> {
+pub(super) struct Combination<'a> {
     operation: SetOperation,
     operands: Vec<Operand<'a>>,
     aggregate: fn(f64, f64) -> f64,
@@ -56,12 +66,25 @@ fn or_zero(number: f64) -> f64 {
     if number.is_nan() { 0.0 } else { number }
 }
 
+fn sum(one: f64, other: f64) -> f64 {
+    or_zero(one + other)
+}
+
 impl<'a> Combination<'a> {
+    /// Combines plain sets. Their union is walked in the order of the keys.
+    pub(super) fn of_sets(call: &Call, operation: SetOperation, keys: Vec<Cow<'a, str>>, limit: u64) -> Result<Self> {
+        let mut operands = keys.into_iter().map(|key| Operand::new(call, key, Set)).collect::<Result<Vec<_>>>()?;
+        if operation == SetOperation::Intersection {
+            operands.sort_by_key(|operand| operand.length);
+        }
+        Ok(Self { operation, operands, aggregate: sum, with_scores: false, limit })
+    }
+
     fn take(call: &mut Call<'a, '_>, operation: SetOperation, output: Output) -> Result<Self> {
         let count = u64::try_from(call.integer()?).ok().filter(|count| *count > 0);
         let count = count.ok_or_else(|| format!("at least 1 input key is needed for '{}' command", call.name))?;
-        let operands = call.next_keys(count)?.into_iter().map(|key| Operand::new(call, key)).collect::<Result<_>>()?;
-        let sum: fn(f64, f64) -> f64 = |one, other| or_zero(one + other);
+        let keys = call.next_keys(count)?;
+        let operands = keys.into_iter().map(|key| Operand::of_either_type(call, key)).collect::<Result<_>>()?;
         let mut all = Self { operation, operands, aggregate: sum, with_scores: false, limit: 0 };
         let has_scores = operation != SetOperation::Difference && output != Output::Count;
         while let Some(option) = call.option() {
@@ -93,7 +116,7 @@ impl<'a> Combination<'a> {
 
     /// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union comes once for each
     /// operand that has it.
-    fn walk(&self, call: &Call, mut take: impl FnMut(Arc<[u8]>, f64) -> Result<bool>) -> Result<()> {
+    pub(super) fn walk(&self, call: &Call, mut take: impl FnMut(Arc<[u8]>, f64) -> Result<bool>) -> Result<()> {
         let (walked, others) =
             self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });
         for operand in walked {
@@ -115,6 +138,16 @@ impl<'a> Combination<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Replies with the size of an intersection, up to the limit.
+    pub(super) fn count(&self, call: &Call) -> Result<Reply> {
+        let mut found = 0;
+        self.walk(call, |_, _| {
+            found += 1;
+            Ok(found != self.limit)
+        })?;
+        Ok(found.cast_signed().into())
     }
 
     /// Returns the result in the order of its scores, unless it is too large for a reply.
@@ -139,12 +172,7 @@ pub(super) fn combine(call: &mut Call, operation: SetOperation, output: Output) 
     let target = (output == Output::Store).then(|| call.key()).transpose()?;
     let combination = Combination::take(call, operation, output)?;
     if output == Output::Count {
-        let mut found = 0;
-        combination.walk(call, |_, _| {
-            found += 1;
-            Ok(found != combination.limit)
-        })?;
-        return Ok(found.cast_signed().into());
+        return combination.count(call);
     }
     let mut members = combination.result(call)?;
     if let Some(key) = target {

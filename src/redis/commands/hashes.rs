@@ -6,7 +6,6 @@ use causeway_protocol::types::CollectionType::Hash;
 
 use super::elements;
 use crate::call::Call;
-use crate::element_list::{Columns, Grouping};
 use crate::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
 use crate::numbers::{FloatOperand, integer};
 use crate::reply::{OK, Reply};
@@ -22,18 +21,6 @@ pub(super) fn hget(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn hmget(call: &mut Call) -> Result<Reply> {
     elements::look_up(call, Hash, Reply::from)
-}
-
-pub(super) fn hgetall(call: &mut Call) -> Result<Reply> {
-    elements::all(call, Hash, Columns::NamesAndValues, Grouping::Map)
-}
-
-pub(super) fn hkeys(call: &mut Call) -> Result<Reply> {
-    elements::all(call, Hash, Columns::Names, Grouping::Flat)
-}
-
-pub(super) fn hvals(call: &mut Call) -> Result<Reply> {
-    elements::all(call, Hash, Columns::Values, Grouping::Flat)
 }
 
 pub(super) fn hstrlen(call: &mut Call) -> Result<Reply> {

@@ -1,23 +1,13 @@
 //! Sets.
 
-use std::borrow::Cow;
-
 use causeway_protocol::types::CollectionType::Set;
-use causeway_protocol::types::{Element, NameRange};
 
-use super::elements;
-use super::random;
+use super::combinations::{Combination, SetOperation};
+use super::{elements, random};
 use crate::call::Call;
 use crate::element_list::{Columns, DistinctElements, ElementList, Grouping};
 use crate::error::{Result, SYNTAX, error};
 use crate::reply::Reply;
-
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum SetOperation {
-    Intersection,
-    Union,
-    Difference,
-}
 
 pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
     let (key, mut added) = (call.key()?, 0_usize);
@@ -29,10 +19,6 @@ pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn smismember(call: &mut Call) -> Result<Reply> {
     elements::look_up(call, Set, |value| value.is_some().into())
-}
-
-pub(super) fn smembers(call: &mut Call) -> Result<Reply> {
-    elements::all(call, Set, Columns::Names, Grouping::Set)
 }
 
 pub(super) fn smove(call: &mut Call) -> Result<Reply> {
@@ -73,44 +59,12 @@ pub(super) fn spop(call: &mut Call) -> Result<Reply> {
     Ok(if count.is_some() { popped.grouped(Grouping::Set) } else { popped.names().next().into() })
 }
 
-/// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union may come twice.
-fn combine(
-    call: &Call,
-    operation: SetOperation,
-    keys: &[Cow<'_, str>],
-    mut take: impl FnMut(Element) -> Result<bool>,
-) -> Result<()> {
-    let sizes = keys.iter().map(|key| Ok(call.keys.len(key, Set)?)).collect::<Result<Vec<_>>>()?;
-    let smallest = (0..keys.len()).min_by_key(|index| sizes[*index]).unwrap_or(0);
-    let walked = match operation {
-        SetOperation::Intersection => smallest..smallest + 1,
-        SetOperation::Union => 0..keys.len(),
-        SetOperation::Difference => 0..1,
-    };
-    let others = (0..keys.len()).filter(|index| !walked.contains(index));
-    for key in &keys[walked.clone()] {
-        'members: for member in call.keys.elements(key, Set, &NameRange::of(Set))? {
-            let member = member?;
-            for other in others.clone() {
-                if call.keys.element(&keys[other], Set, &member.name)?.is_some()
-                    == (operation == SetOperation::Difference)
-                {
-                    continue 'members;
-                }
-            }
-            if !take(member)? {
-                return Ok(());
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Takes the remaining arguments as the keys of an operation, and returns its result.
 fn result(call: &mut Call, operation: SetOperation) -> Result<ElementList> {
     let keys = call.all_keys()?;
+    let combination = Combination::of_sets(call, operation, keys, 0)?;
     let mut members = DistinctElements::new(Columns::Names);
-    combine(call, operation, &keys, |member| members.insert(call.turn, &member.name, b"").map(|_| true))?;
+    combination.walk(call, |name, _| members.insert(call.turn, &name, b"").map(|_| true))?;
     Ok(members.list)
 }
 
@@ -139,10 +93,5 @@ pub(super) fn sintercard(call: &mut Call) -> Result<Reply> {
     while let Some(option) = call.option() {
         limit = if option == "limit" { call.at_least(0, "LIMIT can't be negative") } else { Err(SYNTAX) }?;
     }
-    let mut found = 0_u64;
-    combine(call, SetOperation::Intersection, &keys, |_| {
-        found += 1;
-        Ok(found != limit)
-    })?;
-    Ok(found.cast_signed().into())
+    Combination::of_sets(call, SetOperation::Intersection, keys, limit)?.count(call)
 }

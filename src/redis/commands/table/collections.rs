@@ -8,22 +8,26 @@ use crate::commands::Access::{Read, Scan, Update, Write};
 use crate::commands::Flag::Alone;
 use crate::commands::Group::{Hashes, Lists, Sets, SortedSets, Streams};
 use crate::commands::combinations::Output;
+use crate::commands::combinations::SetOperation::{Difference, Intersection, Union};
 use crate::commands::key_positions::KeyPositions::{
     AfterStreams, AllButLast, AllKeys, Counted, KeyAndCounted, NoKeys, OneKey, TwoKeys,
 };
-use crate::commands::sets::SetOperation::{Difference, Intersection, Union};
 use crate::commands::sorted_sets::RangeBy;
 use crate::commands::{
     CommandSpec, combinations, command, elements, hashes, lists, random, ranked, sets, sorted_sets, streams,
 };
+use crate::element_list::{Columns, Grouping};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[CommandSpec] = &[
     command(Hashes, "hget", 3, Read, OneKey, hashes::hget).help("key field", "Returns a field"),
     command(Hashes, "hmget", -3, Read, OneKey, hashes::hmget).help("key field [field ...]", "Returns several fields"),
-    command(Hashes, "hgetall", 2, Read, OneKey, hashes::hgetall).help("key", "Returns all names and values"),
-    command(Hashes, "hkeys", 2, Read, OneKey, hashes::hkeys).help("key", "Returns all names"),
-    command(Hashes, "hvals", 2, Read, OneKey, hashes::hvals).help("key", "Returns all values"),
+    command(Hashes, "hgetall", 2, Read, OneKey, |call| elements::all(call, Hash, Columns::NamesAndValues, Grouping::Map))
+        .help("key", "Returns all names and values"),
+    command(Hashes, "hkeys", 2, Read, OneKey, |call| elements::all(call, Hash, Columns::Names, Grouping::Flat))
+        .help("key", "Returns all names"),
+    command(Hashes, "hvals", 2, Read, OneKey, |call| elements::all(call, Hash, Columns::Values, Grouping::Flat))
+        .help("key", "Returns all values"),
     command(Hashes, "hlen", 2, Read, OneKey, |call| elements::count(call, Hash)).help("key", "Counts the fields"),
     command(Hashes, "hexists", 3, Read, OneKey, |call| elements::contains(call, Hash))
         .help("key field", "Tells whether a field exists"),
@@ -55,7 +59,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("key member", "Tells whether the set has a member"),
     command(Sets, "smismember", -3, Read, OneKey, sets::smismember)
         .help("key member [member ...]", "Tells which of the members the set has"),
-    command(Sets, "smembers", 2, Read, OneKey, sets::smembers).help("key", "Returns all members"),
+    command(Sets, "smembers", 2, Read, OneKey, |call| elements::all(call, Set, Columns::Names, Grouping::Set))
+        .help("key", "Returns all members"),
     command(Sets, "srandmember", -2, Read, OneKey, sets::srandmember).help("key [count]", "Returns random members"),
     command(Sets, "sscan", -3, Scan, OneKey, |call| elements::scan(call, Set))
         .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next members"),
