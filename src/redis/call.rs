@@ -215,22 +215,16 @@ impl<'a> Call<'a, '_> {
         self.session.grant.as_ref().is_none_or(|grant| grant.is_for(prefix))
     }
 
-    pub(super) fn has(&self, scope: Scope) -> bool {
-        self.session.has(scope)
-    }
-
     /// Whether the client may see the commands of a token's connections, and end these.
     pub(super) fn may_manage(&self, token: Option<&Arc<Grant>>) -> bool {
-        token == self.session.grant.as_ref() || (self.has(Scope::Admin) && self.covers(""))
+        token == self.session.grant.as_ref() || (self.session.has(Scope::Admin) && self.covers(""))
     }
 
     /// Refuses a key or a prefix that the token does not cover.
     pub(super) fn check_covered(&self, text: &str, what: &str) -> Result<()> {
         let Some(grant) = self.session.grant.as_ref().filter(|grant| !grant.is_for(text)) else { return Ok(()) };
-        Err(refusal(
-            "NOPERM",
-            format!("the token '{}' does not cover {what} '{}'", grant.name(), shown(text.as_bytes())),
-        ))
+        let message = format!("the token '{}' does not cover {what} '{}'", grant.name(), shown(text.as_bytes()));
+        Err(refusal("NOPERM", message))
     }
 
     pub(super) fn require(&self, scope: Scope) -> Result<()> {

@@ -10,7 +10,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::ServerState;
 use super::batch::BatchResult;
 use super::call::{ClientSession, UnfinishedCommand};
 use super::clients::{ClientEntry, Unblocking};
@@ -25,6 +24,7 @@ use super::repeats::PipelineWrites;
 use super::reply::{Reply, ReplyBuffer};
 use super::socket::Socket;
 use super::telemetry::BatchTelemetry;
+use super::{RedisOptions, ServerState};
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
 /// connections may be idle for ever, as pools expect.
@@ -62,15 +62,12 @@ pub(super) struct RedisConnection<'a, S> {
 
 impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
     pub(super) fn new(server: &'a Arc<ServerState>, client: &'a ClientEntry, stream: S) -> Self {
+        let RedisOptions { limits, only_sentinel, .. } = server.options;
         Self {
             server,
             client,
             socket: Socket::new(server, client, stream),
-            pipeline: Pipeline::new(
-                server.options.limits.request_bytes,
-                server.options.only_sentinel,
-                server.missing.clone(),
-            ),
+            pipeline: Pipeline::new(limits.request_bytes, only_sentinel, server.missing.clone()),
             writes: PipelineWrites::None,
             session: ClientSession::new(client.id, server),
             subscriber: None,

@@ -249,10 +249,8 @@ impl Parser {
 
     fn read_length(&mut self, line: &[u8], limit: SizeLimit) -> Result<()> {
         let [b'$', length @ ..] = line else {
-            return Err(protocol_error(&format!(
-                "expected '$', got '{}'",
-                line.first().map_or(' ', |byte| char::from(*byte))
-            )));
+            let first = line.first().map_or(' ', |byte| char::from(*byte));
+            return Err(protocol_error(&format!("expected '$', got '{first}'")));
         };
         let length = integer(length).and_then(|length| usize::try_from(length).ok());
         let length = length.ok_or_else(|| protocol_error("invalid bulk length"))?;
@@ -288,8 +286,7 @@ fn split_inline(line: &[u8]) -> Option<RawCommand> {
             rest => rest,
         };
         rest = rest.first().is_none_or(u8::is_ascii_whitespace).then_some(rest.trim_ascii_start())?;
-        command.begin_word(word.len());
-        command.bytes.extend(word);
+        command.push_word(&word);
     }
     Some(command)
 }

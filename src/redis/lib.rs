@@ -68,7 +68,7 @@ use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::forwarding::Forwarding;
 use self::memory::{ALLOWANCE_BYTES, Waitlists};
-use self::missing::{MissingCommands, UnknownMasters};
+use self::missing::MissingNames;
 use self::pubsub::Broker;
 use self::scripts::Scripts;
 use self::slow_log::SlowLog;
@@ -106,8 +106,7 @@ struct ServerState {
     turns: Turns,
     forwarding: Forwarding,
     slow_log: SlowLog,
-    missing: Arc<MissingCommands>,
-    unknown_masters: UnknownMasters,
+    missing: Arc<MissingNames>,
     scripts: Scripts,
     waitlists: Waitlists,
     broker: Arc<Broker>,
@@ -152,7 +151,6 @@ impl RedisServer {
             turns: Turns::new(),
             slow_log: SlowLog::new(),
             missing: Arc::default(),
-            unknown_masters: UnknownMasters::default(),
             scripts: Scripts::default(),
             broker,
             clients: ClientRegistry::default(),

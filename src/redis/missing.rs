@@ -10,29 +10,27 @@ const MAX_NAMES: usize = 100;
 const MAX_WORD_BYTES: usize = 32;
 
 #[derive(Default)]
-pub(super) struct MissingCommands(LoggedNames);
+pub(super) struct MissingNames {
+    commands: Mutex<BTreeSet<String>>,
+    masters: Mutex<BTreeSet<String>>,
+}
 
-impl MissingCommands {
+impl MissingNames {
     /// Takes a command, or a command and its subcommand.
-    pub(super) fn note(&self, words: &[&[u8]]) {
+    pub(super) fn note_command(&self, words: &[&[u8]]) {
         if !words.iter().all(|word| is_name(word, u8::is_ascii_alphabetic)) {
             return;
         }
         let command = String::from_utf8_lossy(&words.join(&b' ')).to_ascii_uppercase();
-        self.0.log_once(&command, "missing commands", || {
+        log_once(&self.commands, &command, "missing commands", || {
             tracing::warn!(command, "a Redis client sent a command that this node lacks: see docs/redis/programs.md");
         });
     }
-}
 
-#[derive(Default)]
-pub(super) struct UnknownMasters(LoggedNames);
-
-impl UnknownMasters {
-    pub(super) fn note(&self, name: &[u8]) {
+    pub(super) fn note_master(&self, name: &[u8]) {
         let is_shown = is_name(name, u8::is_ascii_alphanumeric);
         let name = if is_shown { String::from_utf8_lossy(name) } else { "NAME".into() };
-        self.0.log_once(&name, "unknown Sentinel names", || {
+        log_once(&self.masters, &name, "unknown Sentinel names", || {
             tracing::warn!(
                 "a Sentinel client asked for a name that this node lacks: add {name}=primary to CAUSEWAY_SENTINEL_NAMES"
             );
@@ -44,19 +42,14 @@ fn is_name(word: &[u8], is_letter: fn(&u8) -> bool) -> bool {
     (1..=MAX_WORD_BYTES).contains(&word.len()) && word.iter().all(|byte| is_letter(byte) || b"._-".contains(byte))
 }
 
-#[derive(Default)]
-struct LoggedNames(Mutex<BTreeSet<String>>);
-
-impl LoggedNames {
-    /// Calls `log` if the name is new, for at most [`MAX_NAMES`] names.
-    fn log_once(&self, name: &str, plural: &str, log: impl FnOnce()) {
-        let mut logged = self.0.lock();
-        if logged.len() == MAX_NAMES || !logged.insert(name.to_owned()) {
-            return;
-        }
-        log();
-        if logged.len() == MAX_NAMES {
-            tracing::warn!("the log names no more than {MAX_NAMES} {plural}");
-        }
+/// Calls `log` if the name is new, for at most [`MAX_NAMES`] names.
+fn log_once(logged: &Mutex<BTreeSet<String>>, name: &str, plural: &str, log: impl FnOnce()) {
+    let mut logged = logged.lock();
+    if logged.len() == MAX_NAMES || !logged.insert(name.to_owned()) {
+        return;
+    }
+    log();
+    if logged.len() == MAX_NAMES {
+        tracing::warn!("the log names no more than {MAX_NAMES} {plural}");
     }
 }

@@ -7,7 +7,7 @@ use super::commands::{self, CommandSpec, Flag};
 use super::error::{CommandError, Result, coded, error, over_limit, within};
 use super::framing::{Parser, RawCommand, Request, SizeLimit};
 use super::memory::ALLOWANCE_BYTES;
-use super::missing::MissingCommands;
+use super::missing::MissingNames;
 use super::sentinel;
 use super::socket::ByteQueue;
 
@@ -81,7 +81,7 @@ pub(super) struct Pipeline {
     transaction: Option<OpenTransaction>,
     request_bytes: usize,
     only_sentinel: bool,
-    missing: Arc<MissingCommands>,
+    missing: Arc<MissingNames>,
     last_command: Option<&'static str>,
     /// Set by the connection while it [only listens](super::call::ClientSession::only_listens).
     pub(super) only_listens: bool,
@@ -90,7 +90,7 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn new(request_bytes: usize, only_sentinel: bool, missing: Arc<MissingCommands>) -> Self {
+    pub(super) fn new(request_bytes: usize, only_sentinel: bool, missing: Arc<MissingNames>) -> Self {
         Self { request_bytes, only_sentinel, missing, ..Self::default() }
     }
 
@@ -176,7 +176,7 @@ impl Pipeline {
             Err(error) => {
                 if let Some(name) = raw.words().next().filter(|name| is_authenticated && commands::find(name).is_none())
                 {
-                    self.missing.note(&[name]);
+                    self.missing.note_command(&[name]);
                 }
                 return self.fail(error);
             }

@@ -162,7 +162,7 @@ fn selected(call: &mut Call) -> Result<Vec<Arc<ClientEntry>>> {
 }
 
 fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item = Arc<ClientEntry>>) -> Result<Reply> {
-    let (sees_all, mut lines) = (call.has(Scope::Status), String::new());
+    let (sees_all, mut lines) = (call.session.has(Scope::Status), String::new());
     for entry in entries {
         let mut activity = entry.activity().clone();
         if entry.id == call.session.id {

@@ -101,7 +101,7 @@ fn parse_threshold(micros: &[u8]) -> Result<i64> {
 
 /// Any reader may turn events on, because programs do that before they subscribe. Turning them off would harm other programs.
 fn set_events(call: &Call, flags: EventFlags) -> Result<()> {
-    let is_admin = call.has(Scope::Admin);
+    let is_admin = call.session.has(Scope::Admin);
     if !is_admin {
         call.require(Scope::Read)?;
     }

@@ -76,7 +76,7 @@ pub(super) fn info(call: &mut Call) -> Result<Reply> {
     let is_named = |name: &str| call.args.clone().any(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));
     let (wants_all, wants_default) =
         (is_named("all") || is_named("everything"), call.args.len() == 0 || is_named("default"));
-    let mut info = InfoText { text: String::new(), shows_status: call.has(Scope::Status) };
+    let mut info = InfoText { text: String::new(), shows_status: call.session.has(Scope::Status) };
     let sections: &[Section] = if call.server.options.only_sentinel { &SENTINEL_SECTIONS } else { &SECTIONS };
     for &(title, add_fields) in sections {
         if wants_all || (wants_default && title != NOT_BY_DEFAULT) || is_named(title) {
@@ -206,14 +206,12 @@ fn errors(Call { server, .. }: &Call, text: &mut InfoText) {
 
 /// Without the scope `status`, a client sees the databases in which it may call `DBSIZE`.
 fn keyspace(call: &Call, text: &mut InfoText) {
-    let may_count = |database: usize| call.has(Scope::Read) && call.covers(DATABASES[database]);
+    let may_count = |database: usize| call.session.has(Scope::Read) && call.covers(DATABASES[database]);
     for (database, count) in call.server.node.key_counter().recent().into_iter().flatten().enumerate() {
         let KeyCount { keys, expiring, mean_ttl_ms } = count;
         if keys > 0 && (text.shows_status || may_count(database)) {
-            text.field(
-                format_args!("db{database}"),
-                format_args!("keys={keys},expires={expiring},avg_ttl={mean_ttl_ms}"),
-            );
+            let values = format_args!("keys={keys},expires={expiring},avg_ttl={mean_ttl_ms}");
+            text.field(format_args!("db{database}"), values);
         }
     }
 }

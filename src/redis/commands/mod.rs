@@ -7,7 +7,6 @@ mod blocking;
 mod client;
 mod combinations;
 mod config;
-mod counters;
 mod elements;
 mod expiry;
 mod hashes;
@@ -27,7 +26,6 @@ mod sentinel;
 mod server;
 mod session;
 mod sets;
-mod slowlog;
 mod sorted_sets;
 mod sorting;
 mod streams;
@@ -196,7 +194,7 @@ impl CommandSpec {
 
     /// Whether the client has the command's scopes, and may use its keys or shard channels.
     pub(super) fn is_allowed(&self, call: &Call, args: Words) -> bool {
-        self.access.scopes().iter().all(|scope| call.has(*scope))
+        self.access.scopes().iter().all(|scope| call.session.has(*scope))
             && self.key_positions.select(args).all(|key| call.key_in(call.session.database, key).is_ok())
     }
 

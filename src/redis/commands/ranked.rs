@@ -211,9 +211,6 @@ impl RangeRemoval<'_> {
 }
 
 fn take_progress(call: &mut Call) -> Option<(Arc<[Span]>, u64)> {
-    if let UnfinishedCommand::Removal(spans, removed) = call.session.unfinished.take()? {
-        Some((spans, removed))
-    } else {
-        None
-    }
+    let UnfinishedCommand::Removal(spans, removed) = call.session.unfinished.take()? else { return None };
+    Some((spans, removed))
 }

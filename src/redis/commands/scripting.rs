@@ -34,7 +34,9 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
     match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
         (b"load", 1) => {
             let source = call.bytes()?;
-            Ok(scripts::load_and_pin(call, source)?.sha[..].into())
+            let script = scripts::load(call, source)?;
+            cache.pin(&script);
+            Ok(script.sha[..].into())
         }
         (b"exists", 1..) => {
             call.check_key_count(call.args.len())?;
@@ -61,7 +63,7 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
 
 /// A token that can neither read nor write has no use for scripts.
 fn require_keys(call: &Call) -> Result<()> {
-    if call.has(Scope::Write) { Ok(()) } else { call.require(Scope::Read) }
+    if call.session.has(Scope::Write) { Ok(()) } else { call.require(Scope::Read) }
 }
 
 /// `redis-cli --ldb` ignores the error of `SCRIPT DEBUG`, and its user expects that nothing is written.

@@ -1,26 +1,27 @@
 //! Commands that describe the server, other than [`INFO`](super::info) and [`CONFIG`](super::config). They answer what libraries and tools need to go
-//! on, and nothing that needs the scope `status`.
+//! on. Only `SLOWLOG` shows something that needs the scope `status`.
+
+use causeway_net::security::auth::Scope;
 
 use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::call::Call;
 use crate::element_list::ReplySize;
 use crate::error::{CommandError, Result, error, shown, wrong_arity};
-use crate::reply::Reply;
+use crate::reply::{OK, Reply};
+use crate::slow_log::SlowEntry;
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
 pub(crate) const REDIS_VERSION: &str = "7.0.0";
+const DEFAULT_SLOW_ENTRIES: i64 = 10;
 
 /// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
 pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     let (usage, name) = (find(call.name.as_bytes()).map_or("", |spec| spec.usage), shown(subcommand));
-    if !name.is_empty()
-        && usage
-            .split(|letter: char| !letter.is_uppercase() && letter != '-')
-            .any(|known| known.eq_ignore_ascii_case(&name))
-    {
+    let mut known = usage.split(|letter: char| !letter.is_uppercase() && letter != '-');
+    if !name.is_empty() && known.any(|known| known.eq_ignore_ascii_case(&name)) {
         return wrong_arity(&format!("{}|{}", call.name, name.to_ascii_lowercase()));
     }
-    call.server.missing.note(&[call.name.as_bytes(), subcommand]);
+    call.server.missing.note_command(&[call.name.as_bytes(), subcommand]);
     format!("unknown subcommand '{name}'. Try {} {usage}", call.name.to_ascii_uppercase()).into()
 }
 
@@ -114,4 +115,39 @@ fn document(spec: &CommandSpec) -> Reply {
     };
     let arguments = spec.usage.split_whitespace().map(|word| Reply::map([("name", word), ("type", "string")]));
     Reply::map([("summary", spec.summary.into()), ("group", group.into()), ("arguments", Reply::array(arguments))])
+}
+
+/// A client sees the commands of its own token. With the scope `status` it sees the names of the others, too, and with
+/// `admin` their arguments.
+pub(super) fn slowlog(call: &mut Call) -> Result<Reply> {
+    let subcommand = call.bytes()?;
+    let mut entries = call.server.slow_log.entries();
+    entries.retain(|entry| call.session.has(Scope::Status) || call.may_manage(entry.grant.as_ref()));
+    match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
+        (b"len", 0) => Ok(entries.len().into()),
+        (b"get", arguments @ (0 | 1)) => {
+            let count = if arguments == 0 { Ok(DEFAULT_SLOW_ENTRIES) } else { call.integer_between(-1, i64::MAX) };
+            let count = count.map_err(|_| error("count should be greater than or equal to -1"))?;
+            entries.truncate(count.try_into().unwrap_or(usize::MAX));
+            Ok(Reply::array(entries.iter().map(|entry| describe_slow(call, entry))))
+        }
+        (b"reset", 0) => {
+            call.require(Scope::Admin)?;
+            call.server.slow_log.clear();
+            Ok(OK)
+        }
+        _ => Err(subcommand_error(call, subcommand)),
+    }
+}
+
+fn describe_slow(call: &Call, entry: &SlowEntry) -> Reply {
+    let words = if call.may_manage(entry.grant.as_ref()) { &entry.words[..] } else { &entry.words[..1] };
+    Reply::array([
+        entry.id.into(),
+        entry.unix_seconds.into(),
+        entry.micros.into(),
+        Reply::array(words.iter().map(Vec::as_slice)),
+        entry.address[..].into(),
+        entry.client_name.as_deref().unwrap_or_default().into(),
+    ])
 }

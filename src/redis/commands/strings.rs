@@ -1,11 +1,12 @@
-//! Strings.
+//! Strings, and counters, which Redis clients see as strings.
 
 use causeway_net::security::auth::Scope;
-use causeway_protocol::types::{ExpiryChange, Item, Limit, Ttl};
+use causeway_protocol::types::{ExpiryChange, Item, Limit, ShownValue, Ttl};
 
 use super::expiry::{TimeForm, ttl_until};
 use crate::call::Call;
-use crate::error::{Result, SYNTAX, error};
+use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, SYNTAX, error};
+use crate::numbers::{FloatOperand, integer};
 use crate::reply::{OK, Reply};
 
 fn value_of(item: Option<Item>) -> Reply {
@@ -83,11 +84,8 @@ fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) ->
     let applies = options.must_exist.is_none_or(|must_exist| must_exist == expiry.is_some());
     match ttl {
         _ if !applies => {}
-        Some(ttl) => call.keys.set(
-            key,
-            value,
-            if keeps_expiry { expiry.unwrap_or(ExpiryChange::UNLIMITED) } else { ExpiryChange::Set(ttl) },
-        )?,
+        Some(_) if keeps_expiry => call.keys.set(key, value, expiry.unwrap_or(ExpiryChange::UNLIMITED))?,
+        Some(ttl) => call.keys.set(key, value, ExpiryChange::Set(ttl))?,
         None => drop(call.keys.delete(key)?),
     }
     Ok(if options.returns_old { value_of(old) } else { applies.then_some(OK).into() })
@@ -95,12 +93,8 @@ fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) ->
 
 pub(super) fn set_expiring(call: &mut Call, form: TimeForm) -> Result<Reply> {
     let (key, time, value) = (call.key()?, call.bytes()?, call.bytes()?);
-    set_with(
-        call,
-        &key,
-        value,
-        StringOptions { expiry: Some(ExpiryOption::End(form)), time, ..StringOptions::default() },
-    )
+    let options = StringOptions { expiry: Some(ExpiryOption::End(form)), time, ..StringOptions::default() };
+    set_with(call, &key, value, options)
 }
 
 pub(super) fn getset(call: &mut Call) -> Result<Reply> {
@@ -196,4 +190,37 @@ pub(super) fn setrange(call: &mut Call) -> Result<Reply> {
         call.keys.update(&key, old.as_ref(), &bytes)?;
     }
     Ok(bytes.len().into())
+}
+
+pub(super) fn incrby(call: &mut Call) -> Result<Reply> {
+    add(call, |call| call.integer())
+}
+
+pub(super) fn decrby(call: &mut Call) -> Result<Reply> {
+    add(call, |call| call.integer()?.checked_neg().ok_or(error("decrement would overflow")))
+}
+
+pub(super) fn add(call: &mut Call, take_amount: fn(&mut Call) -> Result<i64>) -> Result<Reply> {
+    let (key, amount) = (&call.key()?, take_amount(call)?);
+    let old = call.keys.string(key)?;
+    let before = match old.as_ref().map(|old| &old.value) {
+        None => Some(0),
+        Some(ShownValue::Counter(sum)) => i64::try_from(*sum).ok(),
+        Some(plain) => {
+            call.require(Scope::Read)?;
+            integer(&plain.bytes())
+        }
+    };
+    let sum = before.ok_or(NOT_AN_INTEGER)?.checked_add(amount).ok_or(OVERFLOW)?;
+    call.keys.add(key, old, amount.into())?;
+    Ok(sum.into())
+}
+
+pub(super) fn incrbyfloat(call: &mut Call) -> Result<Reply> {
+    let (key, amount) = (call.key()?, call.bytes()?);
+    let old = call.keys.string(&key)?;
+    let before = old.as_ref().map_or(Some(FloatOperand::ZERO), |old| FloatOperand::parse(&old.value.bytes()));
+    let sum = before.ok_or(NOT_A_FLOAT)?.plus(FloatOperand::parse(amount).ok_or(NOT_A_FLOAT)?)?;
+    call.keys.raise_float(&key, old.as_ref(), sum.as_bytes())?;
+    Ok(sum[..].into())
 }

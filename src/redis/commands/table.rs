@@ -19,8 +19,8 @@ use super::key_positions::KeyPositions::{
     AllButFirst, AllKeys, Channel, Channels, Counted, KeyAndPatterns, KeyAndStore, NoKeys, OneKey, Pairs, TwoKeys,
 };
 use super::{
-    CommandSpec, bitfields, bits, client, command, config, counters, expiry, hyperloglogs, info, inspection, keys,
-    pubsub, replication, scans, scripting, sentinel, server, session, slowlog, sorting, strings, transactions,
+    CommandSpec, bitfields, bits, client, command, config, expiry, hyperloglogs, info, inspection, keys, pubsub,
+    replication, scans, scripting, sentinel, server, session, sorting, strings, transactions,
 };
 
 pub(crate) static COMMANDS: LazyLock<Vec<CommandSpec>> =
@@ -59,11 +59,11 @@ const OF_KEYS: &[CommandSpec] = &[
     command(Strings, "setrange", 4, Write, OneKey, strings::setrange)
         .help("key offset value", "Overwrites a part of the value").causing(KeyCause::SetRange),
 
-    command(Counters, "incr", 2, Write, OneKey, |call| counters::add(call, |_| Ok(1))).help("key", "Adds 1"),
-    command(Counters, "decr", 2, Write, OneKey, |call| counters::add(call, |_| Ok(-1))).help("key", "Subtracts 1"),
-    command(Counters, "incrby", 3, Write, OneKey, counters::incrby).help("key amount", "Adds a whole number"),
-    command(Counters, "decrby", 3, Write, OneKey, counters::decrby).help("key amount", "Subtracts a whole number"),
-    command(Counters, "incrbyfloat", 3, Update, OneKey, counters::incrbyfloat)
+    command(Counters, "incr", 2, Write, OneKey, |call| strings::add(call, |_| Ok(1))).help("key", "Adds 1"),
+    command(Counters, "decr", 2, Write, OneKey, |call| strings::add(call, |_| Ok(-1))).help("key", "Subtracts 1"),
+    command(Counters, "incrby", 3, Write, OneKey, strings::incrby).help("key amount", "Adds a whole number"),
+    command(Counters, "decrby", 3, Write, OneKey, strings::decrby).help("key amount", "Subtracts a whole number"),
+    command(Counters, "incrbyfloat", 3, Update, OneKey, strings::incrbyfloat)
         .help("key amount", "Adds any number, and writes the sum as a string").causing(KeyCause::IncrByFloat),
 
     command(Bits, "getbit", 3, Read, OneKey, bits::getbit).help("key offset", "Returns a bit"),
@@ -216,7 +216,7 @@ const OF_NODE: &[CommandSpec] = &[
     command(Server, "sentinel", -2, Keyless, NoKeys, sentinel::sentinel)
         .help("GET-MASTER-ADDR-BY-NAME name|MASTER name|MASTERS|REPLICAS name|SENTINELS name",
             "Finds the node for the name nearest or primary").with(&[Alone, NotInScripts, WaitsForPrimary]),
-    command(Server, "slowlog", -2, Keyless, NoKeys, slowlog::slowlog)
+    command(Server, "slowlog", -2, Keyless, NoKeys, server::slowlog)
         .help("GET [count]|LEN|RESET", "Lists the last slow commands").with(&[Alone]),
     command(Server, "time", 1, Keyless, NoKeys, server::time).help("", "Returns cluster time"),
 ];

@@ -60,7 +60,8 @@ impl Dispatcher {
     }
 
     pub(super) fn run(mut self, jobs: &mpsc::Receiver<Job>) {
-        for job in (Jobs { receiver: jobs, next: None }) {
+        let mut ahead = None;
+        while let Some(job) = next_job(jobs, &mut ahead) {
             match job {
                 Job::Deliver(messages, _queued) => {
                     let same = |a: &Message, b: &Message| (a.is_sharded, &a.channel) == (b.is_sharded, &b.channel);
@@ -70,7 +71,7 @@ impl Dispatcher {
                 Job::Mark(reply) => drop(reply),
                 Job::Leave(id) => self.change_registry(|registry| registry.remove_all(id)),
                 Job::DropAll(reason) => {
-                    let all: Vec<_> = self.shared.registry().mailboxes().cloned().collect();
+                    let all: Vec<_> = self.shared.registry.read().mailboxes().cloned().collect();
                     all.iter().for_each(|mailbox| mailbox.close());
                     self.forget(&all, reason);
                 }
@@ -80,7 +81,7 @@ impl Dispatcher {
 
     /// Delivers messages of one channel.
     fn deliver(&mut self, messages: &[Message]) {
-        let registry = self.shared.registry();
+        let registry = self.shared.registry.read();
         let audiences: Vec<_> = registry.audiences_of(&messages[0]).collect();
         // A subscriber with two matching subscriptions gets each message twice in a row.
         if audiences.len() > 1 && messages.len() > 1 {
@@ -104,7 +105,7 @@ impl Dispatcher {
 
     /// Disconnects the subscribers that are furthest behind, until the limit holds.
     fn drop_slow_subscribers(&self) {
-        let registry = self.shared.registry();
+        let registry = self.shared.registry.read();
         let is_over_limit = || registry.bytes + self.unread.used() > self.unread.limit();
         if !is_over_limit() {
             return;
@@ -154,31 +155,22 @@ impl Dispatcher {
     }
 }
 
-/// Joins the messages of consecutive jobs, so that runs are long under load.
-struct Jobs<'a> {
-    receiver: &'a mpsc::Receiver<Job>,
-    next: Option<Job>,
-}
-
-impl Iterator for Jobs<'_> {
-    type Item = Job;
-
-    fn next(&mut self) -> Option<Job> {
-        let mut job = self.next.take().or_else(|| self.receiver.recv().ok())?;
-        while let Job::Deliver(messages, lease) = &mut job
-            && lease.counted() < RUN_BYTES
-        {
-            match self.receiver.try_recv().ok() {
-                Some(Job::Deliver(more, own)) => {
-                    messages.extend(more);
-                    lease.grow(own.counted());
-                }
-                other => {
-                    self.next = other;
-                    break;
-                }
+/// Joins the messages of consecutive jobs, so that runs are long under load. `ahead` keeps the job that has ended a run.
+fn next_job(jobs: &mpsc::Receiver<Job>, ahead: &mut Option<Job>) -> Option<Job> {
+    let mut job = ahead.take().or_else(|| jobs.recv().ok())?;
+    while let Job::Deliver(messages, lease) = &mut job
+        && lease.counted() < RUN_BYTES
+    {
+        match jobs.try_recv().ok() {
+            Some(Job::Deliver(more, own)) => {
+                messages.extend(more);
+                lease.grow(own.counted());
+            }
+            other => {
+                *ahead = other;
+                break;
             }
         }
-        Some(job)
     }
+    Some(job)
 }

@@ -52,12 +52,6 @@ struct BrokerState {
     has_event_subscribers: AtomicBool,
 }
 
-impl BrokerState {
-    fn registry(&self) -> RwLockReadGuard<'_, Registry> {
-        self.registry.read()
-    }
-}
-
 impl Broker {
     /// `max_bytes` is the limit for subscriptions and unread messages. `dropped` counts subscribers by a reason.
     pub(super) fn start(max_bytes: usize, dropped: IntCounterVec) -> Arc<Self> {
@@ -73,7 +67,7 @@ impl Broker {
     }
 
     pub(super) fn registry(&self) -> RwLockReadGuard<'_, Registry> {
-        self.shared.registry()
+        self.shared.registry.read()
     }
 
     /// Waits while the dispatcher is behind. Without this, fast writers would fill its queue.

@@ -128,8 +128,8 @@ impl ScriptCache {
         self.evaluated.insert(script.sha, script);
     }
 
-    /// Moves a script to the cache for `SCRIPT LOAD`.
-    pub(super) fn pin(&self, script: &Arc<Script>) {
+    /// Moves a script to the cache for `SCRIPT LOAD`, where no script of `EVAL` displaces it.
+    pub(crate) fn pin(&self, script: &Arc<Script>) {
         static WARNING: Once = Once::new();
         if self.loaded.weight() + script.memory_bytes() as u64 > LOADED_BYTES {
             WARNING.call_once(|| {

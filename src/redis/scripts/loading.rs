@@ -41,13 +41,6 @@ pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     Ok(script)
 }
 
-/// Returns the script with this text. No script of `EVAL` displaces it.
-pub(crate) fn load_and_pin(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
-    let script = load(call, source)?;
-    call.server.scripts.cache.pin(&script);
-    Ok(script)
-}
-
 /// Puts a script into the cache, outside of a batch. An invalid one is left out: the command that runs it gets the error.
 pub(crate) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
     if source.len() > MAX_SOURCE_BYTES {

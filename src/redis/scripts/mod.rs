@@ -28,7 +28,7 @@ mod thread;
 use std::time::Duration;
 
 use self::cache::ScriptCache;
-pub(super) use self::loading::{learn, load, load_and_pin};
+pub(super) use self::loading::{learn, load};
 pub(super) use self::run::run;
 use self::thread::ScriptThread;
 

@@ -156,7 +156,7 @@ impl ScriptRun<'_, '_, '_> {
         let count = args.len();
         let name = args.next().unwrap_or_default();
         let Some(spec) = commands::find(name) else {
-            self.call.server.missing.note(&[name]);
+            self.call.server.missing.note_command(&[name]);
             return Err(error("Unknown Redis command called from script"));
         };
         if !spec.takes(count) {

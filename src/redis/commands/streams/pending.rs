@@ -95,12 +95,8 @@ fn summary(call: &Call, at: GroupName) -> Result<Reply> {
     let PendingCounts { first, last, by_consumer } = PendingCounts::of(call, at)?;
     let total: usize = by_consumer.values().sum();
     let rows = by_consumer.iter().map(|(name, count)| Reply::array([&name[..], count.to_string().as_bytes()]));
-    Ok(Reply::array([
-        total.into(),
-        first.into(),
-        last.into(),
-        if total == 0 { Reply::NullArray } else { Reply::array(rows) },
-    ]))
+    let consumers = if total == 0 { Reply::NullArray } else { Reply::array(rows) };
+    Ok(Reply::array([total.into(), first.into(), last.into(), consumers]))
 }
 
 /// What `XCLAIM` or `XAUTOCLAIM` asks for, and what it has found so far.

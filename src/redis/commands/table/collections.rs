@@ -22,7 +22,8 @@ use crate::element_list::{Columns, Grouping};
 pub(super) const ROWS: &[CommandSpec] = &[
     command(Hashes, "hget", 3, Read, OneKey, hashes::hget).help("key field", "Returns a field"),
     command(Hashes, "hmget", -3, Read, OneKey, hashes::hmget).help("key field [field ...]", "Returns several fields"),
-    command(Hashes, "hgetall", 2, Read, OneKey, |call| elements::all(call, Hash, Columns::NamesAndValues, Grouping::Map))
+    command(Hashes, "hgetall", 2, Read, OneKey,
+        |call| elements::all(call, Hash, Columns::NamesAndValues, Grouping::Map))
         .help("key", "Returns all names and values"),
     command(Hashes, "hkeys", 2, Read, OneKey, |call| elements::all(call, Hash, Columns::Names, Grouping::Flat))
         .help("key", "Returns all names"),

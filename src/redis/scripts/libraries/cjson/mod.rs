@@ -151,14 +151,9 @@ fn set_integer(
     setting: &mut usize,
     range: RangeInclusive<usize>,
 ) -> Result<()> {
-    *setting = match usize::try_from(stack.integer_or(position, *setting as i64)?) {
-        Ok(value) if range.contains(&value) => value,
-        _ => {
-            return Err(
-                stack.bad_argument(1, &format!("expected integer between {} and {}", range.start(), range.end()))
-            );
-        }
-    };
+    let value = usize::try_from(stack.integer_or(position, *setting as i64)?).ok();
+    let expected = || format!("expected integer between {} and {}", range.start(), range.end());
+    *setting = value.filter(|value| range.contains(value)).ok_or_else(|| stack.bad_argument(1, &expected()))?;
     stack.push_number(*setting as f64);
     Ok(())
 }
