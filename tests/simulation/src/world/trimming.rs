@@ -20,7 +20,7 @@ impl World {
         let Some(most) = self.settings.log_runs else { return false };
         let now = self.now;
         let Machine { process, volume, remembers_since, .. } = &mut self.machines[machine];
-        let process = process.as_mut().expect("the caller checked that it sections");
+        let process = process.as_mut().expect("the caller checked that it runs");
         if now < process.next_trim {
             return false;
         }

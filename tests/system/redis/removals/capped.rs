@@ -2,9 +2,7 @@
 
 use causeway_testkit::scaled;
 
-use super::memory::{
-    REMOVALS, delete_all_but_a_later_field, expire_and_push, hdel_all_but_ten, hset_all, write_large_elements,
-};
+use super::memory::{delete_all_but_a_later_field, expire_and_push, hdel_all_but_ten, hset_all, write_large_elements};
 use crate::redis::capped_node::{CappedNode, check_nodes_survive};
 
 const ELEMENTS: usize = 20_000;
@@ -17,7 +15,6 @@ async fn filled_cluster(write: &str) -> [CappedNode; 3] {
 }
 
 async fn check_removal(write: &str, removal: &str, read: &str, expected: usize) {
-    println!("{removal:.40}");
     let nodes = filled_cluster(write).await;
     nodes[0].client().call(removal);
     check_nodes_survive(&nodes, read, expected).await;
@@ -25,10 +22,32 @@ async fn check_removal(write: &str, removal: &str, read: &str, expected: usize) 
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn endurance_removals_of_whole_keys_and_trims_fit_the_memory() {
-    for (write, removal, read, expected) in REMOVALS {
-        check_removal(write, removal, read, expected).await;
-    }
+async fn endurance_del_fits_the_memory() {
+    check_removal("RPUSH k", "DEL k", "LLEN k", 0).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Docker, and takes long"]
+async fn endurance_overwrite_fits_the_memory() {
+    check_removal("HSET k", "SET k v", "STRLEN k", 1).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Docker, and takes long"]
+async fn endurance_rename_fits_the_memory() {
+    check_removal("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Docker, and takes long"]
+async fn endurance_flushdb_fits_the_memory() {
+    check_removal("HSET k", "FLUSHDB", "HLEN k", 0).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Docker, and takes long"]
+async fn endurance_trim_fits_the_memory() {
+    check_removal("RPUSH k", "LTRIM k -10 -1", "LLEN k", 10).await;
 }
 
 #[tokio::test]
@@ -39,8 +58,13 @@ async fn endurance_trim_in_a_transaction_fits_the_memory() {
 
 #[tokio::test]
 #[ignore = "needs Docker, and takes long"]
-async fn endurance_hdel_and_hset_fit_the_memory() {
+async fn endurance_hdel_fits_the_memory() {
     check_removal("HSET k", &hdel_all_but_ten(scaled(ELEMENTS)), "HLEN k", 10).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Docker, and takes long"]
+async fn endurance_hset_fits_the_memory() {
     check_removal("HSET k", &hset_all(scaled(ELEMENTS)), "HSTRLEN k e00007", "short".len()).await;
 }
 

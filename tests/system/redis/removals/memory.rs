@@ -9,7 +9,7 @@ use super::delete_with_context;
 const REPLACED_MIB: usize = 128;
 
 /// How the elements are written, how they are removed, a read, and its reply after that.
-pub(super) const REMOVALS: [(&str, &str, &str, usize); 5] = [
+const REMOVALS: [(&str, &str, &str, usize); 5] = [
     ("RPUSH k", "DEL k", "LLEN k", 0),
     ("HSET k", "SET k v", "STRLEN k", 1),
     ("RPUSH k", "RPUSH small v; RENAME small k", "LLEN k", 1),
