@@ -191,11 +191,12 @@ impl Deployment {
 
     /// Reads each key at each server, and returns the writes that are missing. The servers must agree.
     pub(super) fn lost<'a>(&self, writes: &'a [Acknowledgement]) -> Result<Vec<&'a Acknowledgement>> {
-        let mut servers = (0..SITES).map(|site| self.connect(site, REDIS_PORT)).collect::<Result<Vec<_>>>()?;
         let mut lost = Vec::new();
         for batch in writes.chunks(1000) {
             let command = batch.iter().fold("MGET".to_owned(), |command, write| command + " " + &write.key);
-            let replies = servers.iter_mut().map(|server| server.call(&command)).collect::<Result<Vec<_>>>()?;
+            // A node that has lost the role closes its connections, also a second after the servers have converged.
+            let read = |site| until("the server answers", POLL_INTERVAL, || self.call(site, REDIS_PORT, &command));
+            let replies = (0..SITES).map(read).collect::<Result<Vec<_>>>()?;
             for (index, write) in batch.iter().enumerate() {
                 let value = &replies[0][index];
                 ensure!(replies.iter().all(|reply| reply[index] == *value), "the servers differ in {}", write.key);
@@ -209,13 +210,9 @@ impl Deployment {
         self.call(site, REDIS_PORT, "ROLE")
     }
 
+    /// Sends a command on a new connection from within the site, so a partition has no effect.
     fn call(&self, site: usize, port: u16, command: &str) -> Result<Value> {
-        self.connect(site, port)?.call(command)
-    }
-
-    /// Connects from within the site, so a partition has no effect.
-    fn connect(&self, site: usize, port: u16) -> Result<RespClient> {
-        self.network.at(site, || RespClient::connect((site_address(site), port).into(), WAIT_TIMEOUT))
+        self.network.at(site, || RespClient::connect((site_address(site), port).into(), WAIT_TIMEOUT))?.call(command)
     }
 }
 
