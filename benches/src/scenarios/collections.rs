@@ -3,13 +3,14 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::bench::Bench;
 use crate::load::{Amount, KEY, Keys, Pace, Workload};
 use crate::report::{Row, mb, mib, quantile_ms};
 use crate::systems::causeway::Node;
 use crate::systems::{Shape, redis};
+use crate::waiting::sampling;
 
 const SMALL: u64 = 10;
 
@@ -112,69 +113,43 @@ impl FilledNode {
         })
     }
 
-    /// Sends the commands that end the large collections, and observes the node while it removes their elements.
+    /// Sends the commands that end the large collections, and observes the node until its keys take a tenth of their space.
     fn remove(&self, commands: &[String], is_smoke: bool) -> Result<Row> {
         let port = self.node.redis_port;
         let (memory_before, disk_before) = (self.node.memory()?, self.node.disk()?.keys);
-        let (progress, answered) = thread::scope(|scope| {
-            let sending = scope.spawn(|| {
-                let began = Instant::now();
-                commands.iter().try_for_each(|command| redis::expect_number(port, command, 1)).map(|()| began.elapsed())
-            });
-            let mut progress = RemovalProgress::new(disk_before);
-            while !sending.is_finished() {
-                progress.observe(&self.node)?;
-            }
-            let answered = sending.join().ok().context("the client panicked")??;
-            progress.observe(&self.node)?;
+        let remove = || {
+            let began = Instant::now();
+            commands.iter().try_for_each(|command| redis::expect_number(port, command, 1))?;
+            let answered = began.elapsed();
             // An expired collection stays for a minute: too long for a smoke test.
-            while !is_smoke && progress.space_back.is_none() {
-                progress.observe(&self.node)?;
+            while !is_smoke && self.node.disk()?.keys > disk_before / 10 {
+                ensure!(began.elapsed() < MAX_REMOVAL, "the removal does not end");
+                thread::sleep(SAMPLE_INTERVAL);
             }
-            anyhow::Ok((progress, answered))
-        })?;
+            Ok((answered, began.elapsed()))
+        };
+        let (waits_ms, (answered, space_back)) = sampling(Duration::ZERO, || self.longest_wait_ms(), remove)?;
         for commands in &TYPES {
             redis::expect_number(port, &format!("EXISTS {}", commands.key(self.large)), 0)?;
             redis::expect_number(port, &format!("{} {}", commands.count, commands.key(SMALL)), SMALL)?;
         }
         let mut row = Row::new("causeway")
             .with("answered ms", answered.as_secs_f64() * 1e3)
-            .with("others' longest wait ms", progress.longest_wait_ms)
+            .with("others' longest wait ms", waits_ms.into_iter().fold(0.0, f64::max))
             .with("peak MiB before", mib(memory_before.peak))
             .with("peak MiB after", mib(self.node.memory()?.peak))
             .with("keys MB before", mb(disk_before))
             .with("keys MB after", mb(self.node.disk()?.keys));
-        if let Some(time) = progress.space_back {
-            row.add("space back s", time.as_secs_f64());
+        if !is_smoke {
+            row.add("space back s", space_back.as_secs_f64());
         }
         Ok(row)
     }
-}
 
-/// What other clients and the operator see of a removal. Durations count from its command.
-struct RemovalProgress {
-    began: Instant,
-    longest_wait_ms: f64,
-    disk_before: u64,
-    /// When the keys first took at most a tenth of `disk_before`.
-    space_back: Option<Duration>,
-}
-
-impl RemovalProgress {
-    fn new(disk_before: u64) -> Self {
-        Self { began: Instant::now(), longest_wait_ms: 0.0, disk_before, space_back: None }
-    }
-
-    /// Writes as the other clients for a moment, and then takes a sample.
-    fn observe(&mut self, node: &Node) -> Result<()> {
-        ensure!(self.began.elapsed() < MAX_REMOVAL, "the removal does not end");
-        let load = node.resp([redis::request(&format!("SET other {}", Shape::of(1).value()), Keys::One(0))]);
+    /// Writes as the other clients for one sample interval, and returns their longest wait.
+    fn longest_wait_ms(&self) -> Result<f64> {
+        let load = self.node.resp([redis::request(&format!("SET other {}", Shape::of(1).value()), Keys::One(0))]);
         let pace = Pace::Open(OTHER_CLIENTS as f64 / SAMPLE_INTERVAL.as_secs_f64());
-        let outcome = load.run(OTHER_CLIENTS, pace, Amount::Time(SAMPLE_INTERVAL))?;
-        self.longest_wait_ms = self.longest_wait_ms.max(quantile_ms(&outcome.latency, 1.0));
-        if self.space_back.is_none() && node.disk()?.keys <= self.disk_before / 10 {
-            self.space_back = Some(self.began.elapsed());
-        }
-        Ok(())
+        Ok(quantile_ms(&load.run(OTHER_CLIENTS, pace, Amount::Time(SAMPLE_INTERVAL))?.latency, 1.0))
     }
 }

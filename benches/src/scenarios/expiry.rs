@@ -17,7 +17,7 @@ use crate::report::{Row, mb};
 use crate::systems::Shape;
 use crate::systems::causeway::Node;
 use crate::usage::until_idle;
-use crate::waiting::WAIT_TIMEOUT;
+use crate::waiting::{sampling, until};
 
 const WRITES_A_SECOND: f64 = 2_000.0;
 const CLIENTS: usize = 64;
@@ -30,78 +30,56 @@ pub(super) fn run_all(bench: &Bench) -> Result<()> {
     let permanent = Shape::of(bench.size(100_000, 1_000));
     let node = bench.launch()?.start_filled(permanent)?;
     until_idle(&[node.process.id()])?;
-    let mut monitor = Monitor { node: &node, began: Instant::now(), peak: [0.0; 4], timeline: Vec::new() };
-    let mut stages = vec![monitor.stage("before")?];
+    let began = Instant::now();
+    let mut stages = vec![stage("before", &node, began)?];
 
     let ttl = Duration::from_millis(bench.size(30_000, 100));
     let body = json!({"values": {format!("{PREFIX}{KEY}"): permanent.value()}, "ttl": ttl.as_secs_f64()});
     let load = node.http([Request::new(&client::request("PATCH", "/set", "", &body.to_string()), Keys::fresh(0))]);
     let values = bench.options.ops;
     let mut writes = Row::new("writes");
-    thread::scope(|scope| {
-        let writing =
-            scope.spawn(|| load.measure(CLIENTS, Pace::Open(WRITES_A_SECOND), Amount::Requests(values), &mut writes));
-        monitor.until(|| Ok(writing.is_finished()))?;
-        writing.join().ok().context("the load generator panicked")?
-    })?;
-    let all_hidden = Instant::now() + ttl + SAMPLE_INTERVAL;
-    monitor.until(|| Ok(Instant::now() > all_hidden))?;
-    stages.push(monitor.stage("all expired")?);
-
-    // The grace period is at least a minute: too long for a smoke test.
-    if !bench.options.smoke {
-        monitor.until(|| {
-            ensure!(all_hidden.elapsed() < WAIT_TIMEOUT, "removal is too slow: {} keys are stored", node.keys()?);
-            Ok(node.keys()? == permanent.keys)
-        })?;
-        until_idle(&[node.process.id()])?;
-        stages.push(monitor.stage("all removed")?);
-    }
-    monitor.timeline.push(row("peak", monitor.peak));
+    let come_and_go = || {
+        load.measure(CLIENTS, Pace::Open(WRITES_A_SECOND), Amount::Requests(values), &mut writes)?;
+        thread::sleep(ttl + SAMPLE_INTERVAL);
+        stages.push(stage("all expired", &node, began)?);
+        // The grace period is at least a minute: too long for a smoke test.
+        if !bench.options.smoke {
+            until("the values are removed", SAMPLE_INTERVAL, || node.expect_keys(permanent.keys))?;
+            until_idle(&load.processes)?;
+            stages.push(stage("all removed", &node, began)?);
+        }
+        Ok(())
+    };
+    let (samples, ()) = sampling(SAMPLE_INTERVAL, || Ok((began.elapsed().as_secs(), sample(&node)?)), come_and_go)?;
     bench.report.add(&format!("{values} values with a ttl of {ttl:?}, 2,000 a second"), vec![writes]);
-    bench.report.add("the node over time", monitor.timeline);
+    bench.report.add("the node over time", timeline(&samples));
     bench.report.add("before and after, with a listing of the first 100 keys", stages);
     Ok(())
 }
 
 /// Samples the [`COLUMNS`] of a node.
-struct Monitor<'a> {
-    node: &'a Node,
-    began: Instant,
-    peak: [f64; 4],
-    timeline: Vec<Row>,
+fn sample(node: &Node) -> Result<[f64; 4]> {
+    let disk = node.disk()?;
+    Ok([node.keys()? as f64, mb(node.memory()?.anonymous), mb(disk.keys), mb(disk.log)])
 }
 
-impl Monitor<'_> {
-    fn sample(&mut self) -> Result<[f64; 4]> {
-        let disk = self.node.disk()?;
-        let sample = [self.node.keys()? as f64, mb(self.node.memory()?.anonymous), mb(disk.keys), mb(disk.log)];
-        self.peak = std::array::from_fn(|column| self.peak[column].max(sample[column]));
-        Ok(sample)
-    }
+/// Takes samples with their times in seconds. Returns a row for each interval, and one with the peaks.
+fn timeline(samples: &[(u64, [f64; 4])]) -> Vec<Row> {
+    let intervals = samples.chunk_by(|a, b| a.0 / ROW_INTERVAL_SECONDS == b.0 / ROW_INTERVAL_SECONDS);
+    let rows = intervals.map(|interval| interval[0]).map(|(seconds, sample)| row(&format!("{seconds} s"), sample));
+    let peak = std::array::from_fn(|column| samples.iter().map(|(_, sample)| sample[column]).fold(0.0, f64::max));
+    rows.chain([row("peak", peak)]).collect()
+}
 
-    /// Takes samples until a condition holds.
-    fn until(&mut self, is_done: impl Fn() -> Result<bool>) -> Result<()> {
-        while !is_done()? {
-            let (sample, seconds) = (self.sample()?, self.began.elapsed().as_secs());
-            if seconds >= self.timeline.len() as u64 * ROW_INTERVAL_SECONDS {
-                self.timeline.push(row(&format!("{seconds} s"), sample));
-            }
-            thread::sleep(SAMPLE_INTERVAL);
-        }
-        Ok(())
+/// Takes a sample and measures listings, while only permanent keys are live.
+fn stage(name: &str, node: &Node, scenario_began: Instant) -> Result<Row> {
+    let mut row = row(name, sample(node)?).with("at s", scenario_began.elapsed().as_secs_f64());
+    for _ in 0..9 {
+        let began = Instant::now();
+        list_permanent_keys(node.port)?;
+        row.add("listing ms", began.elapsed().as_secs_f64() * 1e3);
     }
-
-    /// Takes a sample and measures listings, while only permanent keys are live.
-    fn stage(&mut self, name: &str) -> Result<Row> {
-        let mut row = row(name, self.sample()?).with("at s", self.began.elapsed().as_secs_f64());
-        for _ in 0..9 {
-            let began = Instant::now();
-            list_permanent_keys(self.node.port)?;
-            row.add("listing ms", began.elapsed().as_secs_f64() * 1e3);
-        }
-        Ok(row)
-    }
+    Ok(row)
 }
 
 /// Reads pages until one has keys.

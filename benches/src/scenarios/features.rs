@@ -5,10 +5,9 @@ use std::process::Command;
 use anyhow::Result;
 use causeway_testkit::free_port;
 
-use super::nodes::write_to_cluster;
+use super::replicas::{self, ReplicatedSystem};
 use crate::bench::Bench;
 use crate::load::Protocol;
-use crate::report::Row;
 use crate::systems::causeway::{Node, read_with, write, write_with};
 use crate::systems::cluster::{Cluster, NODES};
 use crate::systems::{Shape, System};
@@ -37,13 +36,9 @@ fn secrets(bench: &Bench) -> Result<()> {
     // Signatures hash the whole body, so large values matter.
     for (value_bytes, clients, keys) in [(32, CLIENTS, 100_000), (4 << 10, CLIENTS, 10_000), (64 << 10, 16, 1_000)] {
         let shape = Shape { value_bytes, ..Shape::of(bench.size(keys, 100)) };
-        let measure = |cluster: &Cluster, row: &mut Row| {
-            write_to_cluster(bench, cluster, &cluster.http(1, write(shape, 1, shape.uniform())), clients, row)
-        };
-        // A warm-up.
-        clusters.iter().try_for_each(|cluster| measure(cluster, &mut Row::default()))?;
-        let rows = bench.in_turns(clusters.iter().map(|it| (it.name, it)), |cluster, row| measure(cluster, row))?;
-        bench.report.compare(&format!("three nodes, values of {value_bytes} B"), rows);
+        let request = write(shape, 1, shape.uniform());
+        let loads = clusters.each_ref().map(|it| (ReplicatedSystem::Nodes(it), it.http(1, request.clone())));
+        replicas::compare(bench, &format!("three nodes, values of {value_bytes} B"), clients, &loads)?;
     }
     Ok(())
 }

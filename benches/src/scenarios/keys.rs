@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::bench::Bench;
 use crate::load::{Amount, Keys, Pace};
@@ -38,7 +38,7 @@ fn measure(bench: &Bench, keys: u64) -> Result<(Row, Row)> {
         node = launch.start()?;
         row.add("start ms", began.elapsed().as_secs_f64() * 1e3);
     }
-    ensure!(node.keys()? == keys, "{} keys instead of {keys} after a kill", node.keys()?);
+    node.expect_keys(keys).context("after a kill")?;
     row.add("disk MB", mb(node.disk()?.all));
     until_idle(&[node.process.id()])?;
     let mut popular = Row::new(&row.system);

@@ -13,7 +13,6 @@ mod forwarding;
 mod keys;
 mod latency;
 mod messages;
-mod nodes;
 mod overload;
 mod ranked;
 mod reads;
@@ -50,9 +49,9 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("restarts", "a leaderboard and a counter after 300 restarts", ranked::restarts),
     scenario("streams", "64 clients add to a capped stream, or read as a group", streams::run_all),
     scenario("commands", "each Redis command on a thousand and a million elements, beside Valkey", commands::run_all),
-    scenario("replicas", "three nodes beside Valkey with two replicas", replicas::run_all),
+    scenario("replicas", "three nodes beside Valkey with two replicas", replicas::beside_valkey),
     scenario("distance", "three nodes 20 and 80 ms apart, with clients at each", latency::distance),
-    scenario("nodes", "writes on one or all of three nodes, until all have them", nodes::run_all),
+    scenario("nodes", "writes on one or all of three nodes, until all have them", replicas::beside_etcd),
     scenario("latency", "from acknowledgement to visible on another node", latency::run_all),
     scenario("catch-up", "a node that was away gets what it missed", catch_up::by_ops),
     scenario("transfer", "the same, when it missed more than logs go back", catch_up::by_transfer),

@@ -1,31 +1,56 @@
-//! Three nodes beside Valkey with two replicas. All servers sync each write, and a write counts when all three have it.
+//! Three nodes beside Valkey with two replicas, and beside three members of etcd. All servers sync each write, and a write
+//! counts when all three have it.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use crate::bench::Bench;
-use crate::load::{Request, Workload};
+use crate::load::{Protocol, Request, Workload};
 use crate::report::Row;
 use crate::systems::cluster::{Cluster, NODES};
-use crate::systems::{Shape, System, redis};
+use crate::systems::{Shape, System, causeway, etcd, redis};
 use crate::usage::Usage;
 
-enum ReplicatedSystem {
-    Nodes(Cluster),
-    Valkey(System),
+/// At how many of the servers the clients write.
+const PLACES: [(usize, &str); 2] = [(1, "one node"), (NODES, "each node")];
+
+#[derive(Clone, Copy)]
+pub(super) enum ReplicatedSystem<'a> {
+    Nodes(&'a Cluster),
+    Valkey(&'a System),
+    Etcd(&'a System),
 }
 
-pub(super) fn run_all(bench: &Bench) -> Result<()> {
-    let start = |launch| Cluster::start_sites(launch, Duration::ZERO).map(ReplicatedSystem::Nodes);
-    let mut systems = bench.start_builds(start)?;
-    systems.extend(redis::start_replicated(&bench.directory()?, NODES - 1)?.map(ReplicatedSystem::Valkey));
+pub(super) fn beside_valkey(bench: &Bench) -> Result<()> {
+    let clusters = bench.start_builds(|launch| Cluster::start_sites(launch, Duration::ZERO))?;
+    let valkey = redis::start_replicated(&bench.directory()?, NODES - 1)?;
     for clients in [24, 192] {
-        for (sites, place) in [(1, "one node"), (NODES, "each node")] {
-            let loads = systems.iter().map(|system| (system, system.load(sites, write(bench))));
-            let named = loads.map(|(system, load)| (load.name.clone(), (system, load)));
-            let case = format!("SET by {clients} clients at {place}");
-            bench.compare(&case, named, |(system, load), row| system.measure(bench, load, clients, row))?;
+        for (sites, place) in PLACES {
+            let mut loads =
+                Vec::from_iter(clusters.iter().map(|it| (ReplicatedSystem::Nodes(it), it.resp(sites, write(bench)))));
+            // Valkey takes writes only at its primary.
+            loads.extend(valkey.iter().map(|valkey| (ReplicatedSystem::Valkey(valkey), valkey.load([write(bench)]))));
+            compare(bench, &format!("SET by {clients} clients at {place}"), clients, &loads)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn beside_etcd(bench: &Bench) -> Result<()> {
+    let shape = bench.shape();
+    let cluster = Cluster::start(bench.launch()?, NODES)?;
+    let etcd = etcd::start(&bench.directory()?, NODES)?;
+    for clients in [64, 256] {
+        for (sites, place) in PLACES {
+            let load = cluster.http(sites, causeway::write(shape, 1, shape.uniform()));
+            let mut loads = vec![(ReplicatedSystem::Nodes(&cluster), load)];
+            if let Some(etcd) = &etcd {
+                let mut load = etcd.load([etcd::write(shape, 1, shape.uniform())]);
+                load.ports.truncate(sites);
+                loads.push((ReplicatedSystem::Etcd(etcd), load));
+            }
+            compare(bench, &format!("{clients} clients write on {place}"), clients, &loads)?;
         }
     }
     Ok(())
@@ -37,43 +62,51 @@ pub(super) fn write(bench: &Bench) -> Request {
     redis::write(shape, 1, shape.uniform())
 }
 
-impl ReplicatedSystem {
-    /// The clients are spread over so many sites. Valkey takes writes only at its primary.
-    fn load(&self, sites: usize, request: Request) -> Workload {
-        match self {
-            Self::Nodes(cluster) => cluster.resp(sites, request),
-            Self::Valkey(system) => system.load([request]),
-        }
-    }
+/// Compares closed loops of writes, each after a warm-up.
+pub(super) fn compare(bench: &Bench, case: &str, clients: usize, loads: &[(ReplicatedSystem, Workload)]) -> Result<()> {
+    bench.compare(case, loads.iter().map(|(system, load)| (&load.name, (system, load))), |(system, load), row| {
+        load.run_for(clients, bench.slice() / 10)?;
+        system.until_replicated()?;
+        system.measure(load, clients, bench.slice(), row)?;
+        bench.settle(&load.processes)
+    })
+}
 
-    fn until_replicated(&self) -> Result<()> {
+impl ReplicatedSystem<'_> {
+    fn until_replicated(self) -> Result<()> {
         match self {
             Self::Nodes(cluster) => cluster.settle(),
             Self::Valkey(system) => redis::until_replicated(system),
+            Self::Etcd(system) => etcd::settle(system),
         }
     }
 
-    /// Returns how many pushes and commits all nodes have had.
-    fn counts(&self) -> Result<Vec<(&'static str, f64)>> {
-        let Self::Nodes(cluster) = self else { return Ok(Vec::new()) };
-        let commits = cluster.nodes.iter().map(|node| node.metric("causeway_commit_ops_count"));
-        Ok(vec![("pushes/op", cluster.received()?.1 as f64), ("syncs/op", commits.sum::<Result<f64>>()?)])
+    /// Adds one round to a row. For nodes, also counts their pushes and commits.
+    fn measure(self, load: &Workload, clients: usize, time: Duration, row: &mut Row) -> Result<()> {
+        let Self::Nodes(cluster) = self else { return self.write_for(load, clients, time, row).map(drop) };
+        let commits = || cluster.nodes.iter().map(|node| node.metric("causeway_commit_ops_count")).sum::<Result<f64>>();
+        let ops_before = cluster.nodes[0].ops()?;
+        let (_, pushes_before) = cluster.received()?;
+        let commits_before = commits()?;
+        let writes = self.write_for(load, clients, time, row)?;
+        row.add("pushes/op", (cluster.received()?.1 - pushes_before) as f64 / writes as f64);
+        row.add("syncs/op", (commits()? - commits_before) / writes as f64);
+        // Each write over HTTP is one op.
+        if load.protocol == Protocol::Http { cluster.check(ops_before, writes) } else { Ok(()) }
     }
 
-    fn measure(&self, bench: &Bench, load: &Workload, clients: usize, row: &mut Row) -> Result<()> {
-        load.run_for(clients, bench.slice() / 10)?;
-        self.until_replicated()?;
-        let counts = self.counts()?;
+    /// Writes for a while, and then waits until all servers have all writes. Returns their number.
+    fn write_for(self, load: &Workload, clients: usize, time: Duration, row: &mut Row) -> Result<u64> {
         let usage = Usage::of(&load.processes)?;
-        let outcome = load.run_for(clients, bench.slice())?;
+        let outcome = load.run_for(clients, time)?;
         let ended = Instant::now();
         self.until_replicated()?;
-        row.add("ops/s", outcome.requests as f64 / (outcome.seconds + ended.elapsed().as_secs_f64()));
+        let lag_seconds = ended.elapsed().as_secs_f64();
+        row.add("ops/s", outcome.requests as f64 / (outcome.seconds + lag_seconds));
+        row.add("acknowledged ops/s", outcome.per_second());
+        row.add("the last everywhere after ms", lag_seconds * 1e3);
         row.add_quantiles("", &outcome.latency);
         usage.report_growth(outcome.requests, row)?;
-        for ((metric, after), (_, before)) in self.counts()?.into_iter().zip(counts) {
-            row.add(metric, (after - before) / outcome.requests as f64);
-        }
-        bench.settle(&load.processes)
+        Ok(outcome.requests)
     }
 }

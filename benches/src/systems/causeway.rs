@@ -196,6 +196,11 @@ impl Node {
         self.status("/keys")
     }
 
+    pub fn expect_keys(&self, expected: u64) -> Result<()> {
+        ensure!(self.keys()? == expected, "{} keys instead of {expected}", self.keys()?);
+        Ok(())
+    }
+
     /// Returns the series of a metric: the text of their labels, and their values.
     pub fn series(&self, name: &str) -> Result<Vec<(String, f64)>> {
         let parse = |line: &str| {
@@ -225,7 +230,7 @@ impl Node {
     pub fn fill(&self, shape: Shape) -> Result<Outcome> {
         let keys = shape.keys_a_request();
         let outcome = self.http([write(shape, keys, Keys::fresh(0))]).run_times(8, shape.keys.div_ceil(keys as u64))?;
-        ensure!(self.keys()? == shape.keys, "{} keys instead of {}", self.keys()?, shape.keys);
+        self.expect_keys(shape.keys)?;
         Ok(outcome)
     }
 }
