@@ -4,7 +4,6 @@
 //! `prepare` creates the input for a number of repetitions. Its cost is not measured.
 
 mod formats;
-mod proofs;
 mod replicas;
 mod states;
 
@@ -17,8 +16,8 @@ pub struct Piece {
 }
 
 pub const PIECES: &[Piece] = &[
-    Piece { name: "write, staged and applied", large: false, prepare: replicas::write },
-    Piece { name: "64 writes in one commit", large: true, prepare: replicas::write_64 },
+    Piece { name: "write, staged and applied", large: false, prepare: replicas::write::<1> },
+    Piece { name: "64 writes in one commit", large: true, prepare: replicas::write::<64> },
     Piece { name: "push of 64 ops, delivered", large: true, prepare: replicas::deliver_64 },
     Piece { name: "digest and answer, 50 nodes", large: false, prepare: replicas::digest },
     Piece { name: "siblings: apply to 1", large: false, prepare: states::apply::<1> },
@@ -36,10 +35,10 @@ pub const PIECES: &[Piece] = &[
     Piece { name: "key record, 1 sibling: encode", large: false, prepare: formats::encode_siblings::<1> },
     Piece { name: "key record, 1 sibling: decode", large: false, prepare: formats::decode_siblings::<1> },
     Piece { name: "key record, 64 siblings: decode", large: true, prepare: formats::decode_siblings::<64> },
-    Piece { name: "push of 1 KiB: encode, decode", large: false, prepare: proofs::without::<1024> },
-    Piece { name: "push of 1 KiB: prove, check, both ways", large: false, prepare: proofs::proven::<1024> },
-    Piece { name: "push of 1 MiB: encode, decode", large: true, prepare: proofs::without::<1048576> },
-    Piece { name: "push of 1 MiB: prove, check, both ways", large: true, prepare: proofs::proven::<1048576> },
+    Piece { name: "push of 1 KiB: encode, decode", large: false, prepare: formats::unsigned::<1024> },
+    Piece { name: "push of 1 KiB: prove, check, both ways", large: false, prepare: formats::signed::<1024> },
+    Piece { name: "push of 1 MiB: encode, decode", large: true, prepare: formats::unsigned::<1048576> },
+    Piece { name: "push of 1 MiB: prove, check, both ways", large: true, prepare: formats::signed::<1048576> },
 ];
 
 pub fn piece(name: &str) -> Option<&'static Piece> {

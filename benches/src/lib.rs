@@ -17,7 +17,6 @@ pub mod network;
 pub mod process;
 pub mod references;
 pub mod report;
-pub mod requests;
 pub mod resp_client;
 pub mod scenarios;
 pub mod systems;

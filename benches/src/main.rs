@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use causeway_benches::bench::{Bench, Options};
 use causeway_benches::scenarios::SCENARIOS;
-use causeway_benches::{instructions, process, references, requests};
+use causeway_benches::{instructions, process, references};
 use causeway_testkit::build_directory;
 use clap::{Parser, Subcommand};
 
@@ -79,10 +79,10 @@ fn main() -> ExitCode {
 fn run(arguments: Arguments) -> Result<()> {
     match arguments.command {
         Some(Command::Serve { plan }) => references::serve(&plan),
-        Some(Command::Instructions { filter }) => instructions::count_all(&filter),
-        Some(Command::Requests { binary, only }) => requests::count_all(&binary, &only),
+        Some(Command::Instructions { filter }) => instructions::count_pieces(&filter),
+        Some(Command::Requests { binary, only }) => instructions::count_requests(&binary, &only),
         Some(Command::Piece { name, prepared, times }) => instructions::play(&name, prepared, times),
-        Some(Command::ServeCollector { port }) => references::collector::serve(port),
+        Some(Command::ServeCollector { port }) => references::serve_collector(port),
         Some(Command::Child { command }) => process::become_child(&command),
         None if arguments.list => {
             SCENARIOS.iter().for_each(|scenario| println!("{:12} {}", scenario.name, scenario.about));

@@ -174,15 +174,11 @@ fn show(values: &[f64]) -> String {
 fn figure(value: f64) -> String {
     let magnitude = value.abs();
     if magnitude >= 1000.0 {
-        let whole = format!("{value:.0}");
-        let mut grouped = String::new();
-        for (index, digit) in whole.chars().enumerate() {
-            if index > 0 && (whole.len() - index).is_multiple_of(3) && !grouped.ends_with('-') {
-                grouped.push(',');
-            }
-            grouped.push(digit);
+        let mut grouped = format!("{magnitude:.0}");
+        for at in (1..grouped.len() - 2).rev().step_by(3) {
+            grouped.insert(at, ',');
         }
-        grouped
+        if value < 0.0 { format!("-{grouped}") } else { grouped }
     } else if magnitude >= 100.0 {
         format!("{value:.0}")
     } else if magnitude >= 10.0 {

@@ -44,26 +44,13 @@ struct Node {
 }
 
 impl Node {
-    fn new(id: u32) -> Self {
-        Self::of(id, 2)
-    }
-
     /// A replica in a cluster of this many nodes.
-    fn of(id: u32, nodes: u32) -> Self {
+    fn new(id: u32, nodes: u32) -> Self {
         let peers = (0..nodes).filter(|node| *node != id).map(|node| Some(NodeId(node))).collect();
         let options = ReplicaOptions::new("bench", NodeId(id), peers);
         let seed = Seed { boot: id.into(), random: id.into() };
         let replica = Replica::new(options, seed, Recovered::default());
         Self { id, replica, states: States::default(), requests: 0 }
-    }
-
-    /// A replica that has a value for each key.
-    fn filled(id: u32) -> Self {
-        let mut node = Self::new(id);
-        for number in 0..KEYS {
-            node.write(number);
-        }
-        node
     }
 
     fn feed(&mut self, input: Input) -> Vec<Effect> {
@@ -129,24 +116,18 @@ fn write_of(number: u64) -> Write {
     Write::new(entries)
 }
 
-/// A write and its commit.
-pub(super) fn write(times: usize) -> Box<dyn FnMut()> {
-    let mut node = Node::filled(0);
-    let mut writes: Vec<Write> = (0..times as u64).map(write_of).collect();
+/// So many writes, which share one commit. Each key has a value already.
+pub(super) fn write<const WRITES: usize>(times: usize) -> Box<dyn FnMut()> {
+    let mut node = Node::new(0, 2);
+    for number in 0..KEYS {
+        node.write(number);
+    }
+    let mut writes: Vec<Write> = (0..(times * WRITES) as u64).map(write_of).collect();
     Box::new(move || {
-        let effects = node.stage(writes.pop().expect("as many as were prepared"));
-        black_box(node.commit(effects));
-    })
-}
-
-/// 64 writes, which share one commit.
-pub(super) fn write_64(times: usize) -> Box<dyn FnMut()> {
-    let mut node = Node::filled(0);
-    let mut writes: Vec<Write> = (0..(times * OPS_A_PUSH) as u64).map(write_of).collect();
-    Box::new(move || {
-        let mut effects = Vec::new();
-        for _ in 0..OPS_A_PUSH {
-            effects.extend(node.stage(writes.pop().expect("as many as were prepared")));
+        let mut stage = || node.stage(writes.pop().expect("as many as were prepared"));
+        let mut effects = stage();
+        for _ in 1..WRITES {
+            effects.extend(stage());
         }
         black_box(node.commit(effects));
     })
@@ -154,7 +135,7 @@ pub(super) fn write_64(times: usize) -> Box<dyn FnMut()> {
 
 /// Consecutive pushes of 64 ops each.
 pub(super) fn pushes(times: usize) -> Vec<Push> {
-    let mut node = Node::new(0);
+    let mut node = Node::new(0, 2);
     let push = |index: usize| {
         let first = (index * OPS_A_PUSH) as u64;
         let ops = (first..first + OPS_A_PUSH as u64).flat_map(|number| node.write(number)).collect();
@@ -165,7 +146,7 @@ pub(super) fn pushes(times: usize) -> Vec<Push> {
 
 /// A push of 64 ops arrives and is committed.
 pub(super) fn deliver_64(times: usize) -> Box<dyn FnMut()> {
-    let mut node = Node::new(1);
+    let mut node = Node::new(1, 2);
     let mut pushes = pushes(FILLING_PUSHES + times).into_iter();
     let mut deliver = move || {
         let push = pushes.next().expect("as many as were prepared");
@@ -181,7 +162,7 @@ const MANY: u32 = 50;
 
 /// Two nodes of a large cluster. They have an op of each node.
 fn two_of_many() -> [Node; 2] {
-    let mut nodes: Vec<Node> = (0..MANY).map(|id| Node::of(id, MANY)).collect();
+    let mut nodes: Vec<Node> = (0..MANY).map(|id| Node::new(id, MANY)).collect();
     for from in 0..MANY {
         let ops = nodes[from as usize].write(from.into());
         for to in (0..2).filter(|to| *to != from) {

@@ -122,12 +122,10 @@ impl Connection {
         }
     }
 
-    pub fn header(&self, name: &str) -> Option<String> {
-        let mut fields = [httparse::EMPTY_HEADER; 32];
-        let mut response = httparse::Response::new(&mut fields);
-        response.parse(&self.buffer[..self.head]).ok()?;
-        let found = response.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-        Some(String::from_utf8_lossy(found.value).into_owned())
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let lines = str::from_utf8(&self.buffer[..self.head]).ok()?.lines();
+        let (_, value) = lines.filter_map(|line| line.split_once(':')).find(|it| it.0.eq_ignore_ascii_case(name))?;
+        Some(value.trim())
     }
 }
 

@@ -11,7 +11,6 @@ mod connection;
 mod flood;
 mod keys;
 mod run;
-mod template;
 
 use anyhow::Result;
 use fastrand::Rng;
@@ -22,15 +21,19 @@ pub use self::connection::{Answer, Connection, Protocol};
 pub use self::flood::{Flood, Flooded, STEP};
 pub use self::keys::Keys;
 pub use self::run::{Amount, Outcome, Pace, Workload};
-pub use self::template::{KEY, Template};
+
+/// The place of a key's number: nine digits. They are valid as plain text and as base64 (etcd).
+pub const KEY: &str = "#########";
 
 /// A kind of request. Cheap to clone: every connection has its own.
 #[derive(Clone)]
 pub struct Request {
     /// How frequent it is, in relation to the other kinds.
     pub share: u32,
-    pub template: Template,
-    pub keys: Keys,
+    bytes: Vec<u8>,
+    /// Where each [`KEY`] begins in the bytes.
+    pub key_offsets: Vec<usize>,
+    keys: Keys,
     /// The expected answer. Any other ends the run.
     pub right: Right,
 }
@@ -46,7 +49,8 @@ pub struct Right {
 impl Request {
     /// A request that must succeed. Every [`KEY`] in its text is the number of a key.
     pub fn new(text: &str, keys: Keys) -> Self {
-        Self { share: 1, template: Template::new(text), keys, right: Right { status: 200, body: None } }
+        let key_offsets = text.match_indices(KEY).map(|(at, _)| at).collect();
+        Self { share: 1, bytes: text.into(), key_offsets, keys, right: Right { status: 200, body: None } }
     }
 
     pub fn expecting(self, status: u16, body_bytes: usize) -> Self {
@@ -59,7 +63,13 @@ impl Request {
 
     /// Chooses keys, and returns the bytes to send.
     fn next(&mut self, random: &mut Rng) -> &[u8] {
-        self.template.with(self.keys.choose(self.template.keys(), random))
+        for (at, mut number) in self.key_offsets.iter().zip(self.keys.choose(self.key_offsets.len(), random)) {
+            for digit in self.bytes[*at..*at + KEY.len()].iter_mut().rev() {
+                *digit = b'0' + (number % 10) as u8;
+                number /= 10;
+            }
+        }
+        &self.bytes
     }
 }
 
@@ -71,4 +81,23 @@ pub fn histogram() -> Histogram<u64> {
 /// Runs a future, and the tasks that it spawns, on this thread.
 pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     LocalSet::new().block_on(&tokio::runtime::Builder::new_current_thread().enable_all().build()?, future)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_substitutes_key_numbers() {
+        let mut request = Request::new("a#########b#########", Keys::One(123_456_788));
+        assert_eq!(request.next(&mut Rng::with_seed(0)), b"a123456788b123456789");
+        request.keys = Keys::One(1);
+        assert_eq!(request.next(&mut Rng::with_seed(0)), b"a000000001b000000002");
+    }
+
+    #[test]
+    fn lengths_count_the_body() {
+        let text = crate::client::request("PATCH", "/set", "", "{}");
+        assert!(text.ends_with("Content-Length: 2\r\n\r\n{}"), "{text}");
+    }
 }

@@ -12,7 +12,7 @@ use hdrhistogram::Histogram;
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
 
-use super::{Connection, Protocol, Request, Right, block_on, histogram};
+use super::{Connection, Protocol, Request, block_on, histogram};
 use crate::report::Row;
 use crate::usage::Usage;
 
@@ -115,8 +115,9 @@ async fn play(load: &Workload, connections: usize, pace: Pace, amount: Amount) -
     let bytes = Rc::new(Cell::new(0));
     for index in 0..connections {
         let connection = Connection::open(load.ports[index % load.ports.len()], load.protocol).await?;
-        let requests = Requests::new(&load.requests, NEXT_SEED.fetch_add(1, Ordering::Relaxed));
-        workers.push(Worker { connection, requests, latency: latency.clone(), bytes: bytes.clone() });
+        let random = Rng::with_seed(NEXT_SEED.fetch_add(1, Ordering::Relaxed));
+        let kinds = load.requests.clone();
+        workers.push(Worker { connection, kinds, random, latency: latency.clone(), bytes: bytes.clone() });
     }
     let mut playing = JoinSet::new();
     let began = Instant::now();
@@ -169,7 +170,8 @@ fn say_when_due(rate: f64, count: u64, due: &mpsc::UnboundedSender<Instant>) {
 
 struct Worker {
     connection: Connection,
-    requests: Requests,
+    kinds: Vec<Request>,
+    random: Rng,
     latency: Rc<RefCell<Histogram<u64>>>,
     bytes: Rc<Cell<u64>>,
 }
@@ -198,7 +200,9 @@ impl Worker {
 
     /// Sends one request, whose latency counts from `since`. Returns when it was answered.
     async fn one(&mut self, since: Instant) -> Result<Instant> {
-        let (request, right) = self.requests.next();
+        let kind = choose(&mut self.kinds, &mut self.random);
+        let right = kind.right;
+        let request = kind.next(&mut self.random);
         let answer = self.connection.exchange(request).await?;
         let now = Instant::now();
         let is_right = answer.status == right.status && right.body.is_none_or(|body| body == answer.body);
@@ -209,27 +213,13 @@ impl Worker {
     }
 }
 
-struct Requests {
-    kinds: Vec<Request>,
-    shares: u32,
-    random: Rng,
-}
-
-impl Requests {
-    fn new(kinds: &[Request], seed: u64) -> Self {
-        let shares = kinds.iter().map(|kind| kind.share).sum();
-        Self { kinds: kinds.to_vec(), shares, random: Rng::with_seed(seed) }
+/// Chooses a kind of request by its share.
+fn choose<'a>(kinds: &'a mut [Request], random: &mut Rng) -> &'a mut Request {
+    let mut point = random.u32(..kinds.iter().map(|kind| kind.share).sum::<u32>());
+    let mut index = 0;
+    while point >= kinds[index].share {
+        point -= kinds[index].share;
+        index += 1;
     }
-
-    fn next(&mut self) -> (&[u8], Right) {
-        let mut point = self.random.u32(..self.shares);
-        let mut index = 0;
-        while point >= self.kinds[index].share {
-            point -= self.kinds[index].share;
-            index += 1;
-        }
-        let kind = &mut self.kinds[index];
-        let right = kind.right;
-        (kind.next(&mut self.random), right)
-    }
+    &mut kinds[index]
 }

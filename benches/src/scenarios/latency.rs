@@ -97,7 +97,7 @@ async fn probe(write_to: u16, read_from: u16, time: Duration) -> Result<Histogra
         let acknowledged = Instant::now();
         ensure!(written.status == 200, "a write is answered {}", written.status);
         let context = writer.header("causal-context").context("a write without a context")?;
-        let request = client::request("GET", "/read?key=probe", &session_headers(&context), "");
+        let request = client::request("GET", "/read?key=probe", &session_headers(context), "");
         let read = reader.exchange(request.as_bytes()).await?;
         ensure!(read.status == 200, "a session's read is answered {}", read.status);
         visible.saturating_record(acknowledged.elapsed().as_nanos() as u64);

@@ -89,9 +89,10 @@ impl Case {
 
 /// Plays a flood, and records the node's memory every second.
 fn watched(node: &Node, flood: &Flood, time: Duration, row: &mut Row) -> Result<Flooded> {
-    let (before, waits_before) = (Refusals::of(node)?, waits(node)?);
+    let [refused_before, quick_before] = refusals(node)?;
+    let waits_before = waits(node)?;
     let (resident, flooded) = sampling(Duration::from_secs(1), || Ok(node.memory()?.resident), || flood.run_for(time))?;
-    let after = Refusals::of(node)?;
+    let [refused, quick] = refusals(node)?;
     let waits: Vec<_> = waits(node)?.iter().zip(waits_before).map(|(now, then)| (now.0, now.1 - then.1)).collect();
     row.add("accepted/s", flooded.accepted_per_second());
     row.add_quantiles("", &flooded.accepted);
@@ -101,7 +102,7 @@ fn watched(node: &Node, flood: &Flood, time: Duration, row: &mut Row) -> Result<
     row.add("lost/s", flooded.lost as f64 / flooded.seconds);
     if !flooded.refused.is_empty() {
         row.add_quantiles("refusal ", &flooded.refused);
-        row.add("within 10 ms on the node", (after.quick - before.quick) / (after.all - before.all).max(1.0));
+        row.add("within 10 ms on the node", (quick - quick_before) / (refused - refused_before).max(1.0));
     }
     row.add("RSS MiB after 1/3", mib(resident[resident.len() / 3]));
     row.add("RSS MiB at the end", mib(resident[resident.len() - 1]));
@@ -137,21 +138,13 @@ fn quantile(counts: &[(f64, f64)], quantile: f64) -> f64 {
     below.0
 }
 
-/// How many writes the node refused, from its metrics. They measure from the received headers to the headers of the
-/// answer.
-struct Refusals {
-    all: f64,
-    /// Those that took at most 10 ms.
-    quick: f64,
-}
-
-impl Refusals {
-    fn of(node: &Node) -> Result<Self> {
-        let value = |suffix: &str, label: &str| {
-            let series = node.series(&format!("causeway_http_request_duration_seconds_{suffix}"))?;
-            let is_refusal = |labels: &str| ["PATCH", "/set", "5xx", label].iter().all(|part| labels.contains(part));
-            anyhow::Ok(series.iter().find(|(labels, _)| is_refusal(labels)).map_or(0.0, |(_, value)| *value))
-        };
-        Ok(Self { all: value("count", "")?, quick: value("bucket", "le=\"0.01\"")? })
-    }
+/// From the node's metrics: how many writes it refused, and how many of these within 10 ms. They measure from the received
+/// headers to the headers of the answer.
+fn refusals(node: &Node) -> Result<[f64; 2]> {
+    let value = |suffix: &str, label: &str| {
+        let series = node.series(&format!("causeway_http_request_duration_seconds_{suffix}"))?;
+        let is_refusal = |labels: &str| ["PATCH", "/set", "5xx", label].iter().all(|part| labels.contains(part));
+        anyhow::Ok(series.iter().find(|(labels, _)| is_refusal(labels)).map_or(0.0, |(_, value)| *value))
+    };
+    Ok([value("count", "")?, value("bucket", "le=\"0.01\"")?])
 }

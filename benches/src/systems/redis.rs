@@ -67,7 +67,7 @@ pub fn until_replicated(system: &System) -> Result<()> {
 /// Repeats a command until it has had the first `count` numbers in its places for keys.
 pub fn fill(port: u16, command: &str, count: u64) -> Result<()> {
     let request = request(command, Keys::fresh(0));
-    let requests = count.div_ceil(request.template.keys().max(1) as u64);
+    let requests = count.div_ceil(request.key_offsets.len().max(1) as u64);
     Workload::new("", Vec::new(), Protocol::Resp, vec![port], [request]).run_times(8, requests).map(drop)
 }
 
