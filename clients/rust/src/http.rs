@@ -1,6 +1,5 @@
 //! Sends requests with reqwest, and classifies its errors.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::error::Error as _;
 use std::panic::AssertUnwindSafe;
@@ -186,8 +185,7 @@ async fn whole(mut response: Response, deadline: Instant) -> Outcome {
 
 fn head(response: &Response) -> Answer {
     let text = |value: &reqwest::header::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let headers: BTreeMap<_, _> =
-        response.headers().iter().map(|(name, value)| (name.as_str().to_owned(), text(value))).collect();
+    let headers = response.headers().iter().map(|(name, value)| (name.as_str().to_owned(), text(value))).collect();
     Answer { status: response.status().as_u16(), headers, body: Vec::new() }
 }
 
@@ -203,11 +201,6 @@ pub(crate) fn failure(error: reqwest::Error) -> Failure {
 
 /// Returns the innermost cause: reqwest's own messages only say that a request failed.
 fn cause(error: &reqwest::Error) -> String {
-    let mut cause = error.source();
-    let mut told = error.to_string();
-    while let Some(error) = cause {
-        told = error.to_string();
-        cause = error.source();
-    }
-    told
+    let innermost = std::iter::successors(error.source(), |&cause| cause.source()).last();
+    innermost.unwrap_or(error).to_string()
 }

@@ -58,21 +58,16 @@ impl EventParser {
 fn event(bytes: &[u8]) -> Result<Option<RawEvent>, Error> {
     let text = str::from_utf8(bytes).map_err(|error| Error::BadAnswer(format!("an event is not UTF-8: {error}")))?;
     let mut raw = RawEvent { name: "message".to_owned(), id: None, data: String::new() };
-    let mut data: Option<String> = None;
+    let mut data = Vec::new();
     for line in text.split('\n') {
         let (name, value) = line.split_once(':').unwrap_or((line, ""));
         let value = value.strip_prefix(' ').unwrap_or(value);
         match name {
             "event" => value.clone_into(&mut raw.name),
             "id" => raw.id = Some(value.to_owned()),
-            "data" => {
-                data = Some(match data {
-                    Some(before) => before + "\n" + value,
-                    None => value.to_owned(),
-                });
-            }
+            "data" => data.push(value),
             _ => {}
         }
     }
-    Ok(data.map(|data| RawEvent { data, ..raw }))
+    Ok((!data.is_empty()).then(|| RawEvent { data: data.join("\n"), ..raw }))
 }

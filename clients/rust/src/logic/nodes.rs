@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -150,19 +149,12 @@ impl NodeBackoff {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum AttemptError {
+    #[error(transparent)]
     Failure(Failure),
+    #[error(transparent)]
     Problem(Problem),
-}
-
-impl fmt::Display for AttemptError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Failure(failure) => f.write_str(&failure.reason),
-            Self::Problem(problem) => problem.fmt(f),
-        }
-    }
 }
 
 impl Tries {
@@ -176,17 +168,14 @@ impl Tries {
             Some(node) => vec![node],
             None => self.left(nodes, now),
         };
-        if order.is_empty() {
+        let wait = |node: Node| self.failed.get(&node).map_or(Duration::ZERO, |failed| failed.not_before - now);
+        // Of several nodes that are ready, this is the first.
+        let node = order.into_iter().min_by_key(|node| wait(*node))?;
+        let pause = wait(node);
+        if !self.failed.is_empty() && now + pause >= self.deadline {
             return None;
         }
-        let wait = |node: &Node| self.failed.get(node).map_or(Duration::ZERO, |failed| failed.not_before - now);
-        let ready = order.iter().find(|node| wait(node).is_zero());
-        let pause = ready.map_or_else(|| order.iter().map(wait).min().unwrap_or_default(), |_| Duration::ZERO);
-        match ready {
-            _ if !self.failed.is_empty() && now + pause >= self.deadline => None,
-            Some(node) => Some(Choice::Ask(*node)),
-            None => Some(Choice::Pause(pause)),
-        }
+        Some(if pause.is_zero() { Choice::Ask(node) } else { Choice::Pause(pause) })
     }
 
     /// Returns the nodes that may still answer. Once a node lacks the context, nodes that were not asked come first. If
