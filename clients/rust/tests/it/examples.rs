@@ -6,8 +6,8 @@ use causeway_client::{Client, Item};
 use causeway_testkit::build_directory;
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Command;
 
 use crate::nodes::{Cluster, until};
 
@@ -24,24 +24,6 @@ async fn run(name: &str, arguments: &[&str]) -> String {
     let Output { status, stdout, stderr } = example(name, arguments).output().await.unwrap();
     assert!(status.success(), "{name} {arguments:?}: {}", String::from_utf8_lossy(&stderr));
     String::from_utf8(stdout).unwrap().trim().to_owned()
-}
-
-/// An example that keeps running, and its output.
-struct Following {
-    lines: Lines<BufReader<ChildStdout>>,
-    _child: Child,
-}
-
-impl Following {
-    fn start(name: &str, arguments: &[&str]) -> Self {
-        let mut child = example(name, arguments).stdout(Stdio::piped()).spawn().unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        Self { lines, _child: child }
-    }
-
-    async fn line(&mut self) -> String {
-        self.lines.next_line().await.unwrap().expect("it goes on")
-    }
 }
 
 /// Runs an example at all these nodes at once, and returns the lines, sorted.
@@ -177,21 +159,23 @@ async fn the_stock_counts_the_sales_of_both_sides() {
 async fn flags_follow_and_off_wins() {
     let cluster = Cluster::start().await;
     let [here, there, far] = [0, 1, 2].map(|node| cluster.url(node));
-    let mut lines = Following::start("feature_flags", &["follow", far]);
+    let mut follower = example("feature_flags", &["follow", far]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
+    let mut line = async || lines.next_line().await.unwrap().expect("it goes on");
     let set = async |name: &str, value: &str, node: &str| run("feature_flags", &["set", name, value, node]).await;
-    assert_eq!(lines.line().await, "on: none");
+    assert_eq!(line().await, "on: none");
     set("checkout", "on", here).await;
-    assert_eq!(lines.line().await, "on: checkout");
+    assert_eq!(line().await, "on: checkout");
     set("search", "on", far).await;
-    assert_eq!(lines.line().await, "on: checkout, search");
+    assert_eq!(line().await, "on: checkout, search");
     // All nodes have both flags before the partition.
     cluster.until_equal(0).await;
     cluster.cut_off(0);
     set("checkout", "off", here).await;
     set("checkout", "on", there).await;
-    assert_eq!(lines.line().await, "on: checkout, search");
+    assert_eq!(line().await, "on: checkout, search");
     cluster.heal();
-    assert_eq!(lines.line().await, "on: search");
+    assert_eq!(line().await, "on: search");
     set("checkout", "on", far).await;
-    assert_eq!(lines.line().await, "on: checkout, search");
+    assert_eq!(line().await, "on: checkout, search");
 }

@@ -1,21 +1,21 @@
 //! Unavailable nodes and lost answers: no write is made twice, and calls continue where they can.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use causeway_client::{Acks, Client, Error, ProblemKind, Values, WriteOptions};
+use causeway_client::{Client, Error, ProblemKind, Values, WriteOptions};
 use causeway_testkit::{Link, free_port};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use crate::nodes::{Cluster, until};
+use crate::nodes::{Cluster, at_all_nodes, until};
 
 #[tokio::test]
 async fn a_session_goes_on_when_its_node_is_killed() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client();
     let mut session = client.session();
-    let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
-    session.write(Values::new().set("k", "1"), all).await.unwrap();
+    session.write(Values::new().set("k", "1"), at_all_nodes()).await.unwrap();
     cluster.nodes[0].crash();
     assert_eq!(session.read("k").await.unwrap().value(), Some("1"));
     assert_eq!(session.set("k", "2").await.unwrap().durable_on, [1]);
@@ -25,11 +25,7 @@ async fn a_session_goes_on_when_its_node_is_killed() {
     cluster.nodes[2].crash();
     let error = session.clone().with_timeout(Duration::from_millis(500)).read("k").await.unwrap_err();
     let Error::Unreachable { reasons } = error else { panic!("{error}") };
-    assert_eq!(reasons.into_keys().collect::<Vec<_>>(), {
-        let mut urls = cluster.urls();
-        urls.sort();
-        urls
-    });
+    assert_eq!(BTreeSet::from_iter(reasons.into_keys()), BTreeSet::from_iter(cluster.urls()));
     cluster.restart(1).await;
     assert_eq!(session.with_timeout(Duration::from_secs(60)).read("k").await.unwrap().value(), Some("2"));
 }
@@ -39,8 +35,7 @@ async fn context_of_a_dead_node_can_be_deferred() {
     let mut cluster = Cluster::start().await;
     let client = Client::builder(cluster.urls()).wait(Duration::from_millis(100)).build().unwrap();
     let mut session = client.session();
-    let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
-    session.write(Values::new().set("k", "old"), all).await.unwrap();
+    session.write(Values::new().set("k", "old"), at_all_nodes()).await.unwrap();
     cluster.cut_off(0);
     session.set("k", "new").await.unwrap();
     cluster.nodes[0].crash();
@@ -100,8 +95,7 @@ async fn session_survives_lost_answers_and_silent_nodes() {
     // The client leaves a silent node in time.
     let hasty = Client::builder(&urls).attempt_timeout(Duration::from_millis(300)).wait(Duration::from_millis(100));
     let mut session = hasty.timeout(Duration::from_secs(60)).build().unwrap().session();
-    let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
-    session.write(Values::new().set("silent", "v"), all).await.unwrap();
+    session.write(Values::new().set("silent", "v"), at_all_nodes()).await.unwrap();
     link.cut();
     assert_eq!(session.read("silent").await.unwrap().value(), Some("v"));
 }

@@ -3,17 +3,22 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-use causeway_client::Client;
+use causeway_client::{Acks, Client, WriteOptions};
 use causeway_testkit::{redis, until_within};
 
 pub(crate) async fn until<T>(what: &str, condition: impl AsyncFnMut() -> Option<T>) -> T {
     until_within(Duration::from_secs(60), condition, async || format!("it never comes: {what}")).await
 }
 
+/// The options of a write that waits until all nodes have it.
+pub(crate) fn at_all_nodes() -> WriteOptions {
+    WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8))
+}
+
 pub(crate) struct Cluster {
     processes: causeway_testkit::Cluster,
     urls: Vec<String>,
-    pub(crate) redis_ports: [u16; 3],
+    redis_ports: [u16; 3],
 }
 
 impl Cluster {
@@ -35,6 +40,11 @@ impl Cluster {
 
     pub(crate) fn client(&self) -> Client {
         Client::new(&self.urls).unwrap()
+    }
+
+    /// Connects to the Redis port of node 0.
+    pub(crate) fn redis(&self) -> redis::Client {
+        redis::Client::connect(self.redis_ports[0])
     }
 }
 

@@ -76,7 +76,7 @@ async fn readme_code_runs() -> Result<(), Box<dyn StdError>> {
 #[cfg(feature = "rustls")]
 #[test]
 fn readme_settings_build_a_client() -> Result<(), Box<dyn StdError>> {
-    let certificates = include_bytes!("tls/authority.pem");
+    let certificates = causeway_testkit::Authority::new("one").pem();
     let client = Client::builder(["https://node0.example:8000", "https://node1.example:8000"])
         .timeout(Duration::from_secs(5))
         .token("secret") // sent as `Authorization: Bearer …`

@@ -5,7 +5,7 @@ use std::time::Duration;
 use causeway_client::{Acks, Client, Error, ProblemKind, Replaces, Siblings, Values, WriteOptions};
 use futures_util::TryStreamExt;
 
-use crate::nodes::Cluster;
+use crate::nodes::{Cluster, at_all_nodes};
 
 fn joined(siblings: &Siblings) -> String {
     let mut values: Vec<&str> = siblings.values().collect();
@@ -40,8 +40,7 @@ async fn session_reads_its_writes_at_any_node() {
     assert_eq!(shown, [("b", Some("2")), ("b/ä&+", Some("3")), ("none", None)]);
     session.delete("b").await.unwrap();
     assert!(session.read("b").await.unwrap().is_empty());
-    let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
-    let written = session.write(Values::new().set("b", "4"), all).await.unwrap();
+    let written = session.write(Values::new().set("b", "4"), at_all_nodes()).await.unwrap();
     assert_eq!((written.durable_on.as_slice(), written.enough), (&[0, 1, 2][..], true));
     cluster.cut_off(0);
     let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_millis(100));

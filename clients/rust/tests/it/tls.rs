@@ -1,5 +1,4 @@
-//! Tokens and certificates, with a TLS server in place of a node. The certificates in `tls/` were made with openssl,
-//! for 127.0.0.1 and a hundred years; nothing else trusts them.
+//! Tokens and certificates, with a TLS server in place of a node.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -9,19 +8,19 @@ use std::thread;
 use std::time::Duration;
 
 use causeway_client::{Client, Error};
-use causeway_testkit::until;
+use causeway_testkit::{Authority, until};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-const AUTHORITY: &[u8] = include_bytes!("tls/authority.pem");
 const ANSWER: &str = "HTTP/1.1 200 OK\r\ncausal-context: c\r\ncontent-length: 62\r\n\r\n\
                       {\"dot\":\"0.00c0ffee00c0ffee.1\",\"context\":\"c\",\"durable_on\":[0]}\n";
 
 /// Starts a server that answers writes over TLS. Returns its URL and the requests that it gets.
-fn start() -> (String, Receiver<String>) {
-    let certificate = CertificateDer::from_pem_slice(include_bytes!("tls/node.pem")).unwrap();
-    let key = PrivateKeyDer::from_pem_slice(include_bytes!("tls/node-key.pem")).unwrap();
+fn start(authority: &Authority) -> (String, Receiver<String>) {
+    let issued = authority.issue();
+    let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap();
+    let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = Arc::new(config.with_no_client_auth().with_single_cert(vec![certificate], key).unwrap());
@@ -57,8 +56,9 @@ fn serve(config: &Arc<ServerConfig>, stream: TcpStream) -> Option<String> {
 
 #[tokio::test]
 async fn tokens_are_sent_and_certificates_are_checked() {
-    let (url, requests) = start();
-    let client = Client::builder([&url]).token("secret").root_certificates(AUTHORITY).build().unwrap();
+    let authority = Authority::new("one");
+    let (url, requests) = start(&authority);
+    let client = Client::builder([&url]).token("secret").root_certificates(authority.pem()).build().unwrap();
     let written = client.session().set("k", "v").await.unwrap();
     assert_eq!(written.durable_on, [0]);
     let request = requests.recv().unwrap();

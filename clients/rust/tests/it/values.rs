@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use causeway_client::{Acks, Client, Element, Error, Event, Item, ProblemKind, Values, WriteOptions};
 use causeway_testkit::Link;
-use futures_util::{StreamExt, TryStreamExt};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use causeway_testkit::redis::EMPTY;
+use futures_util::TryStreamExt;
 
 use crate::nodes::{Cluster, until};
+use crate::watches::{change, next};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const BYTES: &[u8] = b"\xff\x00\xfe";
@@ -50,13 +50,12 @@ async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
     let cluster = Cluster::start().await;
     let client = Client::new([cluster.url(0)]).unwrap();
     let (mut session, mut watch) = (client.session(), client.watch_key("h"));
-    assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
-    let mut redis = TcpStream::connect(("127.0.0.1", cluster.redis_ports[0])).await.unwrap();
-    redis.write_all(b"HSET h f v\r\n").await.unwrap();
-    let sibling = until("the hash is written", async || session.read_bytes("h").await.unwrap().siblings.pop()).await;
+    assert!(matches!(next(&mut watch).await, Event::Start { .. }));
+    cluster.redis().call("HSET h f v");
+    let sibling = session.read_bytes("h").await.unwrap().siblings.remove(0);
     assert_eq!((&sibling.value[..], sibling.map), (MAP, true));
-    let Some(Ok(Event::Change(change))) = watch.next().await else { panic!("the watch shows no change") };
-    assert_eq!((change.entries[0].bytes(), change.entries[0].map), (Some(MAP), true));
+    let entry = change(&mut watch).await.entries.remove(0);
+    assert_eq!((entry.bytes(), entry.map), (Some(MAP), true));
     let merged = session.update("h", |_| "text".to_owned()).await;
     assert!(matches!(merged, Err(Error::SiblingsLeftOut { left_out: 1, .. })), "{merged:?}");
 }
@@ -67,10 +66,9 @@ async fn elements_of_several_pages_are_listed() {
     let client = Client::builder([cluster.url(0)]).timeout(Duration::from_secs(60)).build().unwrap();
     let mut session = client.session();
     let members: Vec<_> = (0..1_050).map(|member| format!("{member:04}")).collect();
-    let commands = format!("HSET h&1 f v \"\\xff\" \"\\xfe\"\r\nSADD s {}\r\n", members.join(" "));
-    let mut redis = TcpStream::connect(("127.0.0.1", cluster.redis_ports[0])).await.unwrap();
-    redis.write_all(commands.as_bytes()).await.unwrap();
-    let set = until("the set is written", async || session.read_bytes("s").await.unwrap().siblings.pop()).await;
+    assert_eq!(cluster.redis().ask(&[b"HSET", b"h&1", b"f", b"v", b"\xff", b"\xfe"]), 2);
+    cluster.redis().call(&format!("SADD s {}", members.join(" ")));
+    let set = session.read_bytes("s").await.unwrap().siblings.remove(0);
     assert_eq!((set.set, set.map, set.too_large), (true, false, false));
 
     let listed: Vec<Element> = session.elements("s").try_collect().await.unwrap();
@@ -91,14 +89,13 @@ async fn sorted_sets_and_lists_are_listed_in_order() {
     let cluster = Cluster::start().await;
     let mut session = cluster.client().session();
     let mut watch = cluster.client().watch_key("q");
-    assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
+    assert!(matches!(next(&mut watch).await, Event::Start { .. }));
     // `serde_json` would round this number to its neighbour.
     let score = 51.248_178_375_505_404;
-    let mut redis = TcpStream::connect(("127.0.0.1", cluster.redis_ports[0])).await.unwrap();
-    redis.write_all(format!("ZADD z inf a {score} b -inf c\r\nRPUSH q y \"\" y\r\n").as_bytes()).await.unwrap();
-    let Some(Ok(Event::Change(change))) = watch.next().await else { panic!("the watch shows no change") };
-    assert_eq!((change.entries[0].list, change.entries[0].zset), (true, false));
-    let list = until("the list is written", async || session.read_bytes("q").await.unwrap().siblings.pop()).await;
+    cluster.redis().call(&format!("ZADD z inf a {score} b -inf c; RPUSH q y {EMPTY} y"));
+    let entry = change(&mut watch).await.entries.remove(0);
+    assert_eq!((entry.list, entry.zset), (true, false));
+    let list = session.read_bytes("q").await.unwrap().siblings.remove(0);
     assert_eq!((list.list, list.set), (true, false));
     let item = session.items("z").try_next().await.unwrap().unwrap();
     assert_eq!((item.zset, item.map), (true, false));
@@ -116,15 +113,14 @@ async fn key_watch_distinguishes_bytes_from_deletes() {
     let cluster = Cluster::start().await;
     let mut session = cluster.client().session();
     let mut watch = cluster.client().watch_key("k");
-    assert!(matches!(watch.next().await, Some(Ok(Event::Start { .. }))));
+    assert!(matches!(next(&mut watch).await, Event::Start { .. }));
     session.set("k2", "another key").await.unwrap();
     session.set_bytes("k", BYTES).await.unwrap();
     session.touch("k", HOUR).await.unwrap();
     session.delete("k").await.unwrap();
     let added = session.write(Values::new().add("k", -2), WriteOptions::new().ttl(HOUR)).await.unwrap();
     for expected in [(Some(BYTES), false, None), (None, false, None), (Some(b"-2"), true, added.expires_at)] {
-        let Some(Ok(Event::Change(change))) = watch.next().await else { panic!("no change") };
-        let entry = &change.entries[0];
+        let entry = change(&mut watch).await.entries.remove(0);
         assert_eq!((entry.bytes(), entry.counter, entry.expires_at), expected);
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use causeway_client::{Acks, Change, Client, Event, Values, Watch, WriteOptions};
 use futures_util::StreamExt;
 
-use crate::nodes::Cluster;
+use crate::nodes::{Cluster, at_all_nodes};
 
-async fn next(watch: &mut Watch) -> Event {
+pub(crate) async fn next(watch: &mut Watch) -> Event {
     watch.next().await.unwrap().unwrap()
 }
 
-async fn change(watch: &mut Watch) -> Change {
+pub(crate) async fn change(watch: &mut Watch) -> Change {
     match next(watch).await {
         Event::Change(change) => change,
         other => panic!("{other:?}"),
@@ -61,8 +61,7 @@ async fn watch_resets_when_its_node_stays_down() {
     let mut watch = client.watch("k").timeout(Duration::from_secs(10));
     assert!(matches!(next(&mut watch).await, Event::Start { .. }));
     let mut session = client.session();
-    let all = WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8));
-    session.write(Values::new().set("k", "1"), all).await.unwrap();
+    session.write(Values::new().set("k", "1"), at_all_nodes()).await.unwrap();
     assert_eq!(value(&mut watch).await, "1");
     cluster.nodes[0].crash();
     assert_eq!(next(&mut watch).await, Event::Reset);

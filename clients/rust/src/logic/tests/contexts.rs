@@ -1,15 +1,6 @@
 //! The causal context of a session over several calls.
 
 use super::*;
-use crate::ProblemKind;
-
-fn lacks(obtainable: bool) -> Outcome {
-    no("context-not-reached", 503, &json!({"lacking": [{"origin": "0.1", "wanted": 1, "obtainable": obtainable}]}))
-}
-
-fn contexts(world: &World) -> Vec<Option<&str>> {
-    world.requests.iter().map(|request| header(request, "causal-context")).collect()
-}
 
 #[test]
 fn call_fails_after_all_reachable_nodes_waited() {
@@ -54,7 +45,7 @@ fn zero_wait_is_sent_to_nodes() {
     let wait = WriteOptions::new().wait(Duration::ZERO);
     let update = async |it: &mut Operation<'_, Script<'_>>| it.update("k", &wait, |_| Ok::<_, Error>(None)).await;
     world.run(&mut seen("before"), None, [found(&["v"]), done()], update).unwrap();
-    assert!(world.requests.iter().all(|request| header(request, "prefer") == Some("wait=0.000")));
+    assert_eq!(world.headers("prefer"), [Some("wait=0.000"); 3]);
 }
 
 #[test]
@@ -65,15 +56,15 @@ fn deferred_context_is_restored_once_reached() {
     session.defer();
     // The node that answers is also asked with the deferred context.
     world.read(&mut session, vec![found(&["old"]), lacks(true)]).unwrap();
-    assert_eq!((contexts(&world), world.who()), (vec![None, Some("first")], vec![A, A]));
+    assert_eq!((world.headers("causal-context"), world.who()), (vec![None, Some("first")], vec![A, A]));
     assert_eq!(header(&world.requests[1], "prefer"), Some("wait=0.000"));
     world.write(&mut session, vec![done()]).unwrap();
-    assert_eq!(contexts(&world)[2..], [Some("seen-1")]);
+    assert_eq!(world.headers("causal-context")[2..], [Some("seen-1")]);
     // The text of the context includes the deferred one.
     let mut later = seen(session.context.as_deref().unwrap());
     let answers = vec![no_connection(), found(&["old"]), found(&["new", "old"])];
     assert_eq!(world.read(&mut later, answers).unwrap().value(), Some("new"));
-    assert_eq!(contexts(&world)[3..], [Some("after"), Some("after"), Some("first")]);
+    assert_eq!(world.headers("causal-context")[3..], [Some("after"), Some("after"), Some("first")]);
     assert_eq!((&world.who()[3..], later.context.as_deref()), (&[A, B, B][..], Some("seen-2")));
     // A deferred context that no node has any more is dropped.
     later.defer();
@@ -90,6 +81,6 @@ fn altered_context_is_refused_locally() {
             assert!(matches!(error, Error::Unusable(_)), "{error}");
         }
     }
-    let error = world.read(&mut seen("AQAB.altered"), vec![found(&["v"]), no("bad-context", 400, &json!({}))]);
+    let error = world.read(&mut seen("AQAB.altered"), vec![found(&["v"]), no("bad-context", 400)]);
     assert_eq!(error.unwrap_err().kind(), Some(ProblemKind::BadRequest));
 }

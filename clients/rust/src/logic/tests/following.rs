@@ -98,7 +98,7 @@ fn watch_restarts_after_gone_cursor_or_reset() {
     let mut world = World::new();
     let mut watch = world.watch();
     watch.state.lock().resume_after("7-x@http://b");
-    let gone = no("cursor-gone", 410, &json!({}));
+    let gone = no("cursor-gone", 410);
     let actions = vec![Answers(gone), Opens, start("1-y"), text("reset", "", &json!({})), Opens, start("4-y")];
     let (events, _) = world.follow(&mut watch, actions);
     assert_eq!(events, ["reset", "start 1-y@http://b", "reset", "start 4-y@http://b"]);
@@ -131,11 +131,9 @@ fn watch_reports_unreachable_and_can_resume() {
     let mut world = World::new();
     let mut watch = world.watch();
     world.follow(&mut watch, vec![Opens, start("1-x")]);
-    let (_, error) = world.follow(&mut watch, {
-        let mut actions = vec![Ends];
-        actions.extend((0..1000).map(|_| Answers(no_connection())));
-        actions
-    });
+    let mut actions = vec![Ends];
+    actions.extend((0..1000).map(|_| Answers(no_connection())));
+    let (_, error) = world.follow(&mut watch, actions);
     assert!(matches!(error, Some(Error::Unreachable { .. })), "{error:?}");
     let (events, _) = world.follow(&mut watch, vec![Opens, start("1-x"), change("2-x", "d2")]);
     assert_eq!(events, ["d2 2-x@http://a"]);
@@ -146,8 +144,8 @@ fn watch_reports_unreachable_and_can_resume() {
 fn watch_fails_on_refusal_and_skips_busy_node() {
     let mut world = World::new();
     let mut watch = world.watch();
-    let (_, error) = world.follow(&mut watch, vec![Answers(no("bad-cursor", 400, &json!({})))]);
-    assert_eq!(error.unwrap().kind(), Some(crate::ProblemKind::BadRequest));
+    let (_, error) = world.follow(&mut watch, vec![Answers(no("bad-cursor", 400))]);
+    assert_eq!(error.unwrap().kind(), Some(ProblemKind::BadRequest));
     let actions = vec![Answers(no_until("overloaded", 503, "1")), Opens, start("1-y")];
     assert_eq!(world.follow(&mut watch, actions).0, ["start 1-y@http://b"]);
 }

@@ -14,7 +14,7 @@ fn update(world: &mut World, answers: Vec<Outcome>) -> Result<Written, Error> {
 #[test]
 fn an_update_merges_again_when_siblings_came_in_between() {
     let mut world = World::new();
-    let too_many = no("too-many-siblings", 409, &json!({}));
+    let too_many = no("too-many-siblings", 409);
     let written = update(&mut world, vec![found(&["a", "b"]), too_many, found(&["a", "b", "c"]), done()]).unwrap();
     assert_eq!(written.value(), Some("a+b+c"));
     let writes = [&world.requests[1], &world.requests[3]];

@@ -2,21 +2,20 @@
 #![allow(clippy::unwrap_used)]
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::calls::Settings;
 use super::context::SessionState;
 use super::io::{Answer, Failure, Io, Outcome, Request};
 use super::nodes::Nodes;
 use super::operations::Operation;
-use crate::{Error, Siblings, Values, WriteOptions, Written};
+use crate::{Error, ProblemKind, Siblings, Values, WriteOptions, Written};
 
 mod contexts;
 mod following;
@@ -163,6 +162,11 @@ impl World {
         self.asked.iter().map(|(node, _)| node.as_str()).collect()
     }
 
+    /// Returns this header of each request.
+    fn headers(&self, name: &str) -> Vec<Option<&str>> {
+        self.requests.iter().map(|request| header(request, name)).collect()
+    }
+
     fn when(&self) -> Vec<(&str, u64)> {
         self.asked.iter().map(|(node, after)| (node.as_str(), *after)).collect()
     }
@@ -181,7 +185,7 @@ fn header<'a>(request: &'a Request, name: &str) -> Option<&'a str> {
 }
 
 fn answer(status: u16, headers: &[(&str, &str)], body: &str) -> Answer {
-    let headers: BTreeMap<_, _> = headers.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+    let headers = headers.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     Answer { status, headers, body: body.as_bytes().to_vec() }
 }
 
@@ -210,16 +214,24 @@ fn lost() -> Outcome {
     Err(Failure { sent: true, silent: false, reason: "reset".to_owned(), cause: None })
 }
 
-fn no(kind: &str, status: u16, members: &Value) -> Outcome {
-    let mut all = Map::new();
-    all.insert("type".to_owned(), Value::from(format!("/problems/{kind}")));
-    all.extend(members.as_object().unwrap().clone());
-    Ok(answer(status, &[("content-type", "application/problem+json")], &Value::Object(all).to_string()))
+fn no(kind: &str, status: u16) -> Outcome {
+    no_with(kind, status, json!({}))
+}
+
+/// A refusal whose problem has more members.
+fn no_with(kind: &str, status: u16, mut members: Value) -> Outcome {
+    members["type"] = format!("/problems/{kind}").into();
+    Ok(answer(status, &[("content-type", "application/problem+json")], &members.to_string()))
+}
+
+/// A refusal of a node that lacks the context.
+fn lacks(obtainable: bool) -> Outcome {
+    no_with("context-not-reached", 503, json!({"lacking": [{"origin": "0.1", "wanted": 1, "obtainable": obtainable}]}))
 }
 
 /// A refusal with `Retry-After`.
 fn no_until(kind: &str, status: u16, seconds: &str) -> Outcome {
-    let mut outcome = no(kind, status, &json!({}))?;
+    let mut outcome = no(kind, status)?;
     outcome.headers.insert("retry-after".to_owned(), seconds.to_owned());
     Ok(outcome)
 }

@@ -2,11 +2,7 @@
 
 use std::iter::{once, repeat};
 
-use serde_json::json;
-
 use super::*;
-use crate::ProblemKind;
-use crate::logic::nodes::Nodes;
 
 #[test]
 fn unreachable_node_is_skipped_and_avoided() {
@@ -33,28 +29,25 @@ fn retries_reuse_idempotency_key_and_context() {
     let keys: Vec<_> = world.requests.iter().map(|request| header(request, "idempotency-key").unwrap()).collect();
     assert_eq!(keys[0], keys[1]);
     assert_ne!(keys[1], keys[2]);
-    let contexts: Vec<_> = world.requests.iter().map(|request| header(request, "causal-context")).collect();
-    assert_eq!(contexts, [Some("before"), Some("before"), Some("after")]);
+    assert_eq!(world.headers("causal-context"), [Some("before"), Some("before"), Some("after")]);
 }
 
 #[test]
 fn uncertain_write_is_retried_on_one_node_only() {
-    let nothing = json!({});
     let unknown = [
         lost(),
-        no("outcome-unknown", 500, &nothing),
-        no("internal", 500, &nothing),
-        no("stopping", 503, &nothing),
+        no("outcome-unknown", 500),
+        no("internal", 500),
+        no("stopping", 503),
         Ok(answer(502, &[], "")),
         Ok(answer(503, &[], "")),
     ];
     for unknown in unknown {
         let mut world = World::new();
-        let answers = vec![unknown, no_connection(), no("overloaded", 503, &nothing), lost(), done()];
+        let answers = vec![unknown, no_connection(), no("overloaded", 503), lost(), done()];
         world.write(&mut new_session(), answers).unwrap();
         assert_eq!(world.who(), [A; 5]);
-        let first = header(&world.requests[0], "idempotency-key");
-        assert!(world.requests.iter().all(|request| header(request, "idempotency-key") == first));
+        assert_eq!(world.headers("idempotency-key"), [header(&world.requests[0], "idempotency-key"); 5]);
     }
 }
 
@@ -79,7 +72,7 @@ fn unresolved_write_reports_unknown_outcome() {
 #[test]
 fn later_refusal_leaves_outcome_unknown() {
     let mut world = World::new();
-    let unknown = world.write(&mut new_session(), vec![lost(), no("token", 401, &json!({}))]);
+    let unknown = world.write(&mut new_session(), vec![lost(), no("token", 401)]);
     let Err(Error::OutcomeUnknown(unknown)) = unknown else { panic!("{unknown:?}") };
     assert_eq!(unknown.refusal.unwrap().kind(), ProblemKind::NotAllowed);
 }
@@ -87,9 +80,8 @@ fn later_refusal_leaves_outcome_unknown() {
 #[test]
 fn failed_read_is_retried_on_another_node() {
     let mut world = World::new();
-    let nothing = json!({});
     for failed in
-        [lost(), no("internal", 500, &nothing), no("storage-unreadable", 500, &nothing), Ok(answer(503, &[], ""))]
+        [lost(), no("internal", 500), no("storage-unreadable", 500), Ok(answer(503, &[], ""))]
     {
         assert_eq!(world.read(&mut new_session(), vec![failed, found(&[])]).unwrap().value(), None);
         world.now += Duration::from_secs(100);
@@ -141,7 +133,7 @@ fn retries_stop_at_the_deadline() {
 fn a_refusal_is_final() {
     let mut world = World::new();
     let members = json!({"limit": 5, "detail": "it is", "key": "k", "title": "Too long"});
-    let error = world.write(&mut new_session(), vec![no("value-too-long", 413, &members)]).unwrap_err();
+    let error = world.write(&mut new_session(), vec![no_with("value-too-long", 413, members)]).unwrap_err();
     assert_eq!(error.to_string(), "Too long: it is (/problems/value-too-long, 413 of http://a)");
     let problem = error.problem().unwrap();
     assert_eq!((problem.kind(), problem.limit(), problem.node.as_str()), (ProblemKind::TooLarge, Some(5), A));
@@ -153,10 +145,6 @@ fn a_refusal_is_final() {
 #[test]
 fn unreached_context_fails_over_unless_lost() {
     let mut world = World::new();
-    let lacks = |obtainable: bool| {
-        let lacking = json!({"lacking": [{"origin": "0.1", "wanted": 1, "obtainable": obtainable}]});
-        no("context-not-reached", 503, &lacking)
-    };
     let mut session = seen("before");
     world.write(&mut session, vec![lacks(true), done()]).unwrap();
     assert_eq!((world.who(), session.home), (vec![A, B], Some(1)));
@@ -225,7 +213,7 @@ fn invalid_settings_are_refused() {
 
 #[test]
 fn a_write_that_an_older_member_prevents_is_not_retried() {
-    let refusal = no("not-supported-yet", 409, &json!({"node": 2}));
+    let refusal = no_with("not-supported-yet", 409, json!({"node": 2}));
     let error = World::new().write(&mut new_session(), vec![refusal]).unwrap_err();
     assert_eq!(error.kind(), Some(ProblemKind::NotSupportedYet));
 }
