@@ -80,9 +80,7 @@ fn later_refusal_leaves_outcome_unknown() {
 #[test]
 fn failed_read_is_retried_on_another_node() {
     let mut world = World::new();
-    for failed in
-        [lost(), no("internal", 500), no("storage-unreadable", 500), Ok(answer(503, &[], ""))]
-    {
+    for failed in [lost(), no("internal", 500), no("storage-unreadable", 500), Ok(answer(503, &[], ""))] {
         assert_eq!(world.read(&mut new_session(), vec![failed, found(&[])]).unwrap().value(), None);
         world.now += Duration::from_secs(100);
     }
