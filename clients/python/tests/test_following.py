@@ -1,9 +1,7 @@
 """How a watch goes on: the core alone, with a clock of its own."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 import pytest
 
@@ -11,9 +9,6 @@ from causeway_client import BadAnswer, BadRequest, Event, Unavailable, Unreachab
 from causeway_client._steps import Answer, Chunk, Emit, Open, Outcome, Pause
 from causeway_client._watches import WatchCore
 from world import LOST, REFUSED, A, B, World, no
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 OPENED = Answer(200, {"content-type": "text/event-stream"}, b"")
 GONE = no("cursor-gone", 410)
@@ -40,7 +35,7 @@ class Follower:
 
     def __init__(self, cursor: str | None = None, nodes: Sequence[str] = (A, B)) -> None:
         self.world = World(nodes)
-        self.core = WatchCore.begin(self.world.settings, "p/", cursor, 45, None)
+        self.core = WatchCore(self.world.settings, "p/", cursor, 45, None)
         self.opened: list[tuple[str, float]] = []
 
     def follow(self, outcomes: Sequence[Outcome], *, then: Outcome = None) -> list[Event]:

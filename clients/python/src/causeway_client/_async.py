@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Self
 
 import httpx
 
-from causeway_client import _driver, _http
+from causeway_client import _driver
 from causeway_client._calls import Settings
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
@@ -16,7 +16,6 @@ from causeway_client._watches import WatchCore
 if TYPE_CHECKING:
     import ssl
     from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-    from types import TracebackType
 
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
@@ -39,7 +38,7 @@ class AsyncClient:
         wait: float = 2.0,
     ) -> None:
         self._settings = Settings(Nodes(nodes), token, timeout, attempt_timeout, connect_timeout, wait)
-        self._http = httpx.AsyncClient(**_http.client_options(self._settings.nodes.urls, verify))
+        self._http = httpx.AsyncClient(**_driver.client_options(self._settings.nodes.urls, verify))
 
     def session(self, context: str | None = None) -> AsyncSession:
         """Begin a session, or go on with one by the `context` that it had."""
@@ -55,7 +54,7 @@ class AsyncClient:
         silence: float = 45.0,
     ) -> AsyncWatch:
         """Watch one `key`, or the keys that begin with `prefix`, as `Client.watch` does."""
-        return AsyncWatch(self, WatchCore.begin(self._settings, prefix, cursor, silence, timeout, key=key))
+        return AsyncWatch(self, WatchCore(self._settings, prefix, cursor, silence, timeout, key=key))
 
     async def aclose(self) -> None:
         """End all connections."""
@@ -64,9 +63,7 @@ class AsyncClient:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
     async def _run(self, program: Program[Result]) -> Result:
@@ -237,9 +234,7 @@ class AsyncWatch:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
 
@@ -255,7 +250,7 @@ class _Connection:
         await asyncio.sleep(seconds)
 
     async def open(self, request: Request) -> httpx.Response:
-        self._response = await self._http.send(_http.request_of(self._http, request), stream=True)
+        self._response = await self._http.send(_driver.request_of(self._http, request), stream=True)
         self._chunks = self._response.aiter_raw()
         return self._response
 

@@ -4,22 +4,18 @@ A read is tried at any node until one answers. A write has an idempotency key, a
 it is sure that none before has taken it. Otherwise it is sent to the same one again, which knows it by its key.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import re
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from causeway_client import _errors as errors
 from causeway_client._nodes import Clock, Nodes, Tries
 from causeway_client._steps import Answer, Failure, Outcome, Program, Request, Send
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 # A node forgets idempotency keys after ten minutes; what is sent later would be another write.
 LONGEST_TIMEOUT_SECONDS = 300.0

@@ -1,23 +1,35 @@
-"""Performs the steps of programs, for both clients.
+"""Performs the steps of programs with httpx, for both clients.
 
 These are coroutines, but they wait only in a `Connection`. That of the client for threads blocks instead of suspending,
 so this client runs them without an event loop.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol
+import ssl
+from collections.abc import Sequence
+from typing import Any, Protocol
 
 import httpx
 
-from causeway_client import _http
-from causeway_client._steps import Chunk, Emit, Open, Pause
+from causeway_client._nodes import Clock
+from causeway_client._steps import (
+    Answer,
+    Chunk,
+    Emit,
+    Failure,
+    Open,
+    Outcome,
+    Pause,
+    Program,
+    Receive,
+    Request,
+    Result,
+    WatchProgram,
+)
+from causeway_client._values import Event
+from causeway_client._watches import WatchCore
 
-if TYPE_CHECKING:
-    from causeway_client._nodes import Clock
-    from causeway_client._steps import Outcome, Program, Receive, Request, Result, WatchProgram
-    from causeway_client._values import Event
-    from causeway_client._watches import WatchCore
+# A node ends a connection on which nothing is asked for 30 seconds.
+IDLE_TIMEOUT_SECONDS = 20.0
 
 
 class Connection(Protocol):
@@ -34,6 +46,28 @@ class Connection(Protocol):
 
     async def close(self) -> None:
         """Close the response, if one is open."""
+
+
+def client_options(urls: Sequence[str], verify: bool | str | ssl.SSLContext) -> dict[str, Any]:  # noqa: FBT001
+    """Make the arguments of an `httpx.Client`, and of an `httpx.AsyncClient`.
+
+    Proxies of the environment are not used: nodes are asked one by one.
+    """
+    trusted = ssl.create_default_context(cafile=verify) if isinstance(verify, str) else verify
+    if not any(url.startswith("https:") for url in urls):
+        # Reading the certificates that everybody trusts takes longer than all else that a client begins with.
+        trusted = False
+    limits = httpx.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=IDLE_TIMEOUT_SECONDS)
+    return {"verify": trusted, "limits": limits, "trust_env": False, "http2": False, "follow_redirects": False}
+
+
+def request_of(client: httpx.Client | httpx.AsyncClient, request: Request) -> httpx.Request:
+    """Make httpx's own request."""
+    timeout = httpx.Timeout(request.answer_within, connect=request.connect_within)
+    content = request.body or None
+    return client.build_request(
+        request.method, request.url, headers=dict(request.headers), content=content, timeout=timeout
+    )
 
 
 async def run(program: Program[Result], connection: Connection, clock: Clock) -> Result:
@@ -59,10 +93,10 @@ async def _send(request: Request, connection: Connection, clock: Clock) -> Outco
         while chunk := await connection.read():
             body += chunk
             if clock() > request.deadline:
-                return _http.too_late()
-        return _http.answer_of(response, bytes(body))
+                return Failure(sent=True, reason="the answer did not come whole in time", silent=True)
+        return Answer(response.status_code, dict(response.headers), bytes(body))
     except httpx.HTTPError as error:
-        return _http.failure_of(error)
+        return _failure_of(error)
     finally:
         await connection.close()
 
@@ -107,10 +141,11 @@ class WatchDriver:
             if isinstance(step, Open):
                 return await self._open(step.request)
             if self._response is not None:
-                _http.set_read_timeout(self._response, step.within)
+                # This limits the wait for each chunk of the body, and replaces the limit that applied to the head.
+                self._response.request.extensions["timeout"]["read"] = step.within
             return Chunk(await self._connection.read())
         except httpx.HTTPError as error:
-            return _http.failure_of(error)
+            return _failure_of(error)
 
     async def _open(self, request: Request) -> Outcome:
         await self._connection.close()
@@ -118,4 +153,10 @@ class WatchDriver:
         body = bytearray()
         while not response.is_success and (chunk := await self._connection.read()):
             body += chunk
-        return _http.answer_of(response, bytes(body))
+        return Answer(response.status_code, dict(response.headers), bytes(body))
+
+
+def _failure_of(error: httpx.HTTPError) -> Failure:
+    """Tell what is known after an error: a request without a connection was not sent."""
+    sent = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout))
+    return Failure(sent, str(error) or type(error).__name__, silent=isinstance(error, httpx.TimeoutException))

@@ -5,16 +5,8 @@ refusal has a class of its own: nobody answered (`Unreachable`), somebody may ha
 answered is no node (`BadAnswer`).
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-
-def _unpickled(kind: type[CausewayError], *args: object) -> CausewayError:
-    return kind.__new__(kind, *args)
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 
 class CausewayError(Exception):
@@ -23,6 +15,10 @@ class CausewayError(Exception):
     def __reduce__(self) -> tuple[Any, ...]:
         # Exceptions are unpickled by calling the class with `args`: the message, which is not what these take.
         return _unpickled, (type(self), *self.args), self.__dict__
+
+
+def _unpickled(kind: type[CausewayError], *args: object) -> CausewayError:
+    return kind.__new__(kind, *args)
 
 
 class Unreachable(CausewayError):

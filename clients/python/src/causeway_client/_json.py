@@ -1,15 +1,11 @@
 """Values in the JSON of requests and answers."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
+from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from causeway_client._values import Element, Entry, Item, Sibling, Siblings
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 
 def value_fields(values: Mapping[str, str | bytes | None]) -> dict[str, object]:

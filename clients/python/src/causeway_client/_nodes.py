@@ -1,9 +1,5 @@
 """Which node to ask: what is known of the nodes' health, and the tries of one call."""
 
-from __future__ import annotations
-
-import random
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
@@ -68,9 +64,9 @@ class Tries:
     nodes: Nodes
     home: str | None
     deadline: float
-    write: bool = False
-    clock: Clock = time.monotonic
-    jitter: Clock = random.random
+    write: bool
+    clock: Clock
+    jitter: Clock
     # The only node that may be asked, because it may have done already what is asked for.
     pinned: str | None = None
     _not_before: dict[str, float] = field(default_factory=dict)

@@ -1,21 +1,17 @@
 """What a session does, as programs: it reads, writes and merges, and carries its context from answer to answer."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import Any, Literal, TypeAlias
 from urllib.parse import urlencode
 
 from causeway_client import _errors as errors
 from causeway_client import _json
 from causeway_client._calls import Call, Settings, Write, ask_once, check_header, perform
+from causeway_client._steps import Answer, Program, Result
 from causeway_client._values import Deleted, Element, Item, Siblings, Value, Written
-
-if TYPE_CHECKING:
-    from causeway_client._steps import Answer, Program, Result
 
 Acks: TypeAlias = int | Literal["majority", "all"]
 Replaces: TypeAlias = Literal["seen", "held"]

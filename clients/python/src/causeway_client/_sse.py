@@ -1,7 +1,5 @@
 """Server-sent events, out of bytes that come in pieces."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from causeway_client._errors import BadAnswer

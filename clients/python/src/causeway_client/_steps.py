@@ -4,14 +4,11 @@ All that this package does is written once, as *programs*: generators that yield
 return a result. They decide on requests, retries and waits, and do no I/O. `_driver` performs the steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
 
-if TYPE_CHECKING:
-    from causeway_client._values import Event
+from causeway_client._values import Event
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Self
 
 import httpx
 
-from causeway_client import _driver, _http
+from causeway_client import _driver
 from causeway_client._calls import Settings
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
@@ -22,7 +22,6 @@ from causeway_client._watches import WatchCore
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
-    from types import TracebackType
 
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
@@ -51,7 +50,7 @@ class Client:
         wait: float = 2.0,
     ) -> None:
         self._settings = Settings(Nodes(nodes), token, timeout, attempt_timeout, connect_timeout, wait)
-        self._http = httpx.Client(**_http.client_options(self._settings.nodes.urls, verify))
+        self._http = httpx.Client(**_driver.client_options(self._settings.nodes.urls, verify))
 
     def session(self, context: str | None = None) -> Session:
         """Begin a session, or go on with one by the `context` that it had."""
@@ -71,7 +70,7 @@ class Client:
         `"0"` is the cursor before everything that a node still remembers. `timeout` is how long a watch that was cut
         off may take to go on, `silence` after how long without a word it counts as cut off.
         """
-        return Watch(self, WatchCore.begin(self._settings, prefix, cursor, silence, timeout, key=key))
+        return Watch(self, WatchCore(self._settings, prefix, cursor, silence, timeout, key=key))
 
     def close(self) -> None:
         """End all connections."""
@@ -80,9 +79,7 @@ class Client:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def _run(self, program: Program[Result]) -> Result:
@@ -296,9 +293,7 @@ class Watch:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 
@@ -314,7 +309,7 @@ class _Connection:
         time.sleep(seconds)  # noqa: ASYNC251
 
     async def open(self, request: Request) -> httpx.Response:
-        self._response = self._http.send(_http.request_of(self._http, request), stream=True)
+        self._response = self._http.send(_driver.request_of(self._http, request), stream=True)
         self._chunks = self._response.iter_raw()
         return self._response
 

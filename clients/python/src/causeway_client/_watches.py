@@ -4,25 +4,20 @@ A cursor is good only at the node that gave it. So a watch that is cut off asks 
 then another one, where it begins anew and says so by `reset`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator, Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 from urllib.parse import urlencode
 
 from causeway_client import _errors as errors
 from causeway_client import _json
 from causeway_client._calls import Call, Settings, Verdict, judge, members_of, retry_after
+from causeway_client._nodes import Tries
 from causeway_client._sse import EventParser, RawEvent
 from causeway_client._steps import Answer, Chunk, Emit, Failure, Open, Outcome, Pause, Receive, Request, WatchProgram
 from causeway_client._values import Event
-
-if TYPE_CHECKING:
-    from causeway_client._nodes import Tries
 
 # The first op of any node's log.
 BEGINNING = "0"
@@ -42,30 +37,15 @@ class StreamEnd(Enum):
 _StreamProgram: TypeAlias = Generator[Open | Receive | Pause | Emit, Outcome, StreamEnd]
 
 
-@dataclass(slots=True)
 class WatchCore:
-    """A watch: how far it is, at which node.
+    """A watch of a prefix, or of one `key`: how far it is, at which node. It goes on behind a cursor, or begins now.
 
     `silence` is how long a node may say nothing: it speaks every 15 seconds. `timeout` is how long a watch that was cut
     off may take to go on; for the first half only its own node is asked.
     """
 
-    settings: Settings
-    prefix: str
-    id: str | None
-    node: str | None
-    silence: float
-    timeout: float
-    # Whether its start is still to be reported.
-    fresh: bool
-    # The node that it was at last, where it also begins anew.
-    home: str | None = None
-    # The only key that is watched, in place of a prefix.
-    key: str | None = None
-
-    @classmethod
-    def begin(
-        cls,
+    def __init__(
+        self,
         settings: Settings,
         prefix: str,
         cursor: str | None,
@@ -73,15 +53,22 @@ class WatchCore:
         timeout: float | None,
         *,
         key: str | None = None,
-    ) -> WatchCore:
-        """Make a watch that goes on behind a cursor, or begins now."""
+    ) -> None:
         if prefix and key is not None:
             raise ValueError("a watch takes a prefix or a key, not both")
         settings.deadline(timeout)
-        within = settings.timeout if timeout is None else timeout
+        self.settings = settings
+        self.prefix = prefix
+        self.key = key
+        self.silence = silence
+        self.timeout = settings.timeout if timeout is None else timeout
         identity, _, node = (cursor or "").partition("@")
-        fresh = not node and identity in ("", BEGINNING)
-        return cls(settings, prefix, identity or None, node or None, silence, within, fresh, key=key)
+        self.id = identity or None
+        self.node = node or None
+        # Whether its start is still to be reported.
+        self.fresh = not node and identity in ("", BEGINNING)
+        # The node that it was at last, where it also begins anew.
+        self.home: str | None = None
 
     @property
     def cursor(self) -> str | None:
@@ -122,7 +109,8 @@ class WatchCore:
         """Choose who is asked: its own node, and after a while any."""
         in_first_half = self.settings.clock() < tries.deadline - self.timeout / 2
         alone = len(self.settings.nodes.urls) == 1
-        tries.pinned = self.node if self.id is not None and (in_first_half or alone) and self._is_known() else None
+        can_resume = self.id is not None and self.node in self.settings.nodes.urls
+        tries.pinned = self.node if can_resume and (in_first_half or alone) else None
         choice = tries.next()
         if choice is None:
             raise tries.error()
@@ -130,9 +118,6 @@ class WatchCore:
             until_others = tries.deadline - self.timeout / 2 - self.settings.clock()
             return Pause(max(min(choice.seconds, until_others), 0.0))
         return choice
-
-    def _is_known(self) -> bool:
-        return self.node in self.settings.nodes.urls
 
     def _request(self, node: str, deadline: float) -> Request:
         query = {"prefix": self.prefix} if self.prefix else {}
