@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Self
 
 import redis
 
@@ -105,11 +105,12 @@ class Clients:
         lists = [site.get("pods --selector app.kubernetes.io/name=causeway") for site in self.sites]
         return [Pod.of(document) for found in lists for document in found["items"]]
 
-    def seed(self) -> None:
+    def seeded(self) -> Self:
         """Writes the keys that every ready pod must have from then on."""
         assert self.ask(self.current_pods()[0].address, "/set", dict.fromkeys(SEED_KEYS, "x" * 200))[0] == 200
         self.acknowledged.update(SEED_KEYS)
         self.nothing_is_lost()
+        return self
 
     def nothing_is_lost(self) -> None:
         for pod in self.current_pods():

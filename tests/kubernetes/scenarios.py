@@ -41,8 +41,7 @@ def evict(shell: Shell, pod: str) -> None:
 def evictions(new_shell: NewShell) -> None:
     shell = new_shell("causeway")
     assert shell.follow("Install").endswith("hello")
-    clients = Clients(shell)
-    clients.seed()
+    clients = Clients(shell).seeded()
     with clients.under_load():
         for node in range(3):
             evict(shell, f"causeway-{node}")
@@ -99,8 +98,7 @@ def roll_back(shell: Shell, clients: Clients) -> None:
 def invalid_settings(new_shell: NewShell) -> None:
     shell = new_shell("settings")
     shell.install()
-    clients = Clients(shell)
-    clients.seed()
+    clients = Clients(shell).seeded()
     set_invalid_size(shell)
     crash(shell, "causeway-1")
     roll_back(shell, clients)
@@ -115,8 +113,7 @@ def released_chart(new_shell: NewShell) -> None:
     shell = new_shell("released")
     shell.prepare()
     shell.run("helm install causeway ../0.3.0 --values values.yaml --wait")
-    clients = Clients(shell)
-    clients.seed()
+    clients = Clients(shell).seeded()
     shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
     shell.refused("deploy/kubernetes/restore-backup mistyped.backup", "No such file")
     set_invalid_size(shell)
@@ -152,8 +149,7 @@ def grow_and_shrink(shell: Shell, clients: Clients) -> None:
 def scaling(new_shell: NewShell) -> None:
     shell = new_shell("scaling")
     shell.install()
-    clients = Clients(shell)
-    clients.seed()
+    clients = Clients(shell).seeded()
     grow_and_shrink(shell, clients)
     shell.run(f"{UPGRADE} --set-json 'removed=[]' --set joining=1 --wait")
     shell.refused("kubectl exec causeway-2 -- /causeway members", "node 3 has never answered")
@@ -197,12 +193,11 @@ def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
           -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
           -addext 'subjectAltName=DNS:*.secure.svc'""")
     shell.follow("TLS and tokens")
-    clients = Clients(shell)
     for token, status in [(None, 401), ((shell.directory / "metrics").read_text().strip(), 200)]:
         prometheus = Clients(shell)
         prometheus.token = token
         assert prometheus.ask(prometheus.service, "/metrics")[0] == status
-    clients.seed()
+    clients = Clients(shell).seeded()
     use_sentinel_port(clients)
     with clients.under_load():
         shell.run("kubectl delete pod causeway-0")
@@ -280,8 +275,7 @@ def kustomize(new_shell: NewShell) -> None:
     }
     shell.write("deploy/kubernetes/overlays/mine/kustomization.yaml", overlay)
     shell.follow("Kustomize", 0)
-    clients = Clients(shell)
-    clients.seed()
+    clients = Clients(shell).seeded()
     volumes = shell.volumes()
 
     shutil.copytree(current, manifests, dirs_exist_ok=True)
@@ -316,8 +310,7 @@ def sites(new_shell: NewShell) -> None:
         # The cluster has no load balancers, so the names lead to the exposed Services themselves.
         text = re.sub(r"(\d)\.(east|west)\.example\.org", r"\1-peer.\2.svc", json.dumps(readme.FILES[name]))
         east.write(name, json.loads(text))
-    clients = Clients(east, west)
-    clients.seed()
+    clients = Clients(east, west).seeded()
     with clients.watching(clients.write_to_service, clients.write_by_sentinel):
         east.follow("Sites")
     assert west.run("kubectl exec causeway-10 -- /causeway members").count("0,1,2,10,11,12") == 6

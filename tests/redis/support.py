@@ -4,7 +4,6 @@ import os
 import re
 import signal
 import socket
-import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
@@ -13,14 +12,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-import httpx
-
-from nodes import ROOT, WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
+from nodes import ROOT, Cluster, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
-# Without it, httpx loads all certificates for each request, and requests that should race hardly overlap.
-TLS = ssl.create_default_context()
 # Commands for `sites_at`.
 DJANGO = "{python} -m django runserver --settings django_app --noreload 127.0.0.1:{port}"
 FLASK = "{python} -m flask --app {name} run --host 127.0.0.1 --port {port}"
@@ -167,19 +162,16 @@ def sites_at(nodes: Sequence[Node], heading: str, name: str, command: str) -> It
         yield sites
 
 
-def get(url: str, cookies: httpx.Cookies | None = None) -> httpx.Response:
-    return httpx.get(url, cookies=cookies, timeout=WAIT_LIMIT_SECONDS, trust_env=False, verify=TLS)
-
-
-def double_pops(cluster: Cluster) -> list[int]:
+def double_pops(cluster: Cluster) -> list[float]:
     """Returns how many double pops each node has counted since its start."""
-    pages = "".join(get(f"{url}/metrics").text for url in cluster.urls)
-    return [int(count) for count in re.findall(r"^causeway_double_pops_total (\d+)$", pages, re.MULTILINE)]
+    return [node.metric("causeway_double_pops_total") for node in cluster.nodes]
 
 
-def metric(node: Node, series: str) -> int:
-    (line,) = (line for line in get(f"{node.url}/metrics").text.splitlines() if line.startswith(f"{series} "))
-    return int(line.split()[-1])
+def flush(cluster: Cluster) -> None:
+    """Deletes all keys at all nodes."""
+    cluster.until_equal()
+    assert ask(cluster.nodes[0], "FLUSHALL") == "OK"
+    cluster.until_equal()
 
 
 def scaled(size: int) -> int:
@@ -201,7 +193,7 @@ def sole_primary(cluster: Cluster) -> int:
     """Waits until exactly one node acts as the primary, and returns its id. This needs no Sentinel."""
 
     def found() -> int | None:
-        roles = [metric(node, "causeway_primary") for node in cluster.nodes]
+        roles = [node.metric("causeway_primary") for node in cluster.nodes]
         return roles.index(1) if sum(roles) == 1 else None
 
     return until(found)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from nodes import Cluster
-from support import TIMEOUT_SECONDS, apps_python, metric, more_apps_python, needing, output_of, running, sole_primary
+from support import TIMEOUT_SECONDS, apps_python, more_apps_python, needing, output_of, running, sole_primary
 
 DRIVERS = {
     Path(path).stem.removeprefix("app_"): Path(path) for path in os.environ["CAUSEWAY_TEST_DRIVERS"].splitlines()
@@ -76,7 +76,7 @@ def ordered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_scenario_passes_at_an_ordered_follower(ordered: Cluster, scenario: str) -> None:
     follower = ordered.nodes[sole_primary(ordered) - 1]
     check(scenario, follower.redis_port)
-    assert metric(follower, 'causeway_redis_ordered_batches_total{outcome="primary"}') == 0
+    assert follower.metric('causeway_redis_ordered_batches_total{outcome="primary"}') == 0
     ordered.until_equal()
 
 

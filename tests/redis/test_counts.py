@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from nodes import Cluster
-from support import DJANGO, FLASK, NODE, ask, get, sites_at
+from nodes import Cluster, get
+from support import DJANGO, FLASK, NODE, flush, sites_at
 
 # The heading in the page, the file in apps/, and its command.
 LIMITERS = {
@@ -22,9 +22,7 @@ LIMIT = 100
 @pytest.fixture
 def sites(cluster: Cluster, library: str) -> Iterator[list[str]]:
     # The strategies of Flask-Limiter use the same keys, with different types.
-    cluster.until_equal()
-    ask(cluster.nodes[0], "FLUSHALL")
-    cluster.until_equal()
+    flush(cluster)
     with sites_at(cluster.nodes, library, *APPS[library]) as sites:
         yield sites
 

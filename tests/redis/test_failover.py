@@ -11,13 +11,12 @@ from pathlib import Path
 import httpx
 import pytest
 
-from nodes import ROOT, Cluster, binary, until
+from nodes import ROOT, Cluster, binary, get, until
 from support import (
     TIMEOUT_SECONDS,
     Tokens,
     ask_port,
     documented,
-    get,
     has_node_20,
     installed_with,
     kit_python,

@@ -11,7 +11,7 @@ from threading import Event
 
 import pytest
 
-from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
+from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, get, until
 from support import (
     Tokens,
     apps_python,
@@ -19,7 +19,6 @@ from support import (
     ask_port,
     documented,
     double_pops,
-    get,
     installed,
     installed_with,
     primary_first,
@@ -114,13 +113,6 @@ def test_results_reach_every_node(cluster: Cluster, sites: list[str], tmp_path: 
         assert [get(f"{site}/call?name=tea").text for site in sites] == ["TEA"] * 3
 
 
-def break_links(cluster: Cluster, victim: int) -> None:
-    """A cut link holds what was sent. Without that, the last tasks are only on the disk of the killed node."""
-    for pair, link in cluster.links.items():
-        if victim in pair:
-            link.break_connections()
-
-
 def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs: Path) -> None:
     """Cuts a node off, kills it, and then does both, while all producers send."""
     node, others = cluster.nodes[victim], producers[:victim] + producers[victim + 1 :]
@@ -136,7 +128,8 @@ def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs:
     with cluster.without(victim):
         until_more_acknowledged(*producers)
         node.kill()
-        break_links(cluster, victim)
+        # A cut link holds what was sent. Without that, the last tasks are only on the disk of the killed node.
+        cluster.break_links(victim)
         assert producers[victim].acknowledged[-1] not in runs.read_text().split()
         until_more_acknowledged(*others)
         node.start()
@@ -191,7 +184,7 @@ def kill_with_waiting_tasks(cluster: Cluster, token: str, producer: Producer) ->
         until_more_acknowledged(producer)
         stranded = producer.acknowledged[-1]
         node.kill()
-        break_links(cluster, victim)
+        cluster.break_links(victim)
     until_more_acknowledged(producer)
     return node, stranded
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import httpx
 
-from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, until
-from support import ask, get, sites_at
+from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, get, until
+from support import ask, sites_at
 
 
 class ChatClient:

@@ -15,7 +15,7 @@ from typing import TextIO
 import pytest
 
 from nodes import POLL_SECONDS, WAIT_LIMIT_SECONDS, Cluster, Node, until
-from support import ask, ask_port, metric, ordered_cluster, scaled, sole_primary
+from support import ask, ask_port, ordered_cluster, scaled, sole_primary
 
 FAULTS = scaled(100)
 CLIENTS_PER_NODE = 3
@@ -147,22 +147,15 @@ def suffering(cluster: Cluster, victim: int, fault: str) -> Iterator[None]:
         yield
         node.start()
     elif fault == "kill":
-        crash(cluster, victim)
+        with cluster.without(victim):
+            node.kill()
+            cluster.break_links(victim)
         yield
         node.start()
     else:
         with cluster.without(victim):
             until(lambda: ask_port(node.redis_port, "DEL", "nothing").startswith("NOREPLICAS") or None)
             yield
-
-
-def crash(cluster: Cluster, victim: int) -> None:
-    """Kills a node, and drops the bytes that are on their way from and to it."""
-    with cluster.without(victim):
-        cluster.nodes[victim].kill()
-        for pair, link in cluster.links.items():
-            if victim in pair:
-                link.break_connections()
 
 
 def play(cluster: Cluster, load: Load, fault: str, random: Random) -> set[str]:
@@ -224,13 +217,13 @@ def test_late_write_in_doubt_is_reported(tmp_path: Path) -> None:
             connection.sendall(b"INCR invoice\r\n")
             until(lambda: ask_port(old.redis_port, "GET", "invoice") == "4" or None)
             old.kill()
-            until(lambda: any(metric(node, "causeway_primary") for node in others) or None)
+            until(lambda: any(node.metric("causeway_primary") for node in others) or None)
             assert [ask_port(node.redis_port, "INCR", "invoice") for node in others] == ["4", "5"]
-            assert [metric(node, CONCURRENT_WRITES) for node in others] == [0, 0]
+            assert [node.metric(CONCURRENT_WRITES) for node in others] == [0, 0]
         old.start()
         cluster.until_equal()
         assert [ask_port(node.redis_port, "GET", "invoice") for node in cluster.nodes] == ["6"] * 3
-        until(lambda: [metric(node, CONCURRENT_WRITES) for node in others] == [1, 1] or None)
+        until(lambda: [node.metric(CONCURRENT_WRITES) for node in others] == [1, 1] or None)
 
         def logs_the_key(node: Node) -> bool:
             lines = node.data.with_suffix(".log").read_text().splitlines()

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from nodes import ROOT, Cluster, Node, until
-from support import ask, double_pops, output_of
+from support import ask, double_pops, flush, output_of
 
 PAGE = (ROOT / "docs/redis/recipes.md").read_text()
 SECTIONS = dict(section.split("\n", 1) for section in PAGE.split("\n## ")[1:])
@@ -16,9 +16,7 @@ SECTIONS = dict(section.split("\n", 1) for section in PAGE.split("\n## ")[1:])
 @pytest.fixture(autouse=True)
 def fresh_start(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Empties the nodes, and changes to a directory with the page's script."""
-    cluster.until_equal()
-    assert ask(cluster.nodes[0], "FLUSHALL") == "OK"
-    cluster.until_equal()
+    flush(cluster)
     (script,) = re.findall(r"```lua\n(.*?)```", PAGE, re.DOTALL)
     (tmp_path / "limit.lua").write_text(script)
     monkeypatch.chdir(tmp_path)

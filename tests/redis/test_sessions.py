@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from nodes import Cluster
-from support import DJANGO, FLASK, NODE, get, sites_at
+from nodes import Cluster, get
+from support import DJANGO, FLASK, NODE, sites_at
 
 # The heading in the page, the file in apps/, and its command.
 APPS = {

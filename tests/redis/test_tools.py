@@ -11,15 +11,14 @@ import pytest
 from causeway_client import Client, SiblingsLeftOut
 
 from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, until
-from support import ask, documented, output_of, running
+from support import ask, documented, flush, output_of, running
 
 both_tools = pytest.mark.parametrize("tool", ["redis-cli", "valkey-cli"])
 
 
 @pytest.fixture
 def node(cluster: Cluster) -> Node:
-    cluster.until_equal()
-    assert ask(cluster.nodes[0], "FLUSHALL") == "OK"
+    flush(cluster)
     return cluster.nodes[0]
 
 
@@ -31,17 +30,11 @@ def test_commands_in_both_protocols(node: Node, tool: str) -> None:
     assert ask(node, "--no-raw", "-3", "HGETALL", "h", tool=tool) == '1# "f" => "v"'
     assert ask(node, "--no-raw", "-3", "-n", "1", "GET", "k", tool=tool) == "(nil)"
 
-
-@both_tools
-def test_sets_in_both_protocols(node: Node, tool: str) -> None:
     typed = b"SADD s a b\nSADD t b c\nSREM s a\nSINTERSTORE both s t\nTYPE both\n"
     assert ask(node, tool=tool, stdin=typed).splitlines() == ["2", "2", "1", "1", "set"]
     assert ask(node, "--no-raw", "SMEMBERS", "both", tool=tool) == '1) "b"'
     assert ask(node, "--no-raw", "-3", "SMEMBERS", "both", tool=tool) == '1~ "b"'
 
-
-@both_tools
-def test_sorted_sets_in_both_protocols(node: Node, tool: str) -> None:
     assert ask(node, "ZADD", "z", "1.5", "a", tool=tool) == "1"
     command = "ZRANGE z 0 -1 WITHSCORES".split()
     assert ask(node, "--no-raw", *command, tool=tool) == '1) "a"\n2) "1.5"'
@@ -140,7 +133,6 @@ def test_benchmarks_at_all_nodes_add_up(cluster: Cluster, node: Node) -> None:
 
 
 def test_the_python_client_reads_a_hash_as_bytes(cluster: Cluster, node: Node) -> None:
-    cluster.until_equal()
     with Client(node.url, timeout=WAIT_LIMIT_SECONDS) as client, client.watch(key="h") as watch:
         events, session = iter(watch), client.session()
         assert next(events).kind == "start"

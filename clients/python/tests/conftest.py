@@ -1,16 +1,14 @@
-"""Real nodes for the tests: three that reach each other, or over ways that can be cut."""
+"""Fixtures: three real nodes, directly or over ways that can be cut; their clients; and a simulated world."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
-from nodes import Cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+from causeway_client import Client
+from nodes import Cluster, Relay
+from world import World
 
 
 @pytest.fixture(scope="session")
@@ -32,6 +30,26 @@ def own(tmp_path: Path) -> Iterator[Cluster]:
     """Three nodes of one test, which may kill them."""
     with Cluster(tmp_path, linked=True) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def client(shared: Cluster) -> Iterator[Client]:
+    """Make a client of the first shared node, with long timeouts."""
+    with Client(shared.urls[0], timeout=60, attempt_timeout=30, wait=30) as client:
+        yield client
+
+
+@pytest.fixture
+def relay(shared: Cluster) -> Iterator[Relay]:
+    """Make a way to the first shared node."""
+    with closing(Relay(shared.nodes[0].port)) as relay:
+        yield relay
+
+
+@pytest.fixture
+def world() -> World:
+    """Simulate three nodes and a clock."""
+    return World()
 
 
 @pytest.fixture

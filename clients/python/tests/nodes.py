@@ -1,28 +1,26 @@
 """Nodes as processes of the real binary, and ways between them that can be cut."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os
 import socket
+import ssl
 import subprocess
 import threading
 import time
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 import httpx
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Callable, Coroutine, Iterator
 
 ROOT = Path(__file__).resolve().parents[3]
 # The limit of every wait. It only ends a test that hangs.
 WAIT_LIMIT_SECONDS = 30.0
 POLL_SECONDS = 0.02
+# Without it, httpx loads all certificates for each request, and requests that should race hardly overlap.
+TLS = ssl.create_default_context()
 
 Found = TypeVar("Found")
 
@@ -43,6 +41,11 @@ def until(what: Callable[[], Found | None]) -> Found:
             raise TimeoutError(f"it never comes: {what}")
         time.sleep(POLL_SECONDS)
     return found
+
+
+def get(url: str, cookies: httpx.Cookies | None = None, headers: dict[str, str] | None = None) -> httpx.Response:
+    """Send a request without a proxy."""
+    return httpx.get(url, cookies=cookies, headers=headers, timeout=WAIT_LIMIT_SECONDS, trust_env=False, verify=TLS)
 
 
 # Below those that the system gives to whoever asks for any: of these, another connection could have one before it is
@@ -90,27 +93,36 @@ class Relay:
 
     def cut(self) -> None:
         """Carry nothing from now on."""
-        self._do(self._set(opened=False))
+        self._call(self._open.clear)
 
     def heal(self) -> None:
         """Go on."""
-        self._do(self._set(opened=True))
+        self._call(self._open.set)
 
     def break_connections(self) -> None:
         """Reset what is connected."""
-        self._do(self._break())
+        self._call(self._abort)
 
     def strand(self) -> None:
         """Leave what is connected silent for ever, without a reset. New connections work."""
-        self._do(self._strand())
+        self._call(lambda: self._stranded.update(self._writers))
 
     def close(self) -> None:
         """End it."""
-        self._do(self._end())
+        self._call(self._server.close, self._open.set, self._abort)
 
     def _do(self, what: Coroutine[None, None, None]) -> None:
         assert Relay._loop is not None
         asyncio.run_coroutine_threadsafe(what, Relay._loop).result(WAIT_LIMIT_SECONDS)
+
+    def _call(self, *actions: Callable[[], None]) -> None:
+        """Call functions on the thread of the relays."""
+
+        async def call() -> None:
+            for action in actions:
+                action()
+
+        self._do(call())
 
     async def _begin(self) -> None:
         self._open = asyncio.Event()
@@ -119,23 +131,9 @@ class Relay:
         self.port: int = self._server.sockets[0].getsockname()[1]
         self.url = f"http://127.0.0.1:{self.port}"
 
-    async def _set(self, *, opened: bool) -> None:
-        if opened:
-            self._open.set()
-        else:
-            self._open.clear()
-
-    async def _end(self) -> None:
-        self._server.close()
-        self._open.set()
-        await self._break()
-
-    async def _break(self) -> None:
+    def _abort(self) -> None:
         for writer in self._writers:
             writer.transport.abort()
-
-    async def _strand(self) -> None:
-        self._stranded |= self._writers
 
     async def _connect(self, near_reader: asyncio.StreamReader, near_writer: asyncio.StreamWriter) -> None:
         await self._open.wait()
@@ -224,7 +222,7 @@ class Node:
             if self._process is None or self._process.poll() is not None:
                 raise RuntimeError(f"the node ended:\n{self._log.read_text()}")
             try:
-                return httpx.get(f"{self.url}/readyz", trust_env=False).is_success or None
+                return get(f"{self.url}/readyz").is_success or None
             except httpx.TransportError:
                 return None
 
@@ -246,13 +244,13 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         """Ask for its status."""
-        return dict(httpx.get(f"{self.url}/status", headers=self.headers, trust_env=False).json())
+        return dict(get(f"{self.url}/status", headers=self.headers).json())
 
-    def log_bytes(self) -> float:
-        """Tell how much its op log takes."""
-        metrics = httpx.get(f"{self.url}/metrics", headers=self.headers, trust_env=False).text
-        (line,) = (line for line in metrics.splitlines() if line.startswith("causeway_log_bytes "))
-        return float(line.split()[1])
+    def metric(self, series: str) -> float:
+        """Read a metric, by its name with its labels."""
+        metrics = get(f"{self.url}/metrics", headers=self.headers).text
+        (line,) = (line for line in metrics.splitlines() if line.startswith(f"{series} "))
+        return float(line.split()[-1])
 
     def drain(self, draining: bool) -> None:  # noqa: FBT001
         """Let it take no writes, or take them again."""
@@ -268,13 +266,11 @@ class Cluster:
         self.links: dict[tuple[int, int], Relay] = {}
         self.nodes: list[Node] = []
         for node, own in enumerate(ports):
-            peers = {}
+            peers = dict(enumerate(ports))
             for peer, port in enumerate(ports):
                 if linked and peer != node:
                     self.links[node, peer] = Relay(port)
                     peers[peer] = self.links[node, peer].port
-                else:
-                    peers[peer] = port
             self.nodes.append(Node(directory, node, own, peers, settings))
         self.urls = [node.url for node in self.nodes]
 
@@ -307,14 +303,22 @@ class Cluster:
 
         until(lambda: (found := vectors()).count(found[0]) == len(found) or None)
 
+    def links_of(self, node: int) -> list[Relay]:
+        """List the ways from and to a node."""
+        return [link for pair, link in self.links.items() if node in pair]
+
+    def break_links(self, node: int) -> None:
+        """Reset the connections of a node. This drops the bytes that a cut way holds."""
+        for link in self.links_of(node):
+            link.break_connections()
+
     @contextmanager
     def without(self, node: int) -> Iterator[None]:
         """Cut a node off from the others, for a while."""
-        of_node = [link for pair, link in self.links.items() if node in pair]
-        for link in of_node:
+        for link in self.links_of(node):
             link.cut()
         try:
             yield
         finally:
-            for link in of_node:
+            for link in self.links_of(node):
                 link.heal()

@@ -1,27 +1,13 @@
 """Collections, which Redis clients write."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from math import inf
-from typing import TYPE_CHECKING
 
 import pytest
 
 from causeway_client import AsyncClient, Client, Element, NotACollection
-from nodes import WAIT_LIMIT_SECONDS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from nodes import Cluster
-
-
-@pytest.fixture
-def client(shared: Cluster) -> Iterator[Client]:
-    with Client(shared.urls[0], timeout=60, attempt_timeout=30, wait=30) as client:
-        yield client
+from nodes import WAIT_LIMIT_SECONDS, Cluster
 
 
 def redis(cluster: Cluster, command: str, key: str, *arguments: bytes, reply_type: bytes = b":") -> None:

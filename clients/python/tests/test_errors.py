@@ -1,7 +1,5 @@
 """Errors come back from other processes as they were."""
 
-from __future__ import annotations
-
 import multiprocessing
 import pickle
 from concurrent.futures import ProcessPoolExecutor

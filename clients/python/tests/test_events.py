@@ -1,7 +1,5 @@
 """Server-sent events are read however they are cut into pieces."""
 
-from __future__ import annotations
-
 import pytest
 
 from causeway_client import BadAnswer

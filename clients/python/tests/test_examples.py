@@ -1,25 +1,19 @@
 """The examples do what they say, as programs, against three nodes."""
 
-from __future__ import annotations
-
 import runpy
 import subprocess
 import sys
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 import pytest
 
 from causeway_client import Client
-from nodes import until
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from nodes import Cluster
+from nodes import Cluster, until
 
 EXAMPLES = Path(__file__).parents[1] / "examples"
 

@@ -1,21 +1,14 @@
 """Nodes that go away, answers that are lost: nothing is made twice, and what can go on goes on."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import threading
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
 from causeway_client import AsyncClient, Client, ContextNotReached, OutcomeUnknown, Unavailable, Unreachable
-from nodes import Relay, free_ports, until
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from nodes import Cluster
+from nodes import Cluster, Relay, free_ports, until
 
 
 def test_a_session_goes_on_when_its_node_is_killed(own: Cluster) -> None:
@@ -81,8 +74,7 @@ def test_context_of_a_dead_node_can_be_deferred(own: Cluster) -> None:
     asyncio.run(use())
 
 
-def test_a_write_whose_answer_was_lost_is_made_once(shared: Cluster, key: str) -> None:
-    relay = Relay(shared.nodes[0].port)
+def test_a_write_whose_answer_was_lost_is_made_once(shared: Cluster, relay: Relay, key: str) -> None:
     with Client([relay.url, shared.urls[1]]) as client:
         session = client.session()
         session.read(key)
@@ -93,7 +85,6 @@ def test_a_write_whose_answer_was_lost_is_made_once(shared: Cluster, key: str) -
         assert written.durable_on == (0,)
         found = session.read(key)
         assert [sibling.dot for sibling in found] == [written.dot]
-    relay.close()
 
 
 def _heal_after(relay: Relay, writes: int) -> None:
@@ -101,8 +92,7 @@ def _heal_after(relay: Relay, writes: int) -> None:
     relay.lose_answers = False
 
 
-def test_unknown_outcome_is_raised_and_write_can_be_resent(shared: Cluster, key: str) -> None:
-    relay = Relay(shared.nodes[0].port)
+def test_unknown_outcome_is_raised_and_write_can_be_resent(shared: Cluster, relay: Relay, key: str) -> None:
     with Client([relay.url, shared.urls[1]], timeout=3) as client:
         session = client.session()
         session.read(key)
@@ -115,7 +105,6 @@ def test_unknown_outcome_is_raised_and_write_can_be_resent(shared: Cluster, key:
         # node1 may have got it already, from node0.
         assert set(session.read(key).values) == {"v"}
         assert written.durable_on == (1,)
-    relay.close()
 
 
 def test_an_add_whose_answer_was_lost_counts_once(own: Cluster) -> None:
@@ -141,15 +130,12 @@ def test_an_add_whose_answer_was_lost_counts_once(own: Cluster) -> None:
     relay.close()
 
 
-def test_silent_node_causes_failover(shared: Cluster, key: str) -> None:
-    relay = Relay(shared.nodes[0].port)
+def test_silent_node_causes_failover(shared: Cluster, relay: Relay, key: str) -> None:
     with Client([relay.url, shared.urls[1]], attempt_timeout=0.2, wait=0.1) as client:
         session = client.session()
         session.set({key: "v"}, acks="all")
         relay.cut()
         assert session.read(key).value == "v"
-    relay.heal()
-    relay.close()
 
 
 def test_draining_node_is_avoided_only_for_writes(own: Cluster) -> None:

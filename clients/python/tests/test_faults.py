@@ -3,21 +3,13 @@
 What was acknowledged is there in the end, and was made once.
 """
 
-from __future__ import annotations
-
 import json
 import threading
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
-from causeway_client import Client, ContextNotReached
-from nodes import Relay, until
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from causeway_client import Session
-    from nodes import Cluster
+from causeway_client import Client, ContextNotReached, Session
+from nodes import Cluster, Relay, until
 
 WRITERS = 4
 # How many updates each writer makes, at least, before and after each fault.

@@ -1,23 +1,17 @@
 """The README's Python blocks run as they stand there, are typed, and merge what several writers write."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess
 import sys
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+import pytest
 
 from causeway_client import Client
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    import pytest
-
-    from nodes import Cluster
+from nodes import Cluster
 
 README = Path(__file__).parents[1] / "README.md"
 BLOCKS: list[str] = re.findall(r"^```python\n(.*?)^```$", README.read_text(), re.MULTILINE | re.DOTALL)

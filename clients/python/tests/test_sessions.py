@@ -1,11 +1,9 @@
 """Reads, writes and merges at real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
-import threading
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -21,16 +19,20 @@ from causeway_client import (
     TooLarge,
     TooManySiblings,
 )
-from nodes import WAIT_LIMIT_SECONDS
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from nodes import Cluster
+from nodes import WAIT_LIMIT_SECONDS, Cluster
 
 
 def joined(values: Sequence[str]) -> str:
     return "+".join(sorted(values))
+
+
+def write_siblings(client: Client, key: str, values: Iterable[str]) -> str | None:
+    """Write values that don't know of each other; returns the context that they all had."""
+    empty = client.session()
+    empty.read(key)
+    for value in values:
+        client.session(empty.context).set({key: value})
+    return empty.context
 
 
 def test_session_reads_its_writes_at_any_node(shared: Cluster, key: str) -> None:
@@ -49,59 +51,49 @@ def test_session_reads_its_writes_at_any_node(shared: Cluster, key: str) -> None
         assert not back[key]
 
 
-def test_siblings_are_merged_with_the_context_of_their_read(shared: Cluster, key: str) -> None:
-    with Client(shared.urls) as client:
-        empty = client.session()
-        empty.read(key)
-        for value in ("b", "a"):
-            client.session(empty.context).set({key: value})
-        session = client.session()
-        assert session.read(key).in_conflict
-        assert [siblings.key for siblings in session.conflicts(key)] == [key]
-        assert session.resolve(key, joined) == "a+b"
-        assert session.resolve(key, lambda values: f"not called: {values}") == "a+b"
-        assert list(session.conflicts(key)) == []
-        assert session.update(key, lambda values: f"{joined(values)}+c").value == "a+b+c"
-        assert session.read(key).values == ["a+b+c"]
-        assert session.update(key, lambda values: None if values else "").value is None
-        assert session.update(key, "".join, default="nothing yet").value == "nothing yet"
+def test_siblings_are_merged_with_the_context_of_their_read(client: Client, key: str) -> None:
+    write_siblings(client, key, ["b", "a"])
+    session = client.session()
+    assert session.read(key).in_conflict
+    assert [siblings.key for siblings in session.conflicts(key)] == [key]
+    assert session.resolve(key, joined) == "a+b"
+    assert session.resolve(key, lambda values: f"not called: {values}") == "a+b"
+    assert list(session.conflicts(key)) == []
+    assert session.update(key, lambda values: f"{joined(values)}+c").value == "a+b+c"
+    assert session.read(key).values == ["a+b+c"]
+    assert session.update(key, lambda values: None if values else "").value is None
+    assert session.update(key, "".join, default="nothing yet").value == "nothing yet"
 
 
-def test_update_preserves_a_concurrent_write(shared: Cluster, key: str) -> None:
-    with Client(shared.urls[0]) as client:
-        client.session().set({key: "a"})
+def test_update_preserves_a_concurrent_write(client: Client, key: str) -> None:
+    client.session().set({key: "a"})
 
-        def merge(values: Sequence[str]) -> str:
-            client.session().set({key: "from elsewhere"})
-            return joined([*values, "b"])
+    def merge(values: Sequence[str]) -> str:
+        client.session().set({key: "from elsewhere"})
+        return joined([*values, "b"])
 
-        session = client.session()
-        session.update(key, merge)
-        assert sorted(session.read(key).values) == ["a+b", "from elsewhere"]
-
-
-def test_merge_function_cannot_use_its_session(shared: Cluster, key: str) -> None:
-    with Client(shared.urls) as client:
-        session = client.session()
-        with pytest.raises(RuntimeError, match="must not use its session"):
-            session.update(key, lambda _: session.read(key).value)
-        assert session.read(key).value is None
+    session = client.session()
+    session.update(key, merge)
+    assert sorted(session.read(key).values) == ["a+b", "from elsewhere"]
 
 
-def test_threads_that_share_a_session_take_turns(shared: Cluster, key: str) -> None:
-    with Client(shared.urls) as client:
-        session = client.session()
-        count = 20
+def test_merge_function_cannot_use_its_session(client: Client, key: str) -> None:
+    session = client.session()
+    with pytest.raises(RuntimeError, match="must not use its session"):
+        session.update(key, lambda _: session.read(key).value)
+    assert session.read(key).value is None
 
-        def add() -> None:
-            session.update(key, lambda values: str(sum(map(int, values)) + 1))
 
-        threads = [threading.Thread(target=add) for _ in range(count)]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        assert session.read(key).values == [str(count)]
+def test_threads_that_share_a_session_take_turns(client: Client, key: str) -> None:
+    session = client.session()
+    count = 20
+
+    def add(_: int) -> None:
+        session.update(key, lambda values: str(sum(map(int, values)) + 1))
+
+    with ThreadPoolExecutor(count) as pool:
+        list(pool.map(add, range(count)))
+    assert session.read(key).values == [str(count)]
 
 
 def test_client_for_threads_works_inside_an_event_loop(shared: Cluster, key: str) -> None:
@@ -141,89 +133,77 @@ def test_session_never_reads_stale_values(parted: Cluster, key: str) -> None:
         assert patient.session(elsewhere.context).read(key).value == "new"
 
 
-def test_replaces_option_selects_replaced_siblings(shared: Cluster, key: str) -> None:
-    with Client(shared.urls[0]) as client:
-        session = client.session()
-        session.read(key)
-        client.session().set({key: "unseen"})
-        session.set({key: "beside"})
-        assert sorted(session.read(key).values) == ["beside", "unseen"]
-        client.session().set({key: "unread"}, replaces="held")
-        assert session.read(key).values == ["unread"]
+def test_replaces_option_selects_replaced_siblings(client: Client, key: str) -> None:
+    session = client.session()
+    session.read(key)
+    client.session().set({key: "unseen"})
+    session.set({key: "beside"})
+    assert sorted(session.read(key).values) == ["beside", "unseen"]
+    client.session().set({key: "unread"}, replaces="held")
+    assert session.read(key).values == ["unread"]
 
 
-def test_an_idempotency_key_is_one_write(shared: Cluster, key: str) -> None:
-    with Client(shared.urls[0]) as client:
-        session = client.session()
-        first = session.set({key: "v"}, idempotency_key=key)
-        again = session.set({key: "v"}, idempotency_key=key)
-        assert (again.dot, again.replayed) == (first.dot, True)
-        with pytest.raises(IdempotencyKeyReused) as caught:
-            session.set({key: "w"}, idempotency_key=key)
-        assert (caught.value.status, caught.value.members["dot"]) == (422, first.dot)
+def test_an_idempotency_key_is_one_write(client: Client, key: str) -> None:
+    session = client.session()
+    first = session.set({key: "v"}, idempotency_key=key)
+    again = session.set({key: "v"}, idempotency_key=key)
+    assert (again.dot, again.replayed) == (first.dot, True)
+    with pytest.raises(IdempotencyKeyReused) as caught:
+        session.set({key: "w"}, idempotency_key=key)
+    assert (caught.value.status, caught.value.members["dot"]) == (422, first.dot)
 
 
-def test_keys_are_listed_page_by_page(shared: Cluster, key: str) -> None:
+def test_keys_are_listed_page_by_page(client: Client, key: str) -> None:
     wanted = [f"{key}/{number:04}" for number in range(1001)]
-    with Client(shared.urls) as client:
-        session = client.session()
-        session.set(dict.fromkeys(wanted, "v"))
-        assert list(session.keys(f"{key}/")) == wanted
+    session = client.session()
+    session.set(dict.fromkeys(wanted, "v"))
+    assert list(session.keys(f"{key}/")) == wanted
 
 
-def test_refusals_have_their_types(shared: Cluster, key: str) -> None:
-    with Client(shared.urls[0]) as client:
-        session = client.session()
-        with pytest.raises(TooLarge) as large:
-            session.set({"k" * 9000: "v"})
-        assert (large.value.type, large.value.members["limit"]) == ("/problems/key-too-long", 8192)
-        # It is refused before all of it is sent.
-        with pytest.raises(TooLarge, match="/problems/request-too-large"):
-            session.set({key: "x" * (16 << 20)})
-        with pytest.raises(BadRequest, match="/problems/empty-key"):
-            session.read("")
-        with pytest.raises(BadRequest, match="/problems/no-entries"):
-            session.set({})
-        with pytest.raises(BadRequest, match="/problems/bad-context"):
-            client.session("no token").read(key)
-        with pytest.raises(ValueError, match="surrogates"):
-            session.set({key: "\ud800"})
-        # Any text is a value, and comes back as it was.
-        text = '\x00\u2028\U0001f600\r\n"\\'
-        session.set({key: text})
-        assert session.read(key).value == text
+def test_refusals_have_their_types(client: Client, key: str) -> None:
+    session = client.session()
+    with pytest.raises(TooLarge) as large:
+        session.set({"k" * 9000: "v"})
+    assert (large.value.type, large.value.members["limit"]) == ("/problems/key-too-long", 8192)
+    # It is refused before all of it is sent.
+    with pytest.raises(TooLarge, match="/problems/request-too-large"):
+        session.set({key: "x" * (16 << 20)})
+    with pytest.raises(BadRequest, match="/problems/empty-key"):
+        session.read("")
+    with pytest.raises(BadRequest, match="/problems/no-entries"):
+        session.set({})
+    with pytest.raises(BadRequest, match="/problems/bad-context"):
+        client.session("no token").read(key)
+    with pytest.raises(ValueError, match="surrogates"):
+        session.set({key: "\ud800"})
+    # Any text is a value, and comes back as it was.
+    text = '\x00\u2028\U0001f600\r\n"\\'
+    session.set({key: text})
+    assert session.read(key).value == text
 
 
-def test_siblings_that_are_not_shown_are_not_merged_away(shared: Cluster, key: str) -> None:
-    with Client(shared.urls[0]) as client:
-        empty = client.session()
-        empty.read(key)
-        for number in range(9):
-            client.session(empty.context).set({key: str(number) * (1 << 20)})
-        session = client.session()
-        found = session.read(key)
-        assert len(found) + found.left_out == 9
-        assert found.left_out > 0
-        with pytest.raises(SiblingsLeftOut):
-            session.update(key, joined)
-        with pytest.raises(SiblingsLeftOut):
-            session.resolve(key, joined)
-        # Keys that do not fit into one answer with others are asked for again.
-        several = [f"{key}/{number}" for number in range(10)]
-        for name in several:
-            session.set({name: "x" * (1 << 20)})
-        assert [siblings.value == "x" * (1 << 20) for siblings in session.read_many(several).values()] == [True] * 10
+def test_siblings_that_are_not_shown_are_not_merged_away(client: Client, key: str) -> None:
+    write_siblings(client, key, (str(number) * (1 << 20) for number in range(9)))
+    session = client.session()
+    found = session.read(key)
+    assert len(found) + found.left_out == 9
+    assert found.left_out > 0
+    with pytest.raises(SiblingsLeftOut):
+        session.update(key, joined)
+    with pytest.raises(SiblingsLeftOut):
+        session.resolve(key, joined)
+    # Keys that do not fit into one answer with others are asked for again.
+    several = [f"{key}/{number}" for number in range(10)]
+    for name in several:
+        session.set({name: "x" * (1 << 20)})
+    assert [siblings.value == "x" * (1 << 20) for siblings in session.read_many(several).values()] == [True] * 10
 
 
-def test_update_succeeds_at_the_sibling_limit(shared: Cluster, key: str) -> None:
-    with Client(shared.urls[0]) as client:
-        empty = client.session()
-        empty.read(key)
-        for number in range(64):
-            client.session(empty.context).set({key: str(number)})
-        with pytest.raises(TooManySiblings):
-            client.session(empty.context).set({key: "one more"})
-        assert json.loads(client.session().update(key, json.dumps).value or "")[0] == "63"
+def test_update_succeeds_at_the_sibling_limit(client: Client, key: str) -> None:
+    context = write_siblings(client, key, map(str, range(64)))
+    with pytest.raises(TooManySiblings):
+        client.session(context).set({key: "one more"})
+    assert json.loads(client.session().update(key, json.dumps).value or "")[0] == "63"
 
 
 def test_answer_from_a_non_node_is_an_error(shared: Cluster, key: str) -> None:

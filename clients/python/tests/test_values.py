@@ -1,10 +1,8 @@
 """Bytes, expiries, counters and prefixes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
@@ -14,17 +12,7 @@ from causeway_client._steps import Answer
 from nodes import Cluster, until
 from world import DONE, A, World, no
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
 BINARY = bytes(range(256))
-
-
-@pytest.fixture
-def client(shared: Cluster) -> Iterator[Client]:
-    with Client(shared.urls[0], timeout=60, attempt_timeout=30, wait=30) as client:
-        yield client
 
 
 @pytest.mark.parametrize(
@@ -146,8 +134,7 @@ def test_asyncio_has_the_same_calls(shared: Cluster, key: str) -> None:
     asyncio.run(use())
 
 
-def test_plain_calls_are_compatible_with_older_nodes() -> None:
-    world = World()
+def test_plain_calls_are_compatible_with_older_nodes(world: World) -> None:
     found = Answer(200, {"causal-context": "after"}, b'{"keys":[{"key":"k","siblings":[]}]}')
     world.run(world.session().update("k", max, "v", WriteOptions()), [found, DONE])
     assert [(request.url, json.loads(request.body)) for request in world.requests] == [

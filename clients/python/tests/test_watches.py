@@ -1,20 +1,14 @@
 """Watches at real nodes: every change once, over cuts and restarts; and told when that can't be."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from itertools import islice
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-import httpx
 import pytest
 
 from causeway_client import AsyncClient, BadRequest, Client, Entry, Event, Unreachable
-from nodes import Cluster, Relay, until
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from nodes import Cluster, Relay, get, until
 
 
 def values(events: list[Event]) -> list[str | None]:
@@ -110,8 +104,7 @@ def test_unknown_cursor_resets_the_watch(shared: Cluster, key: str) -> None:
             next(watch)
 
 
-def test_idle_watch_survives_and_dead_connection_is_detected(shared: Cluster, key: str) -> None:
-    relay = Relay(shared.nodes[0].port)
+def test_idle_watch_survives_and_dead_connection_is_detected(shared: Cluster, relay: Relay, key: str) -> None:
     with Client(relay.url, attempt_timeout=0.2) as client, Client(shared.urls) as writer:
         patient, short = client.watch(key), client.watch(key, silence=3)
         assert [next(watch).kind for watch in (patient, short)] == ["start", "start"]
@@ -146,7 +139,6 @@ def test_idle_watch_survives_and_dead_connection_is_detected(shared: Cluster, ke
         assert values(list(islice(short, 2))) == ["after", "to nobody"]
         for watch in (patient, short):
             watch.close()
-    relay.close()
 
 
 def test_state_transfer_resets_watches(tmp_path: Path) -> None:
@@ -164,9 +156,9 @@ def test_state_transfer_resets_watches(tmp_path: Path) -> None:
             for number in range(40):
                 session.set({f"k/{number}": value})
             # Node 2's log is also short while the writes have not arrived there.
-            until(lambda: httpx.get(f"{cluster.urls[2]}/read?key=k/39", trust_env=False).is_success or None)
+            until(lambda: get(f"{cluster.urls[2]}/read?key=k/39").is_success or None)
             # Once they are trimmed, no log has all of it.
-            until(lambda: all(node.log_bytes() <= 5 << 20 for node in cluster.nodes[1:]) or None)
+            until(lambda: all(node.metric("causeway_log_bytes") <= 5 << 20 for node in cluster.nodes[1:]) or None)
         # What was on its way when it was cut off still comes.
         while (event := next(watch)).kind == "change":
             pass

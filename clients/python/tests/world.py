@@ -1,7 +1,5 @@
 """The core alone: its steps are performed by a world with a clock of its own."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -82,7 +80,6 @@ class World:
         """Tell who was asked, in order."""
         return [node for node, _ in self.asked]
 
-
-def header(request: Request, name: str) -> str | None:
-    """Look a header up."""
-    return request.headers.get(name)
+    def headers(self, name: str) -> list[str | None]:
+        """Look a header up in each request."""
+        return [request.headers.get(name) for request in self.requests]
