@@ -1,18 +1,25 @@
 //! The planted bugs. Each changes one or more places of the product, or of the simulator where that stands in for the
 //! node. A place is some text that occurs once in its file, with « and » around the expression to replace.
 
+/// One place of a bug. A bug with several places has adjacent entries with the same name.
 pub(crate) struct Bug {
     /// The value of `CAUSEWAY_PLANTED` that activates it.
     pub name: &'static str,
-    pub places: &'static [Place],
-}
-
-pub(crate) struct Place {
     /// The path from the root of the workspace.
     pub file: &'static str,
     /// The bracketed expression with the text around it.
     pub find: &'static str,
     pub instead: &'static str,
+}
+
+pub(crate) const fn bug(name: &'static str, file: &'static str) -> Bug {
+    Bug { name, file, find: "", instead: "" }
+}
+
+impl Bug {
+    pub(crate) const fn replace(self, find: &'static str, instead: &'static str) -> Self {
+        Self { find, instead, ..self }
+    }
 }
 
 pub(crate) const WRITE: &str = "src/protocol/replica/write.rs";
@@ -42,292 +49,168 @@ const SIMULATED_TRANSFER: &str = "tests/simulation/src/world/state_transfer.rs";
 const WORLD: &str = "tests/simulation/src/world/mod.rs";
 const TRIMMING: &str = "tests/simulation/src/world/trimming.rs";
 
-pub(crate) const fn one(name: &'static str, places: &'static [Place; 1]) -> Bug {
-    Bug { name, places }
-}
-
-pub(crate) const fn at(file: &'static str, find: &'static str, instead: &'static str) -> Place {
-    Place { file, find, instead }
-}
-
 pub(crate) const BUGS: &[Bug] = &[
     // Idempotency keys.
-    one("repeat-taken-as-new", &[at(IDEMPOTENCY, "«self.entries.get(key).cloned()»", "None")]),
-    one("names-lost-at-a-start", &[at(REPLICA, "IdempotencyCache::new(«keyed»)", "KeyedOps::default()")]),
-    one(
-        "repeat-answered-before-it-is-durable",
-        &[at(IDEMPOTENCY, "if «position <= log.applied().position» {", "true")],
-    ),
-    one(
-        "context-of-a-repeat-covers-the-state",
-        &[at(
-            IDEMPOTENCY,
-            "«once.context.clone().after_write(dot, log.ancestry())»",
-            "crate::causality::CausalContext::of_state(log.applied().vector.clone())",
-        )],
+    bug("repeat-taken-as-new", IDEMPOTENCY).replace("«self.entries.get(key).cloned()»", "None"),
+    bug("names-lost-at-a-start", REPLICA).replace("IdempotencyCache::new(«keyed»)", "KeyedOps::default()"),
+    bug("repeat-answered-before-it-is-durable", IDEMPOTENCY)
+        .replace("if «position <= log.applied().position» {", "true"),
+    bug("context-of-a-repeat-covers-the-state", IDEMPOTENCY).replace(
+        "«once.context.clone().after_write(dot, log.ancestry())»",
+        "crate::causality::CausalContext::of_state(log.applied().vector.clone())",
     ),
     // Duplicate node ids.
-    one(
-        "restart-taken-for-a-duplicate-id",
-        &[at(DUPLICATE_IDS, "«self.echoed > other.first_contact»", "self.echoed > 0")],
-    ),
-    one(
-        "duplicate-id-not-reported",
-        &[at(DUPLICATE_IDS, "«Some(now.mono.since(other)).filter(|age_ms| *age_ms < PROOF_MS)»", "None")],
-    ),
+    bug("restart-taken-for-a-duplicate-id", DUPLICATE_IDS)
+        .replace("«self.echoed > other.first_contact»", "self.echoed > 0"),
+    bug("duplicate-id-not-reported", DUPLICATE_IDS)
+        .replace("«Some(now.mono.since(other)).filter(|age_ms| *age_ms < PROOF_MS)»", "None"),
     // Dots and incarnations.
-    one("incarnations-share-a-name", &[at(OWN_OPS, "«random.incarnation()»", "crate::causality::Incarnation(1)")]),
-    one(
-        "counter-goes-on-after-a-restart",
-        &[at(
-            OWN_OPS,
-            "match («self.origin», own",
-            "self.origin.or(log.staged().vector.entries_of(self.node).next().map(|dot| dot.origin))",
-        )],
+    bug("incarnations-share-a-name", OWN_OPS).replace("«random.incarnation()»", "crate::causality::Incarnation(1)"),
+    bug("counter-goes-on-after-a-restart", OWN_OPS).replace(
+        "match («self.origin», own",
+        "self.origin.or(log.staged().vector.entries_of(self.node).next().map(|dot| dot.origin))",
     ),
-    one("incarnation-without-parents", &[at(OWN_OPS, "(origin.dot(1), «own»)", "Parents::new()")]),
-    one(
-        "incarnation-without-dependencies",
-        &[at(
-            OWN_OPS,
-            "self.changed = «log.staged().vector.entries().map(|dot| (dot.origin, dot.counter)).collect()»;",
-            "std::collections::BTreeMap::new()",
-        )],
+    bug("incarnation-without-parents", OWN_OPS).replace("(origin.dot(1), «own»)", "Parents::new()"),
+    bug("incarnation-without-dependencies", OWN_OPS).replace(
+        "self.changed = «log.staged().vector.entries().map(|dot| (dot.origin, dot.counter)).collect()»;",
+        "std::collections::BTreeMap::new()",
     ),
-    one(
-        "folding-by-ordinals",
-        &[at(
-            ANCESTRY,
-            "filter(|dot| «self.implied_up_to(vector, dot.origin) >= dot.counter»)",
-            "self.implied_up_to(vector, dot.origin) > 0",
-        )],
+    bug("folding-by-ordinals", ANCESTRY).replace(
+        "filter(|dot| «self.implied_up_to(vector, dot.origin) >= dot.counter»)",
+        "self.implied_up_to(vector, dot.origin) > 0",
     ),
-    one(
-        "folding-one-generation",
-        &[at(LINEAGE, "if «is_reached(&next)» {", "reached.get(&next.chain) == Some(&next.place)")],
-    ),
-    one("commit-failure-ignored", &[at(LOG, "self.read_only = «true»;", "false")]),
+    bug("folding-one-generation", LINEAGE)
+        .replace("if «is_reached(&next)» {", "reached.get(&next.chain) == Some(&next.place)"),
+    bug("commit-failure-ignored", LOG).replace("self.read_only = «true»;", "false"),
     // Causal delivery.
-    one(
-        "dependency-dropped",
-        &[at(
-            OWN_OPS,
-            "«log.staged().vector.get(*origin) == *counter»",
-            "origin.node.0 != 0 && log.staged().vector.get(*origin) == *counter",
-        )],
+    bug("dependency-dropped", OWN_OPS).replace(
+        "«log.staged().vector.get(*origin) == *counter»",
+        "origin.node.0 != 0 && log.staged().vector.get(*origin) == *counter",
     ),
-    one("dependencies-not-awaited", &[at(OP, "chain(«self.deps.iter()»", "self.deps[..0].iter()")]),
-    one("parents-not-awaited", &[at(OP, "chain(«self.parents.iter()»", "self.parents[..0].iter()")]),
-    one(
-        "late-op-taken-again",
-        &[at(RECEIVE, "if «self.log.has_staged(dot)» ||", "self.log.staged().vector.get(dot.origin) >= dot.counter")],
-    ),
+    bug("dependencies-not-awaited", OP).replace("chain(«self.deps.iter()»", "self.deps[..0].iter()"),
+    bug("parents-not-awaited", OP).replace("chain(«self.parents.iter()»", "self.parents[..0].iter()"),
+    bug("late-op-taken-again", RECEIVE)
+        .replace("if «self.log.has_staged(dot)» ||", "self.log.staged().vector.get(dot.origin) >= dot.counter"),
     // Staging and the disk.
-    one(
-        "earlier-write-of-the-commit-unknown",
-        &[at(OVERLAY, "«self.0.get(key)».map(|staged| &staged.siblings)", "self.0.get(key).filter(|_| false)")],
+    bug("earlier-write-of-the-commit-unknown", OVERLAY)
+        .replace("«self.0.get(key)».map(|staged| &staged.siblings)", "self.0.get(key).filter(|_| false)"),
+    bug("cached-dots-outlive-a-state-transfer", STATE_TRANSFER).replace("«self.keys.clear()»;", "()"),
+    bug("overlay-dropped-too-early", OVERLAY).replace("«staged.position > through»\n        });", "false"),
+    bug("acknowledged-before-it-is-durable", WRITE).replace(
+        "«self.stage(op, before, OpSource::Client(request, replaces, results), self.now, effects)»;",
+        "{
+            self.stage(op, before, OpSource::Client(request, replaces, results.clone()), self.now, effects);
+            let context = crate::causality::CausalContext::of_state(self.log.staged().vector.clone());
+            let outcome = Ok(super::effect::AcceptedWrite { dot, context, replayed: false, results });
+            effects.push(Effect::Written { request, outcome });
+        }",
     ),
-    one("cached-dots-outlive-a-state-transfer", &[at(STATE_TRANSFER, "«self.keys.clear()»;", "()")]),
-    one("overlay-dropped-too-early", &[at(OVERLAY, "«staged.position > through»\n        });", "false")]),
-    one(
-        "acknowledged-before-it-is-durable",
-        &[at(
-            WRITE,
-            "«self.stage(op, before, OpSource::Client(request, replaces, results), self.now, effects)»;",
-            "{
-                self.stage(op, before, OpSource::Client(request, replaces, results.clone()), self.now, effects);
-                let context = crate::causality::CausalContext::of_state(self.log.staged().vector.clone());
-                let outcome = Ok(super::effect::AcceptedWrite { dot, context, replayed: false, results });
-                effects.push(Effect::Written { request, outcome });
-            }",
-        )],
+    bug("position-not-kept", LOG).replace("staged: «applied.clone()»", "LogPrefix { position: 0, ..applied.clone() }"),
+    bug("vector-ahead-of-the-data", FAULTS).replace(
+        "0 => «coverage.count(\"unsynced commit lost\")»,",
+        "volume.apply(&crate::volume::Commit::new(Vec::new(), process.replica.checkpoint()), now)",
     ),
-    one("position-not-kept", &[at(LOG, "staged: «applied.clone()»", "LogPrefix { position: 0, ..applied.clone() }")]),
-    one(
-        "vector-ahead-of-the-data",
-        &[at(
-            FAULTS,
-            "0 => «coverage.count(\"unsynced commit lost\")»,",
-            "volume.apply(&crate::volume::Commit::new(Vec::new(), process.replica.checkpoint()), now)",
-        )],
-    ),
-    one(
-        "siblings-of-another-key",
-        &[at(
-            STAGING,
-            "zip(«keys»)",
-            "{
-                let mut keys = keys;
-                let summaries: Vec<_> = keys.iter().map(|key| key.summary).collect();
-                keys.reverse();
-                keys.iter_mut().zip(summaries).for_each(|(key, summary)| key.summary = summary);
-                keys
-            }",
-        )],
+    bug("siblings-of-another-key", STAGING).replace(
+        "zip(«keys»)",
+        "{
+            let mut keys = keys;
+            let summaries: Vec<_> = keys.iter().map(|key| key.summary).collect();
+            keys.reverse();
+            keys.iter_mut().zip(summaries).for_each(|(key, summary)| key.summary = summary);
+            keys
+        }",
     ),
     // Siblings.
-    one("delete-replaces-nothing", &[at(WRITE, "_ => Entry::new(key, None, «dots»)", "Vec::new()")]),
-    one(
-        "one-sibling-replaced",
-        &[at(SIBLINGS, "«!replaced.contains(&sibling.dot)»", "replaced.first() != Some(&sibling.dot)")],
+    bug("delete-replaces-nothing", WRITE).replace("_ => Entry::new(key, None, «dots»)", "Vec::new()"),
+    bug("one-sibling-replaced", SIBLINGS)
+        .replace("«!replaced.contains(&sibling.dot)»", "replaced.first() != Some(&sibling.dot)"),
+    bug("replaces-what-it-did-not-name", SIBLINGS).replace("«!replaced.contains(&sibling.dot)»", "replaced.is_empty()"),
+    bug("siblings-that-stay-are-dropped", STAGED_KEYS).replace(
+        "«dots.iter().all(|dot| entry.replaces.contains(dot))»",
+        "dots.iter().any(|dot| entry.replaces.contains(dot))",
     ),
-    one("replaces-what-it-did-not-name", &[at(SIBLINGS, "«!replaced.contains(&sibling.dot)»", "replaced.is_empty()")]),
-    one(
-        "siblings-that-stay-are-dropped",
-        &[at(
-            STAGED_KEYS,
-            "«dots.iter().all(|dot| entry.replaces.contains(dot))»",
-            "dots.iter().any(|dot| entry.replaces.contains(dot))",
-        )],
-    ),
-    one("latest-is-the-first", &[at(SIBLINGS, "«self.as_slice().last()»", "self.as_slice().first()")]),
-    one(
-        "newest-is-the-latest",
-        &[at(SIBLINGS, "«self.iter().max_by_key(|sibling| sibling.age())»", "self.as_slice().last()")],
-    ),
+    bug("latest-is-the-first", SIBLINGS).replace("«self.as_slice().last()»", "self.as_slice().first()"),
+    bug("newest-is-the-latest", SIBLINGS)
+        .replace("«self.iter().max_by_key(|sibling| sibling.age())»", "self.as_slice().last()"),
     // Causal contexts.
-    one(
-        "context-covers-what-was-not-seen",
-        &[at(
-            STAGING,
-            "«context.after_write(op.dot, self.log.ancestry())»",
-            "{ let _ = context; CausalContext::of_state(self.log.applied().vector.clone()) }",
-        )],
+    bug("context-covers-what-was-not-seen", STAGING).replace(
+        "«context.after_write(op.dot, self.log.ancestry())»",
+        "{ let _ = context; CausalContext::of_state(self.log.applied().vector.clone()) }",
     ),
-    one(
-        "context-covers-the-dots-between",
-        &[at(CONTEXT, "if «entry > 0 && entry + 1 == dot.counter»", "entry > 0 && entry < dot.counter")],
+    bug("context-covers-the-dots-between", CONTEXT)
+        .replace("if «entry > 0 && entry + 1 == dot.counter»", "entry > 0 && entry < dot.counter"),
+    bug("seen-by-counters-alone", CONTEXT).replace(
+        "«self.dots.contains(&dot)» ||",
+        "self.dots.iter().any(|seen| seen.origin.node == dot.origin.node && seen.counter >= dot.counter)",
     ),
-    one(
-        "seen-by-counters-alone",
-        &[at(
-            CONTEXT,
-            "«self.dots.contains(&dot)» ||",
-            "self.dots.iter().any(|seen| seen.origin.node == dot.origin.node && seen.counter >= dot.counter)",
-        )],
+    bug("context-half-reached", ANCESTRY).replace(
+        "«other.entries().all(|dot| self.covers(vector, dot))»",
+        "other.is_empty() || other.entries().any(|dot| self.covers(vector, dot))",
     ),
-    one(
-        "context-half-reached",
-        &[at(
-            ANCESTRY,
-            "«other.entries().all(|dot| self.covers(vector, dot))»",
-            "other.is_empty() || other.entries().any(|dot| self.covers(vector, dot))",
-        )],
-    ),
-    one(
-        "value-and-context-of-two-snapshots",
-        &[at(
-            REQUESTS,
-            "of_state(«volume.vector()»)",
-            "self.machines[machine].process.as_ref().map_or_else(|| volume.vector(), |process| process.replica.checkpoint().vector)",
-        )],
+    bug("value-and-context-of-two-snapshots", REQUESTS).replace(
+        "of_state(«volume.vector()»)",
+        "self.machines[machine].process.as_ref()
+            .map_or_else(|| volume.vector(), |process| process.replica.checkpoint().vector)",
     ),
     // Anti-entropy.
-    Bug {
-        name: "statements-merged",
-        places: &[
-            at(LINK, "take_if(|old| «old.statement.boot == statement.boot»)", "false"),
-            at(
-                LINK,
-                "replace(«PeerProgress::new(statement, implied, answered)»)",
-                "{
-                    let mut statement = statement;
-                    for dot in self.progress.iter().flat_map(|old| old.statement.vector.entries()) {
-                        statement.vector.raise(dot);
-                    }
-                    PeerProgress::new(statement, implied, answered)
-                }",
-            ),
-        ],
-    },
-    one("parents-never-offered", &[at(PEER_PROGRESS, "«open.extend(ancestry.parents(last.origin))»;", "()")]),
-    one("never-forwards", &[at(LINK, "range.origin.node != own && «stuck_ms >= forward_after_ms»", "false")]),
-    Bug {
-        name: "buffer-dropped-after-it-was-taken",
-        places: &[
-            at(STAGING, "«self.buffer.put_back(waiting, missing)»,", "{ let _ = (waiting, missing); }"),
-            at(LINK, "= |sent: &SentOps| «now.since(sent.since) >= RESEND_AFTER_MS»;", "false"),
-        ],
-    },
-    one("ops-in-flight-sent-again", &[at(LINK, "«self.window.last_ordered(range.origin)»", "0")]),
-    one("window-never-falls-back", &[at(WINDOW, "self.has_fallen_back = «true»;", "false")]),
+    bug("statements-merged", LINK).replace("take_if(|old| «old.statement.boot == statement.boot»)", "false"),
+    bug("statements-merged", LINK).replace(
+        "replace(«PeerProgress::new(statement, implied, answered)»)",
+        "{
+            let mut statement = statement;
+            for dot in self.progress.iter().flat_map(|old| old.statement.vector.entries()) {
+                statement.vector.raise(dot);
+            }
+            PeerProgress::new(statement, implied, answered)
+        }",
+    ),
+    bug("parents-never-offered", PEER_PROGRESS).replace("«open.extend(ancestry.parents(last.origin))»;", "()"),
+    bug("never-forwards", LINK).replace("range.origin.node != own && «stuck_ms >= forward_after_ms»", "false"),
+    bug("buffer-dropped-after-it-was-taken", STAGING)
+        .replace("«self.buffer.put_back(waiting, missing)»,", "{ let _ = (waiting, missing); }"),
+    bug("buffer-dropped-after-it-was-taken", LINK)
+        .replace("= |sent: &SentOps| «now.since(sent.since) >= RESEND_AFTER_MS»;", "false"),
+    bug("ops-in-flight-sent-again", LINK).replace("«self.window.last_ordered(range.origin)»", "0"),
+    bug("window-never-falls-back", WINDOW).replace("self.has_fallen_back = «true»;", "false"),
     // Trimming and state transfer.
-    one(
-        "state-never-offered",
-        &[at(LINK, "«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "false")],
+    bug("state-never-offered", LINK)
+        .replace("«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "false"),
+    bug("state-offered-for-anything", LINK)
+        .replace("«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "!wanted.is_empty()"),
+    bug("floor-lost-at-a-start", REPLICA).replace(
+        "let Recovered { checkpoint, ancestry, keyed, floor } = «recovered»;",
+        "Recovered { floor: Default::default(), ..recovered }",
     ),
-    one(
-        "state-offered-for-anything",
-        &[at(LINK, "«peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry())»", "!wanted.is_empty()")],
+    bug("merge-keeps-what-was-replaced", STATE_MERGE)
+        .replace("has(theirs, sibling) || «!self.theirs.covers(sibling.dot)»", "true"),
+    bug("merge-drops-what-the-peer-never-had", STATE_MERGE)
+        .replace("has(theirs, sibling) || «!self.theirs.covers(sibling.dot)»", "false"),
+    bug("merge-brings-back-what-was-replaced", STATE_MERGE)
+        .replace("!has(own, sibling) && «!self.own.covers(sibling.dot)»", "true"),
+    bug("state-arrives-before-what-came-meanwhile", STATE_MERGE).replace("arrival: «position + LEAP»", "position"),
+    bug("floor-not-raised-by-a-state", INCOMING_STATE).replace(
+        "«self.theirs.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect()»;",
+        "VersionVector::new()",
     ),
-    one(
-        "floor-lost-at-a-start",
-        &[at(
-            REPLICA,
-            "let Recovered { checkpoint, ancestry, keyed, floor } = «recovered»;",
-            "Recovered { floor: Default::default(), ..recovered }",
-        )],
+    bug("replay-takes-again-what-the-state-has", INCOMING_STATE)
+        .replace("if «self.merge.covers(op.dot)» { &nothing }", "false"),
+    bug("replay-moves-what-came-meanwhile", INCOMING_STATE).replace(
+        "«update.siblings.arrived(op.dot, position)»;",
+        "if !self.merge.covers(op.dot) { update.siblings.arrived(op.dot, position) }",
     ),
-    one(
-        "merge-keeps-what-was-replaced",
-        &[at(STATE_MERGE, "has(theirs, sibling) || «!self.theirs.covers(sibling.dot)»", "true")],
+    bug("no-dependency-on-a-state", STATE_TRANSFER).replace("«self.own.note_dependency(last)»", "()"),
+    bug("waiting-ops-forgotten-at-an-installation", STATE_TRANSFER)
+        .replace("«self.retry_buffered_ops(states, effects)»;", "{ let _ = states; }"),
+    bug("installed-in-the-middle-of-staged-ops", WORLD).replace(
+        "if «process.staged.is_empty()» {\n            self.begin_installation",
+        "process.installation.is_some()",
     ),
-    one(
-        "merge-drops-what-the-peer-never-had",
-        &[at(STATE_MERGE, "has(theirs, sibling) || «!self.theirs.covers(sibling.dot)»", "false")],
+    bug("log-trimmed-under-a-state", TRIMMING).replace(
+        "let held = «outgoing.chain(incoming).chain(installing).min()»;",
+        "outgoing.chain(incoming).chain(installing).min().filter(|_| false)",
     ),
-    one(
-        "merge-brings-back-what-was-replaced",
-        &[at(STATE_MERGE, "!has(own, sibling) && «!self.own.covers(sibling.dot)»", "true")],
-    ),
-    one("state-arrives-before-what-came-meanwhile", &[at(STATE_MERGE, "arrival: «position + LEAP»", "position")]),
-    one(
-        "floor-not-raised-by-a-state",
-        &[at(
-            INCOMING_STATE,
-            "«self.theirs.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect()»;",
-            "VersionVector::new()",
-        )],
-    ),
-    one(
-        "replay-takes-again-what-the-state-has",
-        &[at(INCOMING_STATE, "if «self.merge.covers(op.dot)» { &nothing }", "false")],
-    ),
-    one(
-        "replay-moves-what-came-meanwhile",
-        &[at(
-            INCOMING_STATE,
-            "«update.siblings.arrived(op.dot, position)»;",
-            "if !self.merge.covers(op.dot) { update.siblings.arrived(op.dot, position) }",
-        )],
-    ),
-    one("no-dependency-on-a-state", &[at(STATE_TRANSFER, "«self.own.note_dependency(last)»", "()")]),
-    one(
-        "waiting-ops-forgotten-at-an-installation",
-        &[at(STATE_TRANSFER, "«self.retry_buffered_ops(states, effects)»;", "{ let _ = states; }")],
-    ),
-    one(
-        "installed-in-the-middle-of-staged-ops",
-        &[at(
-            WORLD,
-            "if «process.staged.is_empty()» {\n            self.begin_installation",
-            "process.installation.is_some()",
-        )],
-    ),
-    one(
-        "log-trimmed-under-a-state",
-        &[at(
-            TRIMMING,
-            "let held = «outgoing.chain(incoming).chain(installing).min()»;",
-            "outgoing.chain(incoming).chain(installing).min().filter(|_| false)",
-        )],
-    ),
-    one(
-        "two-states-under-one-id",
-        &[at(SIMULATED_TRANSFER, "if «incoming.boot != boot» &&", "incoming.sender != sender")],
-    ),
-    one(
-        "state-goes-on-behind-what-is-missing",
-        &[at(SIMULATED_TRANSFER, "if «chunk.after != incoming.through» {", "chunk.after < incoming.through")],
-    ),
+    bug("two-states-under-one-id", SIMULATED_TRANSFER)
+        .replace("if «incoming.boot != boot» &&", "incoming.sender != sender"),
+    bug("state-goes-on-behind-what-is-missing", SIMULATED_TRANSFER)
+        .replace("if «chunk.after != incoming.through» {", "chunk.after < incoming.through"),
 ];

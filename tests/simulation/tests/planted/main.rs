@@ -49,12 +49,17 @@ fn all_bugs() -> impl Iterator<Item = &'static Bug> {
     SUITES.into_iter().flat_map(|(bugs, _)| bugs)
 }
 
+/// Returns the name of each bug once.
+fn names(bugs: &[Bug]) -> impl Iterator<Item = &'static str> {
+    bugs.chunk_by(|one, next| one.name == next.name).map(|places| places[0].name)
+}
+
 #[test]
 fn every_planted_bug_changes_its_files() {
     for (file, text) in planted(all_bugs(), read) {
         assert_ne!(text, read(&file));
     }
-    assert!(BUGS.len() >= 20);
+    assert!(names(BUGS).count() >= 20);
 }
 
 #[test]
@@ -73,7 +78,7 @@ fn every_bug_is_found() {
     for (bugs, flags) in SUITES {
         let play = |bug, seed| failing_seed(&quick, flags, bug, seed, 1);
         let search = |bug| failing_seed(&optimized, flags, bug, 0, SCHEDULES);
-        for Bug { name, .. } in bugs {
+        for name in names(bugs) {
             match seeds.get(name).and_then(|seed| play(name, *seed)).or_else(|| search(name)) {
                 Some(seed) => {
                     assert_eq!(play("none", seed), None, "the seed of '{name}' fails without a bug");

@@ -30,10 +30,8 @@ pub(crate) fn planted(
 ) -> BTreeMap<String, String> {
     let mut files: BTreeMap<&str, BTreeMap<Range, Vec<Wrong<'_>>>> = BTreeMap::new();
     for bug in bugs {
-        for place in bug.places {
-            let range = find(&read(place.file), place.find, bug.name);
-            files.entry(place.file).or_default().entry(range).or_default().push((bug.name, place.instead));
-        }
+        let range = find(&read(bug.file), bug.find, bug.name);
+        files.entry(bug.file).or_default().entry(range).or_default().push((bug.name, bug.instead));
     }
     let mut texts: BTreeMap<String, String> = BTreeMap::from([(CRATE.to_owned(), read(CRATE) + SWITCH)]);
     for (file, places) in files {

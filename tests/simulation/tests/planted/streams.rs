@@ -1,6 +1,6 @@
 //! The planted bugs that only schedules for streams can find.
 
-use crate::bugs::{Bug, at, one};
+use crate::bugs::{Bug, bug};
 
 const ID: &str = "src/protocol/types/record/stream/id.rs";
 const LEGACY: &str = "src/protocol/types/record/legacy/mod.rs";
@@ -10,10 +10,10 @@ const GROUPS: &str = "src/protocol/types/transaction/stream/groups.rs";
 const STREAM: &str = "src/protocol/types/transaction/stream/mod.rs";
 
 pub(crate) const STREAM_BUGS: &[Bug] = &[
-    one("nodes-share-stream-ids", &[at(ID, "«u64::from(node.0)»", "0")]),
-    one("lanes-of-earlier-processes-ignored", &[at(STREAM, "«recent.has_archive»", "false")]),
-    one("group-passes-the-end-of-a-lane", &[at(DELIVERY, "«self.lane.last <= reached»", "false")]),
-    one("concurrent-delivery-forgotten", &[at(NOTES, "«self.positions.merged(&other.positions)»", "other.positions")]),
-    one("removed-group-moves-the-new-one", &[at(GROUPS, "«values.iter().any(is_current)»", "false")]),
-    one("read-keeps-a-removed-group", &[at(LEGACY, "«self.creation() == 0»", "true")]),
+    bug("nodes-share-stream-ids", ID).replace("«u64::from(node.0)»", "0"),
+    bug("lanes-of-earlier-processes-ignored", STREAM).replace("«recent.has_archive»", "false"),
+    bug("group-passes-the-end-of-a-lane", DELIVERY).replace("«self.lane.last <= reached»", "false"),
+    bug("concurrent-delivery-forgotten", NOTES).replace("«self.positions.merged(&other.positions)»", "other.positions"),
+    bug("removed-group-moves-the-new-one", GROUPS).replace("«values.iter().any(is_current)»", "false"),
+    bug("read-keeps-a-removed-group", LEGACY).replace("«self.creation() == 0»", "true"),
 ];
