@@ -141,7 +141,7 @@ impl Timeline {
     /// Causes the fault of a phase, repairs it, and waits until the system has recovered.
     fn play(deployment: &mut Deployment, phase: Phase, length: Duration) -> Result<Self> {
         thread::sleep(MARGIN);
-        let victim = deployment.primary_for(0)?;
+        let victim = until("site 0 names the primary", POLL_INTERVAL, || deployment.primary_for(0))?;
         match phase {
             Phase::Healthy => {}
             Phase::Kill => deployment.kill_server(victim),
