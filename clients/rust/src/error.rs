@@ -1,7 +1,6 @@
 //! The errors of the client.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -94,7 +93,8 @@ pub struct OutcomeUnknown {
 }
 
 /// A node's refusal, from its `application/problem+json`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{title}{}{detail} ({problem_type}, {status} of {node})", if detail.is_empty() { "" } else { ": " })]
 #[non_exhaustive]
 pub struct Problem {
     /// The URL of the node that refused.
@@ -209,13 +209,3 @@ impl Problem {
         lacking.into_iter().flatten().filter_map(|lack| Lack::deserialize(lack).ok()).collect()
     }
 }
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, status, problem_type, title, detail, .. } = self;
-        let colon = if detail.is_empty() { "" } else { ": " };
-        write!(f, "{title}{colon}{detail} ({problem_type}, {status} of {node})")
-    }
-}
-
-impl std::error::Error for Problem {}

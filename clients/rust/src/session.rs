@@ -11,8 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::error::Error;
 use crate::http::Wire;
 use crate::logic::calls::with_query;
-use crate::logic::context::SessionState;
-use crate::logic::operations::{Key, Operation};
+use crate::logic::operations::{Key, Operation, SessionState};
 use crate::{BinarySiblings, Client, Deleted, Element, Item, Siblings, Values, WriteOptions, Written};
 
 /// A stream over a list that the session reads page by page.

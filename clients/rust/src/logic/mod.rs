@@ -3,7 +3,6 @@
 //! These modules reach the network and the clock only through [`io::Io`], so their tests need no nodes and no time.
 
 pub(crate) mod calls;
-pub(crate) mod context;
 pub(crate) mod events;
 pub(crate) mod io;
 pub(crate) mod nodes;

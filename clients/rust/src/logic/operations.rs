@@ -9,7 +9,6 @@ use serde_json::json;
 
 use super::calls::{CONTEXT, Call, Settings, Verdict, Write, checked_header, checked_timeout};
 use super::calls::{judge, problem_of, with_query};
-use super::context::SessionState;
 use super::io::{Answer, Io};
 use super::nodes::Node;
 use crate::error::{Error, ProblemKind};
@@ -18,6 +17,8 @@ use crate::{BinarySiblings, Deleted, Siblings, Values, WriteOptions, Written};
 /// The status of a write that fewer nodes have on disk than were asked for.
 const NOT_ENOUGH: u16 = 202;
 const READ: &str = "/read?resolve=all";
+/// Separates the context that a session sends from the deferred ones. No context contains it.
+const SEPARATOR: &str = ".";
 
 /// One page of a list, and the position of the next page.
 #[derive(Deserialize)]
@@ -46,6 +47,36 @@ struct Receipt {
 struct DeletedBatch {
     deleted: u64,
     more: bool,
+}
+
+/// The causal context of a session, and the node that answered last. This node has everything except what was deferred.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SessionState {
+    pub(crate) context: Option<String>,
+    pub(crate) home: Option<Node>,
+}
+
+impl SessionState {
+    fn new(home: Node, carried: &str, deferred: &[&str]) -> Self {
+        let context = deferred.iter().fold(carried.to_owned(), |context, deferred| context + SEPARATOR + deferred);
+        Self { context: Some(context), home: Some(home) }
+    }
+
+    /// Defers the context that the session sends.
+    pub(crate) fn defer(&mut self) {
+        if self.carried().is_some() {
+            self.context = self.context.take().map(|context| format!("{SEPARATOR}{context}"));
+        }
+    }
+
+    /// Returns the context that the session sends with each request.
+    fn carried(&self) -> Option<&str> {
+        self.context.as_deref()?.split(SEPARATOR).next().filter(|context| !context.is_empty())
+    }
+
+    fn deferred(&self) -> Vec<&str> {
+        self.context.iter().flat_map(|context| context.split(SEPARATOR).skip(1)).collect()
+    }
 }
 
 /// Calls of a session that share a deadline.

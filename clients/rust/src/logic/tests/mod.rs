@@ -11,10 +11,9 @@ use futures_util::FutureExt;
 use serde_json::{Value, json};
 
 use super::calls::Settings;
-use super::context::SessionState;
 use super::io::{Answer, Failure, Io, Outcome, Request};
 use super::nodes::Nodes;
-use super::operations::Operation;
+use super::operations::{Operation, SessionState};
 use crate::{Error, ProblemKind, Siblings, Values, WriteOptions, Written};
 
 mod contexts;
