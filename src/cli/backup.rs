@@ -107,11 +107,17 @@ enum BackupSource<'a> {
 
 impl BackupSource<'_> {
     /// Passes the bytes to `take` as they arrive.
-    async fn read(&self, take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CliError> {
-        match self {
-            Self::Node { client, allow_behind } => receive(client, *allow_behind, take).await,
-            Self::File(path) => copy(path, take).await,
+    async fn read(&self, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CliError> {
+        let mut answer = match self {
+            Self::Node { client, allow_behind } => request(client, *allow_behind).await?,
+            Self::File(path) => return copy(path, take).await,
+        };
+        let node = answer.node.clone();
+        let interrupted = |why| CliError::Failed(format!("{node}: the download was interrupted: {why}"));
+        while let Some(chunk) = answer.chunk().await.map_err(interrupted)? {
+            take(&chunk)?;
         }
+        Ok(())
     }
 }
 
@@ -152,21 +158,6 @@ fn list_files(directory: &Path) -> Result<(), CliError> {
         table.row(vec![name.into(), bytes.to_string().into(), output::time(written).into()]);
     }
     output::line(table)
-}
-
-/// Requests a backup from a node, and passes its bytes to `take` as they arrive.
-async fn receive(
-    client: &NodeClient,
-    allow_behind: bool,
-    mut take: impl FnMut(&[u8]) -> Result<(), BackupError>,
-) -> Result<(), CliError> {
-    let mut answer = request(client, allow_behind).await?;
-    let node = answer.node.clone();
-    let interrupted = |why| CliError::Failed(format!("{node}: the download was interrupted: {why}"));
-    while let Some(chunk) = answer.chunk().await.map_err(interrupted)? {
-        take(&chunk)?;
-    }
-    Ok(())
 }
 
 /// Opens the stream of a backup. Only a node that refuses gets the parameter `allow_behind`, which older ones don't know.

@@ -8,6 +8,7 @@ mod backup;
 mod client;
 pub mod config;
 mod copy;
+mod credentials;
 mod delete;
 mod drain;
 mod failure;
@@ -19,11 +20,9 @@ mod members;
 mod nodes;
 mod output;
 mod receipt;
-mod secret;
 mod session;
 mod set;
 mod status;
-mod token;
 mod value;
 mod verify;
 mod watch;
@@ -199,7 +198,7 @@ pub enum CliCommand {
     /// Prints the token, which can't be shown again, and the line for the file that CAUSEWAY_TOKENS_FILE names. This
     /// line has only a hash of the token. The command needs no node.
     #[command(after_help = "Exit codes: 0 made, 2 wrong command line, 3 it could not be made")]
-    Token(token::TokenArgs),
+    Token(credentials::TokenArgs),
     /// Makes the secret that the nodes of a cluster share, unless the file has one
     ///
     /// Each node reads it from the file that CAUSEWAY_SECRET_FILE names. The command needs no node.
@@ -207,7 +206,7 @@ pub enum CliCommand {
         after_help = "Exit codes: 0 FILE has a secret, 2 wrong command line, 3 a file can't be read, written or used, and \
                       FILE is unchanged"
     )]
-    Secret(secret::SecretArgs),
+    Secret(credentials::SecretArgs),
     /// Prints a script that lets a shell complete commands and options
     Completions {
         /// The shell
@@ -255,8 +254,8 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
         CliCommand::Restore(restore) => backup::restore(restore),
         CliCommand::Copy(copy) => copy::run(copy).await,
         CliCommand::Init(init) => init::run(init),
-        CliCommand::Token(token) => token::run(token),
-        CliCommand::Secret(secret) => secret::run(secret),
+        CliCommand::Token(token) => credentials::token(token),
+        CliCommand::Secret(secret) => credentials::secret(secret),
         CliCommand::Completions { shell } => print_completions(*shell),
         // The exit code must not be 2, which Docker reserves in health checks.
         CliCommand::Healthcheck(check) => {

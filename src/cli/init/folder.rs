@@ -5,14 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use causeway_util::text;
-use config::{Config, ConfigError, File, FileFormat, Value};
+use config::{Config, ConfigError, File, FileFormat, Value, ValueKind};
 use serde::Deserialize;
 
 use super::authority::IssuedCertificate;
 use super::host::SiteHost;
-use super::ordered::{self, OrderedArgs};
 use super::plan::FilePlan;
-use super::read_text;
+use super::{InitArgs, read_text};
 use crate::config::MAX_MEMBERS;
 use crate::failure::CliError;
 
@@ -56,10 +55,10 @@ pub(super) struct MemberSettings {
 
 impl MemberSettings {
     /// Returns the settings of a cluster that has no members yet.
-    pub(super) fn new_cluster(order: &OrderedArgs) -> Self {
+    pub(super) fn new_cluster(init: &InitArgs) -> Self {
         Self {
-            redis_ordered: Value::from(order.ordered.as_str()),
-            redis_ordered_majority: u8::from(order.ordered_majority),
+            redis_ordered: Value::from(init.ordered.as_str()),
+            redis_ordered_majority: u8::from(init.ordered_majority),
             ..Self::default()
         }
     }
@@ -67,6 +66,15 @@ impl MemberSettings {
     fn parse(text: &str) -> Result<Self, ConfigError> {
         let file = File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml);
         Config::builder().add_source(file).build()?.try_deserialize()
+    }
+
+    /// Returns the setting `redis_ordered` as one text. The user may have made it a number or a list.
+    fn ordered_text(&self) -> String {
+        match &self.redis_ordered.kind {
+            ValueKind::Nil => "none".to_owned(),
+            ValueKind::Array(parts) => parts.iter().map(Value::to_string).collect::<Vec<_>>().join(","),
+            other => other.to_string(),
+        }
     }
 
     /// Returns the id and the host of each entry `ID=https://HOST:PORT`.
@@ -167,7 +175,7 @@ impl HostFolder {
         let has_same_peers = BTreeSet::from_iter(&ours.peers) == BTreeSet::from_iter(&theirs.peers);
         let difference = if !has_same_peers || ours.removed != theirs.removed {
             "peers or removed"
-        } else if ordered::setting_text(&ours.redis_ordered) != ordered::setting_text(&theirs.redis_ordered) {
+        } else if ours.ordered_text() != theirs.ordered_text() {
             "redis_ordered"
         } else if ours.redis_ordered_majority != theirs.redis_ordered_majority {
             "redis_ordered_majority"
@@ -205,7 +213,7 @@ impl HostFolder {
             cluster = settings.cluster.as_deref().unwrap_or("causeway"),
             peers = peers.join("\n"),
             removed = Vec::from_iter(&settings.removed),
-            redis_ordered = ordered::setting_text(&settings.redis_ordered),
+            redis_ordered = settings.ordered_text(),
             redis_ordered_majority = settings.redis_ordered_majority,
             peer_listen = host.listen(PEER_PORT),
             listen = host.listen(CLIENT_PORT),

@@ -6,13 +6,13 @@
 mod authority;
 mod folder;
 mod host;
-mod ordered;
 mod plan;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use causeway_net::security::secrets;
+use causeway_protocol::types::key_name::DATABASES;
 use causeway_util::text;
 use clap::Args;
 
@@ -21,15 +21,17 @@ use self::folder::{
     CA, CLIENT_PORT, COMPOSE, CONFIG, HostFolder, MemberSettings, NODE_FILES, SECRET, SharedFiles, TOKENS,
 };
 use self::host::SiteHost;
-use self::ordered::OrderedArgs;
 use self::plan::FilePlan;
 use super::failure::CliError;
-use super::{output, token};
+use super::{credentials, output};
 
 // The files beside the hosts' folders.
 const CA_KEY: &str = "ca-key.pem";
 const ADMIN_TOKEN: &str = "admin.token";
 const CLIENT_ENV: &str = "client.env";
+
+/// With fewer members, a majority needs every node.
+const MIN_MAJORITY_HOSTS: usize = 3;
 
 #[derive(Clone, Debug, Args)]
 pub struct InitArgs {
@@ -48,11 +50,28 @@ pub struct InitArgs {
     /// How long the hosts' certificates are valid
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
-    #[command(flatten)]
-    order: OrderedArgs,
+    // The next two options apply to a new cluster. An added host gets the settings of the others.
+    /// The Redis databases whose writes run at one primary: all, or a list such as 0,2
+    #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
+    ordered: String,
+    /// Refuses these writes unless a majority follows the primary; choose it for ids, locks and queues
+    #[arg(long, conflicts_with = "action")]
+    ordered_majority: bool,
     /// For Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
+}
+
+fn databases(text: &str) -> Result<String, String> {
+    let text = text.to_ascii_lowercase();
+    let parts: Vec<&str> = text.split(',').map(str::trim).collect();
+    let is_database = |part: &&str| (0..DATABASES.len()).any(|number| number.to_string() == *part);
+    match parts[..] {
+        [""] | ["none"] => Ok("none".to_owned()),
+        ["all"] => Ok("all".to_owned()),
+        _ if parts.iter().all(is_database) => Ok(parts.join(",")),
+        _ => Err(format!("expected all, none, or numbers from 0 to {}, such as 0,2", DATABASES.len() - 1)),
+    }
 }
 
 pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
@@ -79,9 +98,16 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
             dir.display()
         )));
     }
-    init.order.check(hosts.len())?;
+    // The nodes would not start with these options.
+    if init.ordered_majority && init.ordered == "none" {
+        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered all".to_owned()));
+    }
+    if init.ordered_majority && hosts.len() < MIN_MAJORITY_HOSTS {
+        return Err(CliError::Usage(format!("--ordered-majority needs at least {MIN_MAJORITY_HOSTS} hosts")));
+    }
     let (authority, ca) = ClusterAuthority::generate()?;
-    let (admin, line) = token::issue("admin", &["read", "write", "status", "admin"].map(String::from), &[])?;
+    let scopes = ["read", "write", "status", "admin"].map(String::from);
+    let (admin, line) = credentials::issue_token("admin", &scopes, &[])?;
     let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
     let mut plan = FilePlan::new(dir);
     plan.create(".gitignore", "*\n");
@@ -90,7 +116,7 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     plan.create(ADMIN_TOKEN, admin + "\n");
     plan.create(CLIENT_ENV, client_environment(dir, hosts)?);
     let shared = SharedFiles { ca, secret, tokens: line + "\n" };
-    for folder in MemberSettings::new_cluster(&init.order).join(hosts)? {
+    for folder in MemberSettings::new_cluster(init).join(hosts)? {
         folder.create(&mut plan, &shared, authority.issue(&folder, &shared.ca, init.days)?);
     }
     plan.write()?;

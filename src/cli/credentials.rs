@@ -1,4 +1,5 @@
-//! `causeway token`: makes a token for a client, and the line for the nodes' file of tokens.
+//! `causeway token` makes a token for a client, and the line for the nodes' file of tokens. `causeway secret` makes the
+//! file with the secret that the nodes of a cluster share.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -6,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use causeway_net::security::auth::{self, InvalidTokens, Tokens};
-use causeway_net::security::secrets;
+use causeway_net::security::secrets::{self, SecretOrigin};
 use clap::Args;
 use rustix::fs::{OFlags, fcntl_getfl};
 
@@ -30,13 +31,13 @@ pub struct TokenArgs {
     add_to: Vec<PathBuf>,
 }
 
-pub(super) fn run(token: &TokenArgs) -> Result<(), CliError> {
+pub(super) fn token(token: &TokenArgs) -> Result<(), CliError> {
     token.prefixes.iter().try_for_each(|prefix| check_prefix(prefix)).map_err(CliError::Usage)?;
     let output_file = fs::canonicalize("/dev/stdout").ok().filter(|path| path.is_file());
     if output_file.as_deref().is_some_and(appends_to_tokens) {
         return Err(CliError::Usage(format!("'>>' would store the clear token, so none was made: {USE_ADD_TO}")));
     }
-    let (secret, line) = issue(&token.name, &token.scopes, &token.prefixes)?;
+    let (secret, line) = issue_token(&token.name, &token.scopes, &token.prefixes)?;
     if !token.add_to.is_empty() {
         add_line(&token.add_to, &line)?;
         return output::line(secret);
@@ -50,7 +51,7 @@ pub(super) fn run(token: &TokenArgs) -> Result<(), CliError> {
 }
 
 /// Returns a new token, and its line for the nodes' file.
-pub(super) fn issue(name: &str, scopes: &[String], prefixes: &[String]) -> Result<(String, String), CliError> {
+pub(super) fn issue_token(name: &str, scopes: &[String], prefixes: &[String]) -> Result<(String, String), CliError> {
     let mut random = [0; 32];
     getrandom::fill(&mut random).map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
     auth::issue(random, name, scopes, prefixes).map_err(|wrong| CliError::Usage(format!("that {wrong}")))
@@ -101,4 +102,28 @@ fn check_prefix(prefix: &str) -> Result<(), String> {
         return Err("--prefix takes no pattern: leave it out for all keys".to_owned());
     }
     auth::check_prefix(prefix).map_err(|mistake| format!("--prefix has {mistake}. Only the file decodes such escapes"))
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct SecretArgs {
+    /// The file; if it has secrets already, they stay
+    file: PathBuf,
+    /// If SOURCE exists, copies its secrets to FILE, and replaces those that FILE has
+    #[arg(long, value_name = "SOURCE")]
+    from: Option<PathBuf>,
+    /// Allows the group of FILE to read it, too
+    #[arg(long)]
+    group: bool,
+}
+
+pub(super) fn secret(secret: &SecretArgs) -> Result<(), CliError> {
+    let SecretArgs { file, from, group } = secret;
+    let mode = if *group { 0o640 } else { 0o600 };
+    let provided = secrets::provide(file, from.as_deref(), mode).map_err(|bad| CliError::Failed(bad.to_string()))?;
+    let what = match provided {
+        SecretOrigin::Made => "a new secret".to_owned(),
+        SecretOrigin::Copied(source) => format!("the secrets of {}", source.display()),
+        SecretOrigin::Kept => "the secrets that it had".to_owned(),
+    };
+    output::line(format!("{} has {what}", file.display()))
 }
