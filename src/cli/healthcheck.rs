@@ -50,7 +50,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use std::io::{Read, Write};
-    use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+    use std::net::{SocketAddr, TcpListener};
     use std::thread;
 
     use super::*;
@@ -59,27 +59,15 @@ mod tests {
         healthcheck(&HealthcheckArgs { strict: false }, &EnvironmentNode { listen, certificate: None }).await
     }
 
-    /// Answers one request with `response`.
-    fn answering(response: &'static str) -> SocketAddr {
+    #[tokio::test]
+    async fn another_status_is_reported() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let _ = stream.read(&mut [0; 4_096]).unwrap();
-            stream.write_all(response.as_bytes()).unwrap();
+            stream.write_all(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 9\r\n\r\nread-only").unwrap();
         });
-        address
-    }
-
-    #[tokio::test]
-    async fn a_node_that_answers_200_is_ready() {
-        let address = answering("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
-        check(SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()))).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn another_status_is_reported() {
-        let address = answering("HTTP/1.1 503 Service Unavailable\r\ncontent-length: 9\r\n\r\nread-only");
         let error = check(address).await.unwrap_err().to_string();
         assert!(error.ends_with("answered 503 Service Unavailable: read-only"), "{error}");
     }

@@ -23,6 +23,7 @@ use causeway_net::security::auth::{Secrets, Tokens};
 use causeway_net::security::secrets::TlsFiles;
 use causeway_net::security::tls::TlsMaterial;
 use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::types::EventFlags;
 use ipnet::IpNet;
@@ -171,9 +172,6 @@ pub struct Replication {
     pub max_message_age_ms: u64,
 }
 
-/// The longest key that the format of ops can hold.
-const LONGEST_KEY_BYTES: u64 = 65_534;
-
 /// Reads and checks the whole configuration, including the file that `CAUSEWAY_CONFIG` names.
 pub fn load(input: &ConfigSources) -> Result<Config, ConfigProblems> {
     let mut values = MergedValues::collect(input);
@@ -284,7 +282,7 @@ fn take_result_bytes(values: &mut MergedValues, limits: Limits) -> usize {
 
 fn take_limits(values: &mut MergedValues) -> Limits {
     Limits {
-        key_bytes: values.limit("max_key_bytes", 1..=LONGEST_KEY_BYTES) as usize,
+        key_bytes: values.limit("max_key_bytes", 1..=MAX_KEY_BYTES as u64) as usize,
         value_bytes: values.limit("max_value_bytes", 1..=32 << 20) as usize,
         request_bytes: values.limit("max_request_bytes", 1 << 10..=128 << 20) as usize,
         entries: values.limit("max_entries", 1..=4_000_000) as usize,

@@ -337,11 +337,6 @@ fn docs_list_exactly_the_settings() {
 }
 
 #[test]
-fn key_limit_matches_the_op_format() {
-    assert_eq!(LONGEST_KEY_BYTES, causeway_protocol::format::op::MAX_KEY_BYTES as u64);
-}
-
-#[test]
 fn blanks_and_quotes_around_a_variable_do_not_count() {
     let config =
         load(&node0(&[("CAUSEWAY_CLUSTER", "\"prod\"\r"), ("CAUSEWAY_DATA_DIR", " '/var/lib/causeway' ")])).unwrap();
