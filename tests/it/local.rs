@@ -13,8 +13,7 @@ use causeway_net::listen::{ListenOptions, ListenerEnd, serve};
 use causeway_node::{AdmissionLimit, NoObserver, NodeHandle, NodeOptions, RunningNode, start};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format;
-use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
-use causeway_protocol::replica::{LinkId, Push, Recovered, ReplicaOptions, Seed, SendOrder};
+use causeway_protocol::replica::{Recovered, ReplicaOptions, Seed, SendOrder};
 use causeway_storage::{BatchLimit, DiskStorage, OpenError, Storage, StoreIdentity};
 use causeway_testkit::{Answer, Api, Document, send, until};
 use reqwest::{Method, RequestBuilder, StatusCode};
@@ -42,8 +41,9 @@ pub(crate) struct Node {
     pub(crate) port: u16,
     pub(crate) handle: NodeHandle,
     pub(crate) api: Api,
-    running: Option<RunningNode>,
-    serving: Option<(watch::Sender<bool>, JoinHandle<ListenerEnd>)>,
+    running: RunningNode,
+    stop: watch::Sender<bool>,
+    serving: JoinHandle<ListenerEnd>,
     directory: Option<TempDir>,
 }
 
@@ -70,25 +70,16 @@ impl Node {
         replica.max_siblings = setup.max_siblings;
         replica.forward_after_ms = 100;
         replica.digest_interval_ms = 100;
-        let seed = Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() };
-        let admission = AdmissionLimit { requests: setup.max_waiting, bytes: 64 << 20, wait: Duration::from_secs(20) };
-        let options =
-            NodeOptions { replica, seed, admission, addresses: vec![], min_free_bytes: 0, max_log_bytes: 1 << 30 };
+        let mut options = node_options(replica);
+        options.admission.requests = setup.max_waiting;
         let running = start(options, storage, recovered, Arc::new(NoObserver)).unwrap();
         let handle = running.handle.clone();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let (stop, stopping) = watch::channel(false);
         let http = HttpOptions { stopping: Some(stopping.clone()), ..setup.http };
-        // If a node is dropped without a stop, it serves requests until the test's runtime ends.
-        let stopped = async move {
-            if stopping.clone().wait_for(|stop| *stop).await.is_err() {
-                pending().await
-            }
-        };
-        let serving = tokio::spawn(serve(listener, router(handle.clone(), http), setup.listen, stopped));
-        let serving = Some((stop, serving));
-        Self { port, handle, api: Api::new(port), running: Some(running), serving, directory: None }
+        let serving = tokio::spawn(serve(listener, router(handle.clone(), http), setup.listen, stopped(stopping)));
+        Self { port, handle, api: Api::new(port), running, stop, serving, directory: None }
     }
 
     /// Starts node `id` of a cluster of `members` nodes in a new directory.
@@ -164,13 +155,25 @@ impl Node {
     }
 
     /// Stops the node and returns its directory. Panics if connections had to be cut.
-    pub(crate) async fn stop(mut self) -> TempDir {
-        let (stop, serving) = self.serving.take().unwrap();
-        stop.send_replace(true);
-        assert_eq!(serving.await.unwrap(), ListenerEnd { cut: 0 });
-        let running = self.running.take().unwrap();
-        tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
-        self.directory.take().unwrap()
+    pub(crate) async fn stop(self) -> TempDir {
+        self.stop.send_replace(true);
+        assert_eq!(self.serving.await.unwrap(), ListenerEnd { cut: 0 });
+        tokio::task::spawn_blocking(move || self.running.stop()).await.unwrap();
+        self.directory.unwrap()
+    }
+}
+
+/// Returns the options of a node without a disk reserve, whose log no test fills.
+pub(crate) fn node_options(replica: ReplicaOptions) -> NodeOptions {
+    let seed = Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() };
+    let admission = AdmissionLimit { requests: 1_000, bytes: 64 << 20, wait: Duration::from_secs(20) };
+    NodeOptions { replica, seed, admission, addresses: vec![], min_free_bytes: 0, max_log_bytes: 1 << 30 }
+}
+
+/// Waits for the signal to stop. If a node is dropped without a stop, it serves requests until its runtime ends.
+pub(crate) async fn stopped(mut stopping: watch::Receiver<bool>) {
+    if stopping.wait_for(|stop| *stop).await.is_err() {
+        pending().await
     }
 }
 
@@ -222,7 +225,7 @@ impl Cluster {
         }
         let mut links = Vec::new();
         for from in 0..nodes.len() {
-            let orders = std::mem::take(&mut nodes[from].running.as_mut().unwrap().orders);
+            let orders = std::mem::take(&mut nodes[from].running.orders);
             let peers = (0..nodes.len()).filter(|to| *to != from);
             for (to, orders) in peers.zip(orders) {
                 let up = Arc::new(AtomicBool::new(true));
@@ -266,10 +269,7 @@ impl Cluster {
 /// Does the work of the senders in `replication`, without a network.
 async fn carry(mut orders: Receiver<SendOrder>, from: NodeHandle, to: NodeHandle, up: Arc<AtomicBool>) {
     while let Some(SendOrder { link, mut push, ops, probe, state }) = orders.recv().await {
-        if state && !probe {
-            send_state(&from, &to, link, push, &up).await;
-            continue;
-        }
+        assert!(!state, "no state transfer is needed: these nodes have whole logs, no damage and no disk reserve");
         if !up.load(Ordering::SeqCst) {
             from.send_failed(link, None);
             continue;
@@ -284,23 +284,6 @@ async fn carry(mut orders: Receiver<SendOrder>, from: NodeHandle, to: NodeHandle
             Ok(answer) => from.answered(link, carried, answer),
             Err(_) => from.send_failed(link, None),
         }
-    }
-}
-
-/// Sends the whole state as one chunk.
-async fn send_state(from: &NodeHandle, to: &NodeHandle, link: LinkId, push: Push, up: &AtomicBool) {
-    let snapshot = from.snapshot().unwrap();
-    let keys = snapshot.chunk(None, BatchLimit { ops: usize::MAX, bytes: usize::MAX }).unwrap().keys;
-    let keys = keys.iter().map(|(key, bytes)| (key.clone(), format::siblings::decode(bytes).unwrap()));
-    let keys: Vec<_> = keys.collect();
-    let (vector, ancestry) = (snapshot.vector().clone(), (*from.view().ancestry).clone());
-    let head = Some(StateHead { vector, ancestry, keys: keys.len() as u64 });
-    let chunk = TransferChunk { push, transfer: getrandom::u64().unwrap(), after: None, head, keys, is_last: true };
-    match if up.load(Ordering::SeqCst) { to.receive_chunk(chunk, 0).await.ok() } else { None } {
-        Some(ChunkAnswer { answer, outcome }) => {
-            from.chunk_answered(link, answer, !matches!(outcome, ChunkOutcome::Busy { .. }));
-        }
-        None => from.send_failed(link, None),
     }
 }
 

@@ -1,14 +1,10 @@
 //! Siblings: how they arise, how reads show them, and how clients resolve them.
 
-use std::future::pending;
-
 use causeway_http::{HttpOptions, Resolve, router};
-use causeway_net::listen::{ListenOptions, serve};
 use causeway_testkit::{Api, send_ok};
 use serde_json::json;
-use tokio::net::TcpListener;
 
-use crate::local::{Cluster, LONG_WAIT, Node, Setup};
+use crate::local::{Cluster, LONG_WAIT, Node, Setup, spawn_server};
 
 /// Returns two connected nodes that both wrote `key` during a partition.
 async fn conflict() -> Cluster {
@@ -62,10 +58,8 @@ async fn default_resolution_can_be_newest() {
     let cluster = conflict().await;
     let newest = cluster.nodes[0].get("/read?key=key&resolve=newest").await.body;
     for node in &cluster.nodes {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let api = Api::new(listener.local_addr().unwrap().port());
         let router = router(node.handle.clone(), HttpOptions { resolve: Resolve::Newest, ..HttpOptions::default() });
-        tokio::spawn(serve(listener, router, ListenOptions::default(), pending()));
+        let api = Api::new(spawn_server(router).await);
         assert_eq!(api.get("/read?key=key").await.body, newest);
         assert_eq!(send_ok(api.read_many("", ["key"])).await.json()["values"]["key"], newest);
         let shown = api.get("/read?key=key&resolve=arrival").await.body;

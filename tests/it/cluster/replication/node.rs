@@ -1,6 +1,5 @@
 //! A node in this process, with its API, replication endpoint, senders and telemetry.
 
-use std::future::pending;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,11 +9,11 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, Method, StatusCode};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{self, ListenOptions, ListenerEnd};
-use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, PushAttempt, RunningNode};
+use causeway_node::{NodeHandle, NodeOptions, Observer, PushAttempt, RunningNode};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{
-    COMMON_OP_BYTES, LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, Seed, View, Visible,
+    COMMON_OP_BYTES, LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, View, Visible,
 };
 use causeway_replication::{EndpointOptions, GuardMetrics, SenderOptions};
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
@@ -22,11 +21,11 @@ use causeway_testkit::{Api, HANG_TIMEOUT, Link, until};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{Dispatch, Span};
 
-use crate::local::{runtime_with, until_opened};
+use crate::local::{node_options, runtime_with, stopped, until_opened};
 
 /// How to start a node; can be used repeatedly with the same data.
 #[derive(Clone)]
@@ -54,7 +53,7 @@ pub(super) struct Node {
     pub(super) storage: Arc<DiskStorage>,
     running: RunningNode,
     telemetry: Telemetry,
-    serving: (oneshot::Sender<()>, JoinHandle<ListenerEnd>),
+    serving: (watch::Sender<bool>, JoinHandle<ListenerEnd>),
     senders: JoinSet<()>,
     _runtime: Background,
 }
@@ -114,31 +113,18 @@ impl Setup {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let listen = ListenOptions { stop_grace: Duration::from_millis(100), ..ListenOptions::default() };
-        let (stop, stopped) = oneshot::channel::<()>();
-        // If a node is dropped without a stop, its server ends with its runtime.
-        let stopped = async {
-            if stopped.await.is_err() {
-                pending().await
-            }
-        };
-        let serving = (stop, runtime.inside(|| tokio::spawn(listen::serve(listener, router, listen, stopped))));
+        let (stop, stopping) = watch::channel(false);
+        let server = listen::serve(listener, router, listen, stopped(stopping));
+        let serving = (stop, runtime.inside(|| tokio::spawn(server)));
         let api = Api::new(port);
         Node { port, api, handle, tries, storage, running, telemetry, serving, senders, _runtime: runtime }
     }
 
     fn start_on(&self, storage: Arc<dyn Storage>, recovered: Recovered, observer: Arc<dyn Observer>) -> RunningNode {
         let peers = self.peers.iter().map(|(id, _)| id.map(NodeId)).collect();
-        let options = NodeOptions {
-            replica: ReplicaOptions {
-                digest_interval_ms: self.digest_interval_ms,
-                ..ReplicaOptions::new(self.cluster, NodeId(self.id), peers)
-            },
-            seed: Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() },
-            admission: AdmissionLimit { requests: 1_000, bytes: 64 << 20, wait: Duration::from_secs(20) },
-            addresses: vec![],
-            min_free_bytes: self.min_free_bytes,
-            max_log_bytes: 1 << 30,
-        };
+        let mut replica = ReplicaOptions::new(self.cluster, NodeId(self.id), peers);
+        replica.digest_interval_ms = self.digest_interval_ms;
+        let options = NodeOptions { min_free_bytes: self.min_free_bytes, ..node_options(replica) };
         causeway_node::start(options, storage, recovered, observer).unwrap()
     }
 }
@@ -172,7 +158,7 @@ impl Node {
     /// Does the same, but gives the export of spans only this much time.
     pub(super) async fn stop_within(mut self, timeout: Duration) -> bool {
         let (stop, serving) = self.serving;
-        stop.send(()).unwrap();
+        stop.send_replace(true);
         serving.await.unwrap();
         let running = self.running;
         tokio::task::spawn_blocking(|| running.stop()).await.unwrap();
