@@ -14,7 +14,6 @@ mod spans;
 mod values;
 mod watch;
 
-use causeway_http::HttpOptions;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use reqwest::Method;
@@ -164,8 +163,7 @@ async fn data_survives_a_restart() {
 
 #[tokio::test]
 async fn health_and_status_describe_the_node() {
-    let http = HttpOptions { revision: Some("1234abc"), ..HttpOptions::default() };
-    let node = Node::alone(Setup { http, ..Setup::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.revision = Some("1234abc")).await;
     for (path, body) in [("/livez", "ok"), ("/readyz", "ok")] {
         let reply = node.get(path).await;
         assert_eq!((reply.status, &*reply.body), (200, body));

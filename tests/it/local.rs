@@ -99,6 +99,13 @@ impl Node {
         Self::on_disk(0, 1, setup).await
     }
 
+    /// Starts a cluster of one node, with changes to the default settings.
+    pub(crate) async fn alone_with(change: impl FnOnce(&mut Setup)) -> Self {
+        let mut setup = Setup::default();
+        change(&mut setup);
+        Self::alone(setup).await
+    }
+
     /// Starts a cluster of one node, whose store can be told to fail.
     pub(crate) async fn with_faults(setup: Setup) -> (Self, Arc<Faulty>) {
         let directory = tempfile::tempdir().unwrap();

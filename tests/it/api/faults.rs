@@ -102,19 +102,6 @@ async fn request_bodies_share_a_memory_limit() {
 }
 
 #[tokio::test]
-async fn connection_over_the_limit_gets_503() {
-    let mut setup = Setup::default();
-    setup.listen.max_connections = 2;
-    let node = Node::alone(setup).await;
-    let mut held = vec![raw::connect(node.port).await, raw::connect(node.port).await];
-    node.get("/read?key=key").await.assert_unavailable("overloaded");
-    held.pop();
-    // The server needs a moment to notice the closed connection.
-    until_answers(404, async || node.get("/read?key=key").await).await;
-    drop(held);
-}
-
-#[tokio::test]
 async fn a_client_that_goes_away_leaves_nothing_behind() {
     let (node, storage) = Node::with_faults(Setup { max_waiting: 1, ..Setup::default() }).await;
     storage.hold_commits.store(true, Ordering::SeqCst);

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use causeway_http::{HttpLimits, HttpOptions};
 use causeway_testkit::{send, until, until_answers};
 use reqwest::Method;
 use serde_json::Value;
@@ -77,8 +76,7 @@ async fn a_key_that_differs_is_found_by_its_bucket() {
 
 #[tokio::test]
 async fn bucket_listing_respects_the_entry_limit() {
-    let limits = HttpLimits { entries: 2, ..HttpLimits::default() };
-    let node = Node::alone(Setup { http: HttpOptions { limits, ..HttpOptions::default() }, ..Setup::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.limits.entries = 2).await;
     for key in 0..300 {
         node.put(&format!("key{key:03}"), "value").await;
     }

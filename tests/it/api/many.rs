@@ -39,9 +39,7 @@ async fn multi_key_read_is_a_snapshot_in_write_format() {
 
 #[tokio::test]
 async fn many_keys_that_are_too_large_are_named_instead() {
-    let mut setup = Setup::default();
-    setup.http.limits.answer_bytes = 25;
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.limits.answer_bytes = 25).await;
     for key in ["a", "b", "c", "d"] {
         node.put(key, &key.repeat(10)).await;
     }

@@ -99,9 +99,7 @@ async fn future_context_is_reported_as_not_reached() {
 /// The server limits the wait that a client asks for.
 #[tokio::test]
 async fn wait_is_capped_at_the_maximum() {
-    let mut setup = Setup::default();
-    setup.http.max_wait = Duration::from_millis(50);
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.max_wait = Duration::from_millis(50)).await;
     let lost = Origin::new(NodeId(9), Incarnation(9)).dot(9);
     let context = context::encode(&CausalContext::of_state([lost].into_iter().collect()));
     let headers = [("Causal-Context", &*context), ("Prefer", "wait=86400")];

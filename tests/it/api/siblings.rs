@@ -153,9 +153,7 @@ async fn sibling_limit_refuses_writes_until_resolved() {
 
 #[tokio::test]
 async fn oversized_view_counts_omitted_siblings() {
-    let mut setup = Setup::default();
-    setup.http.limits.answer_bytes = 25;
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.limits.answer_bytes = 25).await;
     let nothing = node.get("/read?key=key").await.context();
     for letter in ["a", "b", "c", "d"] {
         node.set("", json!({"key": letter.repeat(10)}), &[("Causal-Context", &nothing)]).await;

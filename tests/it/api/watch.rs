@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use causeway_http::{HttpLimits, HttpOptions};
-use causeway_net::listen::ListenOptions;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_storage::{BatchLimit, Storage};
@@ -154,8 +153,7 @@ async fn watch_replays_a_long_log_then_follows() {
 
 #[tokio::test]
 async fn idle_watch_gets_cursor_events() {
-    let http = HttpOptions { watch_keep_alive: Duration::from_millis(20), ..HttpOptions::default() };
-    let node = Node::alone(Setup { http, ..Setup::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.watch_keep_alive = Duration::from_millis(20)).await;
     let mut watch = started(&node, "?prefix=k").await;
     let silent = watch.expect("cursor").await;
     assert_eq!((silent.cursor(), &*silent.data), ("0", "{}"));
@@ -171,8 +169,7 @@ async fn idle_watch_gets_cursor_events() {
 
 #[tokio::test]
 async fn head_returns_at_once_and_uses_no_watch_slot() {
-    let http = HttpOptions { limits: HttpLimits { watchers: 1, ..HttpLimits::default() }, ..HttpOptions::default() };
-    let node = Node::alone(Setup { http, ..Setup::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.limits.watchers = 1).await;
     for _ in 0..3 {
         let head = checked(node.request(Method::HEAD, "/watch?prefix=k")).await;
         assert_eq!((head.status, head.header("content-type")), (200, Some("text/event-stream")));
@@ -258,8 +255,7 @@ async fn foreign_cursor_is_gone_despite_a_matching_op() {
 
 #[tokio::test]
 async fn stop_closes_watches_with_a_reason() {
-    let listen = ListenOptions { stop_grace: DEADLINE, ..ListenOptions::default() };
-    let node = Node::alone(Setup { listen, ..Setup::default() }).await;
+    let node = Node::alone_with(|setup| setup.listen.stop_grace = DEADLINE).await;
     let mut watches = Vec::new();
     for _ in 0..5 {
         watches.push(started(&node, "").await);
@@ -280,8 +276,7 @@ const VALUES: usize = 8;
 #[tokio::test]
 #[ignore = "takes long"]
 async fn slow_watcher_is_closed_and_can_resume() {
-    let http = HttpOptions { watch_timeout: Duration::from_millis(20), ..HttpOptions::default() };
-    let node = Node::alone(Setup { http, ..Setup::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.watch_timeout = Duration::from_millis(20)).await;
     // JSON escapes each byte of this value as six bytes.
     let value = "\u{1}".repeat(300 << 10);
     for number in 0..VALUES {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use causeway_testkit::{Cluster, send_ok};
 use serde_json::{Value, json};
 
-use crate::local::{Node, Setup};
+use crate::local::Node;
 
 fn node(cluster: &Value, id: usize) -> &Value {
     &cluster["nodes"][id]
@@ -89,9 +89,7 @@ async fn partition_shows_backlog_and_heal_preview() {
 
 #[tokio::test]
 async fn a_receipt_names_keys_of_any_length() {
-    let mut setup = Setup::default();
-    setup.http.limits.key_bytes = 4096;
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.limits.key_bytes = 4096).await;
     let keys = ["a", "b"].map(|end| "k".repeat(2000) + end);
     let write = node.set("", json!({&keys[0]: "v", &keys[1]: "v"}), &[]).await.json();
     let receipt = node.get(&format!("/writes/{}", write["dot"].as_str().unwrap())).await.json();
@@ -101,9 +99,7 @@ async fn a_receipt_names_keys_of_any_length() {
 
 #[tokio::test]
 async fn full_last_conflict_page_has_no_next() {
-    let mut setup = Setup::default();
-    setup.http.limits.answer_bytes = 100;
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.limits.answer_bytes = 100).await;
     let empty = node.get("/read?key=k").await.context();
     for value in ["a", "b"] {
         node.set("", json!({"k": value.repeat(60)}), &[("causal-context", &empty)]).await;

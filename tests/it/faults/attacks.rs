@@ -256,7 +256,7 @@ async fn secret_mismatch_is_reported_on_both_nodes() {
     }
 }
 
-/// One task for each client writes all the time. No write may fail.
+/// One task for each client writes keys below `cart/` all the time. No write may fail.
 struct Writers {
     stop: Arc<AtomicBool>,
     written: Vec<Arc<AtomicUsize>>,
@@ -274,7 +274,7 @@ impl Writers {
             tasks.spawn(async move {
                 while !stop.load(Ordering::SeqCst) {
                     let number = count.load(Ordering::SeqCst);
-                    api.set(&format!("key-{id}-{}", number % 50), &number.to_string()).await;
+                    api.set(&format!("cart/{id}-{}", number % 50), &number.to_string()).await;
                     count.store(number + 1, Ordering::SeqCst);
                 }
             });

@@ -176,13 +176,11 @@ async fn peer_port_is_closed_to_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_lets_requests_finish() {
-    let directory = TempDir::new().unwrap();
-    let ports = free_ports::<2>();
+    let [launch, _absent] = Launch::pair();
     // A collector that never answers must not delay the stop.
     let collector = TcpListener::bind("127.0.0.1:0").unwrap();
     let collector_url = format!("http://{}", collector.local_addr().unwrap());
-    let launch =
-        Launch::by_arguments(directory.path(), 0, ports[0], &ports).with("OTEL_EXPORTER_OTLP_ENDPOINT", &collector_url);
+    let launch = launch.with("OTEL_EXPORTER_OTLP_ENDPOINT", &collector_url);
     let mut node = launch.start_ready().await;
     // This request waits for a peer that does not run. Its write is on disk already.
     let slow = node.api.patch("?acks=all", &json!({ "slow": "value" })).header("prefer", "wait=1");
@@ -198,9 +196,7 @@ async fn a_stop_lets_requests_finish() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_is_bounded_and_second_signal_exits_at_once() {
-    let directory = TempDir::new().unwrap();
-    let ports = free_ports::<2>();
-    let launch = Launch::by_arguments(directory.path(), 0, ports[0], &ports);
+    let [launch, _absent] = Launch::pair();
     for signals in [1, 2] {
         let mut node = launch.start_ready().await;
         let key = format!("key{signals}");

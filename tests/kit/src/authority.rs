@@ -96,7 +96,8 @@ impl TlsFiles {
     }
 }
 
-fn replace(path: &Path, text: &str) {
+/// Replaces a file in one step, so that a node never reads half of it.
+pub(crate) fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     fs::write(&new, text).unwrap();
     fs::rename(new, path).unwrap();

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 
 use crate::api::Api;
+use crate::authority::replace;
 use crate::process::Launch;
 use crate::until;
 
@@ -39,10 +40,7 @@ impl Clocks {
 
     /// Sets how far a node's clock is ahead of the real time.
     pub fn set(&self, node: u32, seconds: i64) {
-        // The node must never read half a file.
-        let unfinished = self.file(node).with_extension("new");
-        fs::write(&unfinished, format!("{seconds:+}\n")).unwrap();
-        fs::rename(unfinished, self.file(node)).unwrap();
+        replace(&self.file(node), &format!("{seconds:+}\n"));
     }
 
     pub fn set_all(&self, seconds: i64) {

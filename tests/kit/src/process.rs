@@ -52,6 +52,14 @@ impl Launch {
         Self { temporary: Some(directory.clone()), ..Self::alone(directory.path()) }
     }
 
+    /// Configures nodes 0 and 1, which know each other by id, in one temporary directory.
+    pub fn pair() -> [Self; 2] {
+        let directory = Arc::new(TempDir::new().unwrap());
+        let peers = [(0, free_port()), (1, free_port())];
+        let launches = peers.map(|(id, port)| Self::by_environment(directory.path(), id, port, &peers));
+        launches.map(|launch| Self { temporary: Some(directory.clone()), ..launch })
+    }
+
     /// Configures the node by environment variables. `peers` has all nodes, and the ports where this one reaches them.
     pub fn by_environment(directory: &Path, id: u32, port: u16, peers: &[(u32, u16)]) -> Self {
         Self::by_urls(directory, id, port, peers, "http")

@@ -1,14 +1,9 @@
 //! Lists of values, and deletes of prefixes.
 
-use causeway_http::{HttpLimits, HttpOptions};
 use serde_json::{Value, json};
 
 use super::{delete, patch, write_expired};
 use crate::local::{Node, Setup};
-
-async fn limited(limits: HttpLimits) -> Node {
-    Node::alone(Setup { http: HttpOptions { limits, ..HttpOptions::default() }, ..Setup::default() }).await
-}
 
 /// Follows `next`, and returns the keys of each page, separated by blanks.
 async fn pages(node: &Node, path: &str) -> Vec<String> {
@@ -49,7 +44,7 @@ async fn a_list_has_values_of_every_kind_on_request() {
 
 #[tokio::test]
 async fn pages_with_values_are_limited_in_bytes() {
-    let node = limited(HttpLimits { answer_bytes: 4, ..HttpLimits::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.limits.answer_bytes = 4).await;
     node.set("", json!({"a": "12", "b": "34", "c": "too long", "d": "5"}), &[]).await;
     assert_eq!(pages(&node, "/keys?values=true").await, ["a b", "c", "d"]);
     assert_eq!(pages(&node, "/keys?values=false").await, ["a b c d"]);
@@ -73,7 +68,7 @@ async fn pages_are_full_despite_expired_values_and_bytes() {
 
 #[tokio::test]
 async fn a_prefix_is_deleted_in_steps_with_its_expired_values() {
-    let node = limited(HttpLimits { entries: 2, ..HttpLimits::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.limits.entries = 2).await;
     for key in ["p", "p/1", "p/2", "p/3", "q"] {
         node.put(key, "v").await;
     }
@@ -86,7 +81,7 @@ async fn a_prefix_is_deleted_in_steps_with_its_expired_values() {
 
 #[tokio::test]
 async fn a_delete_with_a_context_spares_unseen_values_and_ends() {
-    let node = limited(HttpLimits { entries: 2, ..HttpLimits::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.limits.entries = 2).await;
     let nothing = node.get("/keys").await.context();
     node.set("", json!({"p/1": "seen", "p/2": "seen"}), &[]).await;
     let context = node.put("p/3", "seen").await;
@@ -102,7 +97,7 @@ async fn a_delete_with_a_context_spares_unseen_values_and_ends() {
 
 #[tokio::test]
 async fn prefix_delete_respects_the_request_size_limit() {
-    let node = limited(HttpLimits { request_bytes: 1000, ..HttpLimits::default() }).await;
+    let node = Node::alone_with(|setup| setup.http.limits.request_bytes = 1000).await;
     for index in 0..3 {
         node.put(&format!("p/{index:0400}"), "v").await;
     }

@@ -16,10 +16,6 @@ async fn asked_by(api: &Api, from: u32) -> Answer {
     send(request.body(report::encode_request(&question))).await.unwrap()
 }
 
-fn lines(log: &str, text: &str) -> usize {
-    log.lines().filter(|line| line.contains(text)).count()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_node_is_refused_and_its_earlier_writes_survive() {
     let mut group = Group::start(&[0, 1, 2]).await;
@@ -40,7 +36,7 @@ async fn removed_node_is_refused_and_its_earlier_writes_survive() {
     node2.until_metric(refusals, |count| count >= 5.0).await;
     node2.until_peer(0, |peer| peer["why"] == "node 0 names this node as removed").await;
     let log = group.log(2);
-    assert_eq!(lines(&log, "it refuses this node's writes"), 1, "{log}");
+    assert_eq!(log.matches("it refuses this node's writes").count(), 1, "{log}");
     let status = ask(group.port(2), &["status"]).printed();
     assert!(status.contains("node 0 names this node as removed"), "{status}");
 
@@ -73,7 +69,7 @@ async fn unlisted_node_is_accepted_and_reported() {
     assert!(run.out.contains("3, and nobody lists it") && run.err.contains("the nodes disagree"), "{run:?}");
     // node3 pushes repeatedly, but node0 logs that only once.
     group.api(3).until_metric("causeway_pushes_total{outcome=\"ok\",peer=\"node0\"}", |count| count >= 5.0).await;
-    assert_eq!(lines(&group.log(0), "node 3 pushes to this node and is not in its CAUSEWAY_PEERS"), 1);
+    assert_eq!(group.log(0).matches("node 3 pushes to this node and is not in its CAUSEWAY_PEERS").count(), 1);
     assert_eq!(group.api(3).read("old").await, None, "nobody has it in his list yet");
 
     // If one node lists node3, node3 receives everything.

@@ -3,17 +3,17 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use causeway_testkit::tokens::{Issued, issue, write};
 use causeway_testkit::{
-    Answer, Api, Event, Events, HANG_TIMEOUT, Launch, Process, run_with_variables, send, send_ok, until,
+    Answer, Api, Event, Events, HANG_TIMEOUT, Launch, Process, client, run_with_variables, send, send_ok, until,
 };
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use super::Writers;
 use crate::local;
 
 struct World {
@@ -236,45 +236,33 @@ async fn valid_token_allows_normal_use() {
 async fn token_rotation_fails_no_write() {
     let world = World::start().await;
     let next = issue(&["shop", "--scope", "read,write", "--prefix", "cart/"]);
-    let token = Arc::new(std::sync::Mutex::new(Some(world.shop.token.clone())));
-    let written = Arc::new(AtomicUsize::new(0));
-    let writer = {
-        let (api, token, written) = (world.node.api.clone(), token.clone(), written.clone());
-        tokio::spawn(async move {
-            loop {
-                let Some(token) = token.lock().unwrap().clone() else { return };
-                let number = written.load(Ordering::SeqCst);
-                set(&api, &token, &json!({"cart/load": number.to_string()})).await;
-                written.store(number + 1, Ordering::SeqCst);
-            }
-        })
-    };
-    let goes_on = async || {
-        let before = written.load(Ordering::SeqCst);
-        let grown = async || (writer.is_finished() || written.load(Ordering::SeqCst) > before + 20).then_some(());
-        until(grown, async || format!("{before} writes, and no more")).await;
+    let write_with = |issued: &Issued| {
+        let bearer = HeaderValue::try_from(format!("Bearer {}", issued.token)).unwrap();
+        let client = client(&[]).default_headers(HeaderMap::from_iter([(AUTHORIZATION, bearer)]));
+        Writers::start(&[Api::at(world.node.api.url(""), client)])
     };
     let read_anew = async |times: usize| {
         let taken = async || (world.node.times_logged("tokens of clients were reloaded") == times).then_some(());
         until(taken, async || world.node.log()).await;
     };
-    goes_on().await;
+    let with_old = write_with(&world.shop);
+    with_old.go_on().await;
     write(&world.path, &[&world.shop, &next, &world.root]);
     read_anew(1).await;
-    goes_on().await;
-    *token.lock().unwrap() = Some(next.token.clone());
-    goes_on().await;
+    let with_next = write_with(&next);
+    with_next.go_on().await;
+    with_old.go_on().await;
+    with_old.stop().await;
     write(&world.path, &[&next, &world.root]);
     read_anew(2).await;
-    goes_on().await;
+    with_next.go_on().await;
     assert_eq!(world.ask(Some(&world.shop.token), "GET", "/read?key=cart/1", None).await.status, 401);
     // An invalid file is ignored and logged.
     fs::write(&world.path, &next.token).unwrap();
     let said = "the file with the tokens of clients has a clear token in line 1";
     world.node.until_logged(said).await;
-    goes_on().await;
-    *token.lock().unwrap() = None;
-    writer.await.unwrap();
+    with_next.go_on().await;
+    with_next.stop().await;
     assert!(!world.node.log().contains(&next.token) && !world.node.log().contains(&world.shop.token));
 }
 

@@ -132,9 +132,7 @@ async fn writes_that_wait_for_their_context_count_as_bodies() {
 /// Many small entries take much more memory than their bytes.
 #[tokio::test]
 async fn small_entries_count_by_their_memory_use() {
-    let mut setup = Setup::default();
-    setup.http.bodies = Budget::new(100_000);
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.bodies = Budget::new(100_000)).await;
     let entries =
         |count: usize| (0..count).map(|index| (format!("{index}"), json!(""))).collect::<serde_json::Map<_, _>>();
     assert_eq!(node.set("", entries(500).into(), &[]).await.status, 200);
@@ -145,9 +143,7 @@ async fn small_entries_count_by_their_memory_use() {
 /// If bodies that hardly arrive take more than half of the room for bodies, the node gives up those, and no others.
 #[tokio::test]
 async fn stalled_bodies_are_evicted_for_others() {
-    let mut setup = Setup::default();
-    setup.http.bodies = Budget::new(4 << 20);
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.bodies = Budget::new(4 << 20)).await;
     let mut stuck = Vec::new();
     for _ in 0..3 {
         let mut stream = begin(&node, 2 << 20, false).await;

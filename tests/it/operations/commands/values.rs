@@ -1,8 +1,7 @@
 //! Commands with bytes, expiries, counters and prefixes.
 
-use causeway_testkit::{Launch, ask, back_up, causeway, free_ports, restore, run, run_with, until};
+use causeway_testkit::{Launch, ask, back_up, causeway, restore, run, run_with, until};
 use serde_json::Value;
-use tempfile::TempDir;
 
 use super::follow::{Following, rows};
 use super::{alone, on};
@@ -118,11 +117,10 @@ async fn a_backup_restores_every_kind_of_value() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_warns_until_the_clocks_of_a_majority_agree() {
-    let directory = TempDir::new().unwrap();
-    let ports = free_ports::<2>();
-    let status = || printed(ports[0], "status");
-    let _first = Launch::by_arguments(directory.path(), 0, ports[0], &ports).start_ready().await;
+    let [first, second] = Launch::pair();
+    let status = || printed(first.port, "status");
+    let _first = first.start_ready().await;
     assert!(status().contains("no majority of clocks has agreed"), "{}", status());
-    let _second = Launch::by_arguments(directory.path(), 1, ports[1], &ports).start_ready().await;
+    let _second = second.start_ready().await;
     until(async || (!status().contains("clock")).then_some(()), async || status()).await;
 }

@@ -10,7 +10,7 @@ use causeway_protocol::replica::{Op, Protocol, Push, Statement};
 use causeway_protocol::types::Entry;
 use causeway_replication::CALL;
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
-use causeway_testkit::{Launch, Process, free_ports, send, until};
+use causeway_testkit::{Launch, Process, send, until};
 use futures_util::future::join_all;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
@@ -66,9 +66,7 @@ fn encoded_op(counter: &u64) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_delivery_buffer_and_recovery_are_logged_once() {
-    let directory = TempDir::new().unwrap();
-    let [port, other] = free_ports();
-    let launch = Launch::by_environment(directory.path(), 0, port, &[(0, port), (1, other)]);
+    let [launch, _absent] = Launch::pair();
     let node = launch.with("CAUSEWAY_MAX_DELIVERY_BUFFER_OPS", "2").start_ready().await;
     let send_push = async |counters: &[u64]| {
         let request = node.api.request(Method::POST, CALL).header(CONTENT_TYPE, message::CONTENT_TYPE);
@@ -118,9 +116,8 @@ async fn low_disk_space_is_logged_before_commits_fail() {
 /// Nodes of later versions, and forgotten nodes of old ones, may try again and again.
 #[tokio::test(flavor = "multi_thread")]
 async fn incompatible_peer_is_refused_and_logged_once() {
-    let directory = TempDir::new().unwrap();
-    let [port, other] = free_ports();
-    let node = Launch::by_environment(directory.path(), 0, port, &[(0, port), (1, other)]).start_ready().await;
+    let [launch, _absent] = Launch::pair();
+    let node = launch.start_ready().await;
     let refused = async |body: Vec<u8>| {
         let request = node.api.request(Method::POST, CALL).header(CONTENT_TYPE, message::CONTENT_TYPE);
         let answer = send(request.body(body)).await.unwrap();
@@ -145,17 +142,15 @@ async fn incompatible_peer_is_refused_and_logged_once() {
 /// A node logs one line when a peer is away, however often it tries, and one when the peer is back.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_peer_is_logged_once() {
-    let directory = TempDir::new().unwrap();
-    let [port, other] = free_ports();
-    let peers = [(0, port), (1, other)];
-    let node = Launch::by_environment(&directory.path().join("0"), 0, port, &peers).start_ready().await;
+    let [first, second] = Launch::pair();
+    let node = first.start_ready().await;
     let tries = async || {
         let shown = scrape(&node.api).await;
         (shown.get("causeway_pushes_total", &[("outcome", "connect")]) >= 8.0).then_some(())
     };
     until(tries, async || node.log()).await;
     assert_eq!(until_logged(&node, "is away").await["error.type"], "connect");
-    let _other = Launch::by_environment(&directory.path().join("1"), 1, other, &peers).start_ready().await;
+    let _other = second.start_ready().await;
     until_logged(&node, "is back after").await;
     assert_eq!(lines(&node, "peer node1").len(), 2, "one line a change:\n{}", node.log());
 }
