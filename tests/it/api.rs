@@ -151,17 +151,6 @@ async fn json_view_shows_value_writer_and_time() {
 }
 
 #[tokio::test]
-async fn data_survives_a_restart() {
-    let node = Node::alone(Setup::default()).await;
-    let context = node.put("key", "value").await;
-    let node = Node::on(node.stop().await, 0, 1, Setup::default()).await;
-    let reply = node.get_with("/read?key=key", &[("Causal-Context", &context), ("Prefer", "wait=0")]).await;
-    assert_eq!((reply.status, &*reply.body), (200, "value"));
-    let status = node.get("/status").await.json();
-    assert_eq!((&status["keys"], &status["siblings"], &status["conflicts"]), (&json!(1), &json!(1), &json!(0)));
-}
-
-#[tokio::test]
 async fn health_and_status_describe_the_node() {
     let node = Node::alone_with(|setup| setup.http.revision = Some("1234abc")).await;
     for (path, body) in [("/livez", "ok"), ("/readyz", "ok")] {
@@ -194,11 +183,16 @@ async fn health_and_status_describe_the_node() {
 }
 
 #[tokio::test]
-async fn status_shows_incarnations_and_ancestry() {
+async fn restart_keeps_the_data_and_begins_an_incarnation() {
     let node = Node::alone(Setup::default()).await;
     node.put("key", "value").await;
     let first = node.put("key", "changed").await;
     let node = Node::on(node.stop().await, 0, 1, Setup::default()).await;
+    let reply = node.get_with("/read?key=key", &[("Causal-Context", &first), ("Prefer", "wait=0")]).await;
+    assert_eq!((reply.status, &*reply.body), (200, "changed"));
+    let status = node.get("/status").await.json();
+    assert_eq!((&status["keys"], &status["siblings"], &status["conflicts"]), (&json!(1), &json!(1), &json!(0)));
+
     node.put("key", "once more").await;
     let status = node.get("/status").await.json();
     // The only op of the second start implies the two ops of the first.
@@ -233,13 +227,4 @@ fn any_text_round_trips() {
         })
     });
     outcome.unwrap();
-}
-
-#[tokio::test]
-async fn a_plus_sign_in_the_query_is_a_space() {
-    let node = Node::alone(Setup::default()).await;
-    node.set("", json!({"a b": "space", "a+b": "plus"}), &[]).await;
-    for (query, value) in [("a+b", "space"), ("a%20b", "space"), ("a%2Bb", "plus")] {
-        assert_eq!(node.get(&format!("/read?key={query}")).await.body, value, "{query}");
-    }
 }

@@ -49,6 +49,9 @@ async fn failed_commit_is_reported_as_read_only() {
     storage.fail_commits.store(false, Ordering::SeqCst);
     node.set("", json!({"key": "refused"}), &[]).await.assert_problem(503, "read-only");
     node.get("/readyz").await.assert_problem(503, "read-only");
+    // The refusal does not wait for the body.
+    let head = format!("{SET}expect: 100-continue\r\ncontent-length: {}\r\n\r\n", 1 << 20);
+    raw::answer(&mut raw::begin(node.port, head).await).await.assert_problem(503, "read-only");
     // The node is still alive and answers reads and `/status`.
     assert_eq!(node.get("/livez").await.status, 200);
     assert_eq!(node.get("/read?key=key").await.body, "value");
@@ -66,25 +69,6 @@ async fn panic_fails_only_its_own_request() {
     }
     storage.panic_on_reads.store(false, Ordering::SeqCst);
     assert_eq!(node.get("/read?key=key").await.body, "value");
-}
-
-#[tokio::test]
-async fn writes_over_the_queue_limit_get_503() {
-    let (node, storage) = Node::with_faults(Setup { max_waiting: 1, ..Setup::default() }).await;
-    storage.hold_commits.store(true, Ordering::SeqCst);
-    let first = node.set("", json!({"first": "1"}), &[]);
-    let second = async {
-        node.until_waiting(1).await;
-        let second = node.set("", json!({"second": "2"}), &[]).await;
-        // Reads don't wait for commits.
-        assert_eq!(node.get("/read?key=first").await.status, 404);
-        storage.hold_commits.store(false, Ordering::SeqCst);
-        second
-    };
-    let (first, second) = tokio::join!(first, second);
-    assert_eq!(first.status, 200);
-    second.assert_unavailable("overloaded");
-    assert_eq!(node.get("/read?key=second").await.status, 404);
 }
 
 #[tokio::test]

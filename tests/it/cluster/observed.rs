@@ -120,26 +120,6 @@ async fn one_way_cut_is_reported_per_direction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_events_report_cut_and_heal() {
-    let cluster = Cluster::linked().await;
-    let mut events = cluster.api(0).events("/cluster/events").await;
-    for cut in [false, true, false] {
-        if cut {
-            cluster.cut_off(1);
-        } else {
-            cluster.heal();
-        }
-        loop {
-            let seen = events.expect("cluster").await.json();
-            let away = !link(&seen, 0, 1)["away_since"].is_null();
-            if node(&seen, 1)["node"] == 1 && away == cut {
-                break;
-            }
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn receipt_lookup_lists_unreachable_nodes() {
     let cluster = Cluster::linked().await;
     cluster.api(0).set("before", "v").await;

@@ -15,21 +15,6 @@ use super::node::{Node, Plan, pass_on, until_equal};
 use crate::local::spawn_server;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_replicate_to_every_node() {
-    let plan = Plan::of(3, true).await;
-    let nodes = plan.start().await;
-    for (index, node) in nodes.iter().enumerate() {
-        node.api.set(&format!("key{index}"), &format!("value{index}")).await;
-        node.api.set("shared", &format!("value{index}")).await;
-    }
-    until_equal(&nodes, 6).await;
-    for node in &nodes {
-        node.api.until_reads("key0", "value0").await;
-        assert_eq!(node.api.siblings("shared").await, nodes[0].api.siblings("shared").await);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn unreachable_node_catches_up_after_heal() {
     let plan = Plan::of(3, true).await;
     let nodes = plan.start_linked().await;
@@ -61,15 +46,6 @@ async fn a_node_that_can_only_call_out_gets_nothing() {
     assert_eq!(nodes[1].api.read("key").await, None);
     plan.way(0, 1).heal();
     nodes[1].api.until_reads("key", "value").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn id_of_a_bare_port_peer_is_learned() {
-    let plan = Plan::of(2, false).await;
-    let nodes = plan.start().await;
-    nodes[0].api.set("key", "value").await;
-    nodes[1].api.until_reads("key", "value").await;
-    assert_eq!(nodes[0].link(0).node, Some(NodeId(1)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,6 +32,9 @@ async fn overloaded_node_refuses_writes_before_their_body() {
     let first = node.set("", json!({"first": "1"}), &[]);
     let others = async {
         node.until_waiting(1).await;
+        node.set("", json!({"second": "2"}), &[]).await.assert_unavailable("overloaded");
+        // Reads don't wait for commits.
+        assert_eq!(node.get("/read?key=first").await.status, 404);
         for expects in [true, false] {
             let refused = raw::answer(&mut begin(&node, 1 << 20, expects).await).await;
             refused.assert_unavailable("overloaded");
@@ -44,6 +47,7 @@ async fn overloaded_node_refuses_writes_before_their_body() {
     };
     let (first, ()) = tokio::join!(first, others);
     assert_eq!(first.status, 200);
+    assert_eq!(node.get("/read?key=second").await.status, 404);
     node.put("second", "2").await;
 }
 
@@ -88,15 +92,6 @@ async fn large_write_is_admitted_among_many_small_ones() {
     };
     let (many, large) = tokio::join!(many, large);
     assert!(large.status == 200 && many.iter().all(|answer| answer.status == 200), "{large:?}");
-}
-
-#[tokio::test]
-async fn read_only_node_does_not_wait_for_bodies() {
-    let (node, storage) = Node::with_faults(Setup::default()).await;
-    storage.fail_commits.store(true, Ordering::SeqCst);
-    assert_eq!(node.set("", json!({"key": "unknown"}), &[]).await.problem(), "outcome-unknown");
-    let refused = raw::answer(&mut begin(&node, 1 << 20, true).await).await;
-    assert_eq!(refused.problem(), "read-only");
 }
 
 /// A write that waits for its context takes as much memory as one that is still arriving.
