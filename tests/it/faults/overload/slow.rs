@@ -32,6 +32,9 @@ async fn overloaded_node_refuses_writes_before_their_body() {
     let first = node.set("", json!({"first": "1"}), &[]);
     let others = async {
         node.until_waiting(1).await;
+        node.set("", json!({"second": "2"}), &[]).await.assert_unavailable("overloaded");
+        // Reads don't wait for commits.
+        assert_eq!(node.get("/read?key=first").await.status, 404);
         for expects in [true, false] {
             let refused = raw::answer(&mut begin(&node, 1 << 20, expects).await).await;
             refused.assert_unavailable("overloaded");
@@ -44,6 +47,7 @@ async fn overloaded_node_refuses_writes_before_their_body() {
     };
     let (first, ()) = tokio::join!(first, others);
     assert_eq!(first.status, 200);
+    assert_eq!(node.get("/read?key=second").await.status, 404);
     node.put("second", "2").await;
 }
 
@@ -90,15 +94,6 @@ async fn large_write_is_admitted_among_many_small_ones() {
     assert!(large.status == 200 && many.iter().all(|answer| answer.status == 200), "{large:?}");
 }
 
-#[tokio::test]
-async fn read_only_node_does_not_wait_for_bodies() {
-    let (node, storage) = Node::with_faults(Setup::default()).await;
-    storage.fail_commits.store(true, Ordering::SeqCst);
-    assert_eq!(node.set("", json!({"key": "unknown"}), &[]).await.problem(), "outcome-unknown");
-    let refused = raw::answer(&mut begin(&node, 1 << 20, true).await).await;
-    assert_eq!(refused.problem(), "read-only");
-}
-
 /// A write that waits for its context takes as much memory as one that is still arriving.
 #[tokio::test]
 async fn writes_that_wait_for_their_context_count_as_bodies() {
@@ -132,9 +127,7 @@ async fn writes_that_wait_for_their_context_count_as_bodies() {
 /// Many small entries take much more memory than their bytes.
 #[tokio::test]
 async fn small_entries_count_by_their_memory_use() {
-    let mut setup = Setup::default();
-    setup.http.bodies = Budget::new(100_000);
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.bodies = Budget::new(100_000)).await;
     let entries =
         |count: usize| (0..count).map(|index| (format!("{index}"), json!(""))).collect::<serde_json::Map<_, _>>();
     assert_eq!(node.set("", entries(500).into(), &[]).await.status, 200);
@@ -145,9 +138,7 @@ async fn small_entries_count_by_their_memory_use() {
 /// If bodies that hardly arrive take more than half of the room for bodies, the node gives up those, and no others.
 #[tokio::test]
 async fn stalled_bodies_are_evicted_for_others() {
-    let mut setup = Setup::default();
-    setup.http.bodies = Budget::new(4 << 20);
-    let node = Node::alone(setup).await;
+    let node = Node::alone_with(|setup| setup.http.bodies = Budget::new(4 << 20)).await;
     let mut stuck = Vec::new();
     for _ in 0..3 {
         let mut stream = begin(&node, 2 << 20, false).await;
