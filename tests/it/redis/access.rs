@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use causeway_testkit::redis::{Client, RedisNode, assert_error, is_error};
-use causeway_testkit::{Authority, TlsFiles, until};
+use causeway_testkit::redis::{Client, RedisNode};
+use causeway_testkit::{Authority, TlsFiles};
 use rustix::process::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -27,9 +27,8 @@ async fn every_command_needs_a_valid_token() {
     node.client().expect_error(&format!("AUTH {}", "x".repeat(20_000)), "Protocol error");
     assert_eq!(client.call(&format!("HELLO 3 AUTH default {}; SET a 1; GET b", revoked.token)), "_");
 
-    node.keep_tokens(&[&kept]);
-    let refused = async || client.pipeline("GET a").pop().filter(is_error);
-    assert_error(&until(refused, async || "the token still works".into()).await, "-NOAUTH");
+    node.revoke(&revoked, &[&kept]).await;
+    client.expect_error("GET a", "-NOAUTH");
     assert_eq!(client.next_reply(), None);
     assert_eq!(other.call("GET a"), "1");
     assert!(!node.process.log().contains(&revoked.token));

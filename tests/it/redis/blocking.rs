@@ -1,7 +1,6 @@
 //! Pops that wait for an element.
 
 use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG, cluster, encode, heal_by_state_transfer, until_blocked};
-use causeway_testkit::until;
 use serde_json::json;
 
 /// Returns a client for each command. They begin to wait in this order.
@@ -77,11 +76,10 @@ async fn waiter_ignores_other_types_and_fails_on_its_target() {
 async fn waiter_ends_with_its_token() {
     let tokens = ["kept --scope read,write,status", "revoked --scope read,write,status"];
     let (node, [kept, revoked]) = RedisNode::with_tokens(tokens).await;
-    let [mut client, mut waiter, mut probe] = [&kept, &revoked, &revoked].map(|token| node.client_with(token));
+    let [mut client, mut waiter] = [&kept, &revoked].map(|token| node.client_with(token));
     waiter.send(&encode("BLPOP q 0"));
     until_blocked(&mut client, 1).await;
-    node.keep_tokens(&[&kept]);
-    until(async || (probe.pipeline("PING") != ["+PONG"]).then_some(()), async || "the token works".into()).await;
+    node.revoke(&revoked, &[&kept]).await;
     client.call("RPUSH q a");
     assert_eq!((waiter.next_reply(), client.call("LLEN q")), (None, json!(1)));
 }

@@ -168,7 +168,7 @@ async fn all_types_survive_transfer_restart_and_backup() {
     let report = cluster.verify(&[]);
     assert!(report.starts_with("equal: 3 nodes, 8 keys"), "{report}");
 
-    let restored = RedisNode::restored_copy_of(&cluster.launches[2]).await;
+    let restored = RedisNode::restored_copy_of(&cluster.launches[2], &[]).await;
     restored.client().expect(&reads, replies);
     assert_eq!(totals(&restored.process.api).await, json!([8, 8, 0]));
     restored.client().expect("SADD many 0 1; SCARD many; INCR reset; HINCRBY fields n 1", json!([1, 3_000, 2, 52]));

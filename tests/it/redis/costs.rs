@@ -1,4 +1,4 @@
-//! What commands and routes cost, in bytes read from files and in requests.
+//! What commands and routes cost, in bytes read from files and in requests. A restored copy of a node has its keys in tables.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -17,14 +17,6 @@ fn large(key: usize) -> String {
 
 fn write_large(client: &mut Client) {
     (0..KEYS).for_each(|key| drop(client.call(&format!("SET k{key} {}", large(key)))));
-}
-
-/// Returns a node that has the same keys in its tables.
-async fn restored(source: &RedisNode, (setting, value): (&str, &str)) -> RedisNode {
-    let mut node = RedisNode::restored_copy_of(&source.launch).await;
-    node.process.crash();
-    node.process = node.launch.clone().with(setting, value).start_ready().await;
-    node
 }
 
 /// Expects these replies, for which the node must read less than one large value.
@@ -69,7 +61,7 @@ async fn check_reads_no_value(node: &RedisNode) {
 async fn what_needs_no_value_reads_none() {
     let node = RedisNode::start(&[SMALL_CACHE]).await;
     write_large(&mut node.client());
-    let with_tables = restored(&node, SMALL_CACHE).await;
+    let with_tables = RedisNode::restored_copy_of(&node.launch, &[SMALL_CACHE]).await;
     check_reads_no_value(&node).await;
     check_reads_no_value(&with_tables).await;
 }
@@ -90,7 +82,7 @@ const MARKS: [usize; 3] = [0, (1 << 20) - 2, (4 << 20) + 96];
 #[tokio::test]
 async fn a_part_of_a_large_string_is_read_without_the_rest() {
     let (source, bitmap) = with_bitmap().await;
-    let with_tables = restored(&source, ("CAUSEWAY_CACHE_BYTES", "64MiB")).await;
+    let with_tables = RedisNode::restored_copy_of(&source.launch, &[("CAUSEWAY_CACHE_BYTES", "64MiB")]).await;
     let [_, middle, last] = MARKS;
     let bit = middle * 8;
     for node in [&source, &with_tables] {
@@ -134,7 +126,7 @@ async fn a_damaged_part_of_a_large_string_is_an_error() {
 async fn a_value_that_was_not_read_is_not_lost() {
     let source = RedisNode::start(&[SMALL_CACHE]).await;
     write_large(&mut source.client());
-    for node in [&restored(&source, SMALL_CACHE).await, &source] {
+    for node in [&RedisNode::restored_copy_of(&source.launch, &[SMALL_CACHE]).await, &source] {
         let mut client = node.client();
         client.call("MULTI; EXPIRE k0 1000; APPEND k0 x; EXPIRE k1 1000; RENAME k1 moved; PERSIST moved; EXEC");
         assert!(client.call("GET k0") == large(0) + "x" && client.call("GET moved") == large(1));
@@ -192,7 +184,7 @@ async fn dbsize_reads_no_keys_not_even_in_a_transaction() {
     let source = RedisNode::start(&[]).await;
     source.client().call_in_batches("MSET", (0..4_000).map(|key| format!("{key} {}", "v".repeat(1_000))));
     source.client().call("SELECT 3; SET a 1 EX 1000; HSET h f v; INCR n");
-    let node = restored(&source, SMALL_CACHE).await;
+    let node = RedisNode::restored_copy_of(&source.launch, &[SMALL_CACHE]).await;
     let mut client = node.client();
     assert_eq!(client.call("DBSIZE"), 4_000);
     let ends = client.time_ms() + 500;

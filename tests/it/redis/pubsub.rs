@@ -99,10 +99,7 @@ async fn the_prefixes_and_scopes_of_a_token_hold_for_channels() {
     revoked.expect_error("PUBLISH cart/1 m", "-NOPERM");
     revoked.call("SUBSCRIBE cart/1");
 
-    node.keep_tokens(&[&all, &cart]);
-    let is_removed =
-        async || Some(node.client().pipeline(&format!("AUTH {}", reader.token))).filter(|it| it[0] != "+OK");
-    until(is_removed, async || "the token still works".into()).await;
+    node.revoke(&reader, &[&all, &cart]).await;
     node.client_with(&all).call("PUBLISH cart/1 m");
     assert_eq!(next_message(&mut limited), json!(["cart/1", "m"]));
     assert_eq!(revoked.next_reply(), None);

@@ -3,12 +3,10 @@
 use std::thread;
 
 use causeway_net::listen::WireProtocol;
-use causeway_testkit::redis::{Client, RedisNode, assert_error, encode, is_error, with_port};
-use causeway_testkit::{Launch, free_ports, send, until};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, encode, start_with_full_disk, with_port};
+use causeway_testkit::{Launch, free_port};
 use causeway_util::budget::Budget;
-use reqwest::Method;
 use serde_json::json;
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, duplex};
 use tokio::sync::oneshot;
 
@@ -115,11 +113,8 @@ async fn readonly_means_that_no_write_of_the_pipeline_runs() {
 
 #[tokio::test]
 async fn a_full_disk_is_not_a_refusal_that_libraries_repeat() {
-    let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
-    let launch = with_port(Launch::alone(directory.path()), port);
-    let process = launch.with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string()).start();
-    let live = async || send(process.api.request(Method::GET, "/livez")).await.ok();
-    until(live, async || process.log()).await;
+    let port = free_port();
+    let _node = start_with_full_disk(&with_port(Launch::temporary(), port)).await;
     Client::connect(port).expect_error("SET a 1", "-OOM");
 }
 
@@ -143,10 +138,9 @@ async fn a_closing_connection_finishes_a_pipeline_that_has_written() {
 async fn a_removed_token_does_not_close_a_pipeline_that_has_written() {
     let (node, [kept, revoked]) =
         RedisNode::with_tokens(["kept --scope read,write", "revoked --scope read,write"]).await;
-    let (mut client, mut probe) = (node.client_with(&revoked), node.client_with(&revoked));
+    let mut client = node.client_with(&revoked);
     assert_eq!(begin_pipeline(&mut client), 1);
-    node.keep_tokens(&[&kept]);
-    until(async || probe.pipeline("GET n").pop().filter(is_error), async || "the token still works".into()).await;
+    node.revoke(&revoked, &[&kept]).await;
     assert_error(&end_pipeline(&mut client), "-NOPERM");
     client.expect_error("INCR n", "-NOAUTH");
     assert_eq!(node.client_with(&kept).call("GET n"), "1");

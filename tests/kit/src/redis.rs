@@ -24,14 +24,15 @@ pub use self::server::*;
 
 use std::path::Path;
 
+use reqwest::Method;
 use serde_json::Value;
-use tempfile::TempDir;
 
+use crate::api::send;
 use crate::cluster::Cluster;
 use crate::command::{back_up, restore};
 use crate::process::{Launch, Process};
 use crate::tokens::{self, Issued};
-use crate::{free_port, free_ports};
+use crate::{free_port, free_ports, until};
 
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
@@ -42,7 +43,6 @@ pub struct RedisNode {
     pub process: Process,
     pub launch: Launch,
     pub port: u16,
-    pub directory: TempDir,
 }
 
 impl RedisNode {
@@ -51,40 +51,39 @@ impl RedisNode {
     }
 
     pub async fn start_with(change: impl FnOnce(Launch) -> Launch) -> Self {
-        let directory = TempDir::new().unwrap();
-        Self::start_in(change(Launch::alone(directory.path())), directory).await
+        Self::launched(change(Launch::temporary())).await
     }
 
-    /// Gives a node a Redis port, and starts it. The directory lasts as long as the node.
-    pub async fn start_in(launch: Launch, directory: TempDir) -> Self {
+    /// Gives a node a Redis port, and starts it.
+    pub async fn launched(launch: Launch) -> Self {
         let port = free_port();
         let launch = with_port(launch, port);
-        Self { process: launch.start_ready().await, launch, port, directory }
+        Self { process: launch.start_ready().await, launch, port }
     }
 
     /// Starts a node that accepts only these tokens. Each is given as the arguments of `causeway token`.
     pub async fn with_tokens<const N: usize>(arguments: [&str; N]) -> (Self, [Issued; N]) {
         let issued = arguments.map(|arguments| tokens::issue(&Vec::from_iter(arguments.split(' '))));
-        let directory = TempDir::new().unwrap();
-        let file = directory.path().join("tokens");
+        let launch = Launch::temporary();
+        let file = launch.directory.join("tokens");
         tokens::write(&file, &issued.each_ref());
-        let launch = Launch::alone(directory.path()).with("CAUSEWAY_TOKENS_FILE", file.to_str().unwrap());
-        (Self::start_in(launch, directory).await, issued)
+        (Self::launched(launch.with_path("CAUSEWAY_TOKENS_FILE", &file)).await, issued)
     }
 
-    /// Removes all other tokens from the node's file. The node notices that a little later.
-    pub fn keep_tokens(&self, kept: &[&Issued]) {
-        tokens::write(&self.directory.path().join("tokens"), kept);
+    /// Leaves only the `kept` tokens in the node's file, and waits until the node refuses the `revoked` one.
+    pub async fn revoke(&self, revoked: &Issued, kept: &[&Issued]) {
+        tokens::write(&self.launch.directory.join("tokens"), kept);
+        let refusal = async || self.client().pipeline(&format!("AUTH {}", revoked.token)).pop().filter(is_error);
+        until(refusal, async || "the token still works".into()).await;
     }
 
     /// Starts a node with the data of a new backup of another node.
-    pub async fn restored_copy_of(source: &Launch) -> Self {
-        let directory = TempDir::new().unwrap();
-        let [backup, data] = ["backup", "data"].map(|name| directory.path().join(name));
+    pub async fn restored_copy_of(source: &Launch, settings: &[(&str, &str)]) -> Self {
+        let launch = with_all(Launch::temporary(), settings);
+        let [backup, data] = ["backup", "data"].map(|name| launch.directory.join(name));
         back_up(source.port, &backup);
         restore(&backup, &data, 0).printed();
-        Self::start_in(Launch::alone(directory.path()).with("CAUSEWAY_DATA_DIR", data.to_str().unwrap()), directory)
-            .await
+        Self::launched(launch.with_path("CAUSEWAY_DATA_DIR", &data)).await
     }
 
     /// Starts a node with the data of a backup, which is restored beside the file.
@@ -103,6 +102,14 @@ impl RedisNode {
         client.call(&format!("AUTH {}", issued.token));
         client
     }
+}
+
+/// Starts a node that finds its disk full. It never becomes ready, so this waits only until it is live.
+pub async fn start_with_full_disk(launch: &Launch) -> Process {
+    let process = launch.clone().with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string()).start();
+    let live = async || send(process.api.request(Method::GET, "/livez")).await.ok();
+    until(live, async || process.log()).await;
+    process
 }
 
 /// Starts three nodes with links that can be cut, and returns their Redis ports, too.

@@ -1,22 +1,16 @@
 //! What a node says of itself while it is behind, cut off, draining or read-only, and which writes it takes alone.
 
-use std::net::TcpStream;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::{
     Client, NO_FORWARDING, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, cluster, encode, expect_catching_up, expect_role,
+    start_with_full_disk,
 };
-use causeway_testkit::{Cluster, Launch, Run, ask, free_ports, restore, until};
+use causeway_testkit::{Launch, Run, ask, free_ports, restore, until, until_answers};
 use serde_json::json;
 use tempfile::TempDir;
-
-/// Restarts a node with an empty directory.
-async fn replace(cluster: &mut Cluster, node: usize) {
-    cluster.wipe(node);
-    cluster.restart(node).await;
-}
 
 fn back_up(port: u16, options: &[&str]) -> Run {
     let directory = TempDir::new().unwrap();
@@ -29,7 +23,8 @@ async fn node_says_that_it_is_behind_until_it_has_caught_up_under_load() {
     cluster.api(1).set("session", "ann").await;
     cluster.until_converged().await;
     cluster.nodes[1].crash();
-    replace(&mut cluster, 2).await;
+    cluster.wipe(2);
+    cluster.restart(2).await;
     let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
     expect_catching_up(&api, port, true).await;
     expect_role(Client::connect(ports[2]), "catching-up", Some("sync"));
@@ -86,7 +81,8 @@ async fn empty_node_is_catching_up_before_and_during_a_state_transfer() {
     for node in 0..2 {
         cluster.api(node).until_trimmed(SHORT_LOG_BYTES).await;
     }
-    replace(&mut cluster, 2).await;
+    cluster.wipe(2);
+    cluster.restart(2).await;
     let (api, port) = (cluster.api(2).clone(), cluster.launches[2].port);
     // The transfer outlasts the time for which a node waits for a silent peer.
     let progress = async || {
@@ -132,27 +128,26 @@ async fn node_whose_packets_vanish_becomes_ready() {
     assert_eq!(api.status().await["caught_up"], false);
     cluster.heal();
     api.until_reads("session", "ann").await;
-    until(async || (api.get("/backup").await.status == 200).then_some(()), async || "still refused".into()).await;
+    until_answers(200, async || api.get("/backup").await).await;
 }
 
 /// Starts node 0 of three. Nothing listens at the addresses of the others.
-async fn without_peers(data: &Path) -> RedisNode {
-    let (directory, ports) = (TempDir::new().unwrap(), free_ports::<3>());
-    let launch = Launch::by_arguments(directory.path(), 0, ports[0], &ports);
-    RedisNode::start_in(launch.with("CAUSEWAY_DATA_DIR", data.to_str().unwrap()), directory).await
+async fn without_peers(directory: &Path, data: &Path) -> RedisNode {
+    let ports = free_ports::<3>();
+    RedisNode::launched(Launch::by_arguments(directory, 0, ports[0], &ports).with_path("CAUSEWAY_DATA_DIR", data)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_node_without_peers_is_ready_but_gives_no_backup() {
-    let data = TempDir::new().unwrap();
-    let node = without_peers(data.path()).await;
+    let [directory, data] = [(); 2].map(|()| TempDir::new().unwrap());
+    let node = without_peers(directory.path(), data.path()).await;
     let (api, port) = (&node.process.api, node.launch.port);
     assert!(back_up(port, &[]).failed(3).contains("not caught up"));
     api.until_status(|status| status["state"] == "serving").await;
     expect_catching_up(api, port, false).await;
     expect_role(node.client(), "serving", None);
     let refusal = api.get("/backup").await;
-    assert_eq!((refusal.header("retry-after"), &refusal.json()["type"]), (Some("1"), &json!("/problems/catching-up")));
+    refusal.assert_unavailable("catching-up");
     assert!(refusal.body.contains("is empty"), "{}", refusal.body);
     assert_eq!(api.get("/backup?allow_behind=true").await.status, 200);
     assert_eq!(api.get("/backup?allow_behind=yes").await.json()["type"], "/problems/bad-parameter");
@@ -166,7 +161,7 @@ async fn new_or_restored_node_takes_all_writes_without_peers() {
     ask(source.launch.port, &["backup", file.to_str().unwrap()]).printed();
     restore(&file, &restored, 0).printed();
     for data in [new, restored] {
-        let node = without_peers(&data).await;
+        let node = without_peers(directory.path(), &data).await;
         node.process.api.write(json!({"values": {"lease": "v"}, "ttl": 60})).await;
         let replies = node.client().pipeline("SET session ann EX 60; INCR visits; HSET cart tea 1; SADD tags new");
         assert_eq!(json!(replies), json!(["+OK", 1, 1, 1]), "{data:?}");
@@ -178,10 +173,8 @@ async fn draining_or_full_node_is_no_master_and_answers_reads() {
     let (mut cluster, ports) = cluster(&[]).await;
     Client::connect(ports[0]).call("SET session ann");
     cluster.nodes[0].drain();
-    cluster.launches[1] = cluster.launches[1].clone().with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string());
     cluster.nodes[1].crash();
-    cluster.nodes[1] = cluster.launches[1].start();
-    until(async || TcpStream::connect(("127.0.0.1", ports[1])).ok(), async || cluster.nodes[1].log()).await;
+    cluster.nodes[1] = start_with_full_disk(&cluster.launches[1]).await;
     for (node, state, problem) in [(0, "draining", "draining"), (1, "read-only", "insufficient-storage")] {
         expect_role(Client::connect(ports[node]), state, Some("none"));
         assert_eq!(Client::connect(ports[node]).call("GET session"), "ann");

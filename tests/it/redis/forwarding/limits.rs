@@ -3,7 +3,7 @@
 use std::thread;
 
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply, until_named};
-use causeway_testkit::redis::{assert_error, encode};
+use causeway_testkit::redis::{assert_error, encode, start_with_full_disk};
 use serde_json::json;
 
 #[tokio::test]
@@ -42,8 +42,7 @@ async fn follower_with_a_full_disk_takes_no_job() {
     let mut nodes = OrderedNodes::start(&[ALL]).await;
     let full = nodes.followers[0];
     nodes.cluster.nodes[full].crash();
-    let launch = nodes.cluster.launches[full].clone().with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string());
-    nodes.cluster.nodes[full] = launch.start();
+    nodes.cluster.nodes[full] = start_with_full_disk(&nodes.cluster.launches[full]).await;
     until_named(&nodes.cluster.nodes[full], |_| true).await;
     let mut producer = nodes.client(nodes.primary);
     producer.call("RPUSH jobs a");

@@ -114,7 +114,7 @@ async fn order_survives_transfer_restart_and_backup() {
     let report = cluster.verify(&[]);
     assert!(report.starts_with("equal: 3 nodes, 5 keys"), "{report}");
 
-    let restored = RedisNode::restored_copy_of(&cluster.launches[2]).await;
+    let restored = RedisNode::restored_copy_of(&cluster.launches[2], &[]).await;
     let (api, mut client) = (&restored.process.api, restored.client());
     client.expect(reads, replies);
     let members = pages(api, "key=many&limit=1000").await.concat();

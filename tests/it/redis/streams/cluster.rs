@@ -59,7 +59,7 @@ async fn groups_outlast_a_state_transfer_a_crash_and_a_backup() {
     cluster.restart(1).await;
     expect_everywhere(&cluster, ports, "XINFO STREAM s FULL", json!(full)).await;
 
-    let restored = RedisNode::restored_copy_of(&cluster.launches[2]).await;
+    let restored = RedisNode::restored_copy_of(&cluster.launches[2], &[]).await;
     for mut client in [there, restored.client()] {
         client.expect("XINFO STREAM s FULL", json!(full));
         assert_eq!(deliver(&mut client), ["late"]);

@@ -1,9 +1,6 @@
 //! A node with a full disk runs what Redis runs at `maxmemory`.
 
-use std::net::TcpStream;
-
-use causeway_testkit::redis::{Client, is_error};
-use causeway_testkit::until;
+use causeway_testkit::redis::{is_error, start_with_full_disk};
 
 use super::Servers;
 
@@ -44,17 +41,15 @@ async fn full_node_runs_what_redis_runs_at_maxmemory() {
         client.call(KEYS);
     }
     servers.redis.client().call("CONFIG SET maxmemory 1");
-    let node = &mut servers.node;
-    node.process.crash();
-    node.process = node.launch.clone().with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string()).start();
-    until(async || TcpStream::connect(("127.0.0.1", node.port)).ok(), async || node.process.log()).await;
+    servers.node.process.crash();
+    servers.node.process = start_with_full_disk(&servers.node.launch).await;
 
-    let [ours, theirs] = servers.clients().map(|mut client: Client| {
+    let [ours, theirs] = servers.clients().map(|mut client| {
         let mut outcomes = Vec::new();
         for commands in COMMANDS {
             outcomes.extend(client.pipeline(commands).into_iter().map(|reply| (commands, reply)));
         }
-        outcomes.extend(SCRIPTS.map(|script| (script, client.ask(&[b"EVAL", script.as_bytes(), b"0"]))));
+        outcomes.extend(SCRIPTS.map(|script| (script, client.script(script))));
         outcomes.push(("DBSIZE", client.call("DBSIZE")));
         outcomes
     });
