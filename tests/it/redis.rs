@@ -27,7 +27,6 @@ mod removals;
 mod repeats;
 mod scripts;
 mod sentinel;
-mod small_collections;
 mod stalls;
 mod streams;
 mod telemetry;

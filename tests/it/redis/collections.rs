@@ -1,4 +1,4 @@
-//! Large hashes and sets, and unusual names.
+//! Hashes and sets: large ones, unusual names, and the order of small ones, which `differential` compares with Redis.
 
 use std::collections::BTreeSet;
 
@@ -208,4 +208,34 @@ async fn random_elements_of_large_collections_exist_and_vary() {
     popped.sort();
     assert!(popped.iter().eq(&all));
     assert_eq!(client.call("EXISTS s"), 0);
+}
+
+#[tokio::test]
+async fn limiter_that_reads_fields_by_position_keeps_its_limit() {
+    const LIMITER: &str = "
+        if redis.call('EXISTS', 'b') == 0 then redis.call('HSET', 'b', 'tokens', 5, 'filled', 1700000000) end
+        local tokens = tonumber(redis.call('HGETALL', 'b')[2])
+        if tokens < 1 then return 0 end
+        redis.call('HSET', 'b', 'filled', 1700000001, 'tokens', tokens - 1)
+        return 1";
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    assert_eq!((0..20).filter(|_| client.script(LIMITER) == 1).count(), 5);
+}
+
+#[tokio::test]
+async fn only_small_collections_are_sorted() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    let numbers = Vec::from_iter((0..512).map(|number| number.to_string()));
+    client.call_in_batches("HSET h", numbers.iter().map(|number| format!("{number} v")));
+    client.call_in_batches("SADD s", numbers.iter().rev().cloned());
+    client.expect("HKEYS h; SMEMBERS s; SSCAN s 0", json!([numbers, numbers, ["0", numbers]]));
+    for commands in ["HSET h 512 v; HKEYS h", "SADD s 512; SMEMBERS s"] {
+        let names = strings(&client.call(commands));
+        assert!(names.len() == 513 && names.is_sorted(), "{commands}");
+    }
+    let long = "v".repeat((256 << 10) - 3);
+    assert_eq!(client.call(&format!("HSET long z {long} a v; HKEYS long")), json!(["z", "a"]));
+    assert_eq!(client.call("HSET long a vv; HKEYS long"), json!(["a", "z"]));
 }

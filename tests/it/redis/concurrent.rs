@@ -2,7 +2,7 @@
 //!
 //! Such writes are usually concurrent, but one may reach the other's node first. The tests accept both orders.
 
-use causeway_testkit::redis::{Client, cluster, encode, expect_everywhere, is_error, strings, until_newer};
+use causeway_testkit::redis::{Client, cluster, encode, expect_everywhere, is_error, number, strings, until_newer};
 use causeway_testkit::sized;
 use serde_json::{Value, json};
 
@@ -38,10 +38,9 @@ fn race_for_each_key(here: &mut Client, commands_here: &str, there: &mut Client,
 #[tokio::test(flavor = "multi_thread")]
 async fn harvests_add_up_to_the_increments() {
     const INCREMENTS: usize = 20;
-    let harvests = sized(50, 300) as i64;
+    let harvests = sized(50, 300) as u64;
     let (cluster, ports) = cluster(&[]).await;
     let [mut counting, mut harvesting, _] = ports.map(Client::connect);
-    let number = |reply: &Value| reply.as_str().map_or(0, |text| text.parse::<i64>().unwrap());
     let (increments, mut harvested) = (["INCR n"; INCREMENTS].join("; "), 0);
     for round in 0..harvests {
         harvested += number(&race([(&mut counting, &increments), (&mut harvesting, "GETDEL n")])[1]);
@@ -52,7 +51,7 @@ async fn harvests_add_up_to_the_increments() {
     }
     cluster.until_converged().await;
     assert!(harvested > 0);
-    assert_eq!(harvested + number(&harvesting.call("GETDEL n")), harvests * INCREMENTS as i64);
+    assert_eq!(harvested + number(&harvesting.call("GETDEL n")), harvests * INCREMENTS as u64);
     expect_everywhere(&cluster, ports, "EXISTS n", json!([0])).await;
 }
 

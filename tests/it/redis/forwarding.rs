@@ -83,8 +83,7 @@ async fn only_steps_that_may_write_to_an_ordered_database_are_forwarded() {
 async fn scripts_belong_to_the_node_that_loaded_them() {
     let nodes = OrderedNodes::start(&[ALL]).await;
     let mut client = nodes.follower();
-    let sha = client.call("SCRIPT LOAD return(redis.call('INCR','n'))");
-    let call = format!("EVALSHA {} 0", sha.as_str().unwrap());
+    let call = client.loaded("return(redis.call('INCR','n'))");
     assert_eq!(client.call(&format!("MULTI; {call}; {call}; EXEC")), json!([1, 2]));
     nodes.client(nodes.primary).call("SCRIPT FLUSH");
     assert_eq!(client.call(&call), 3);
@@ -101,7 +100,7 @@ async fn rights_of_a_token_hold_at_a_primary_that_lacks_it() {
     let (file, node) = (NamedTempFile::new().unwrap(), nodes.followers[0]);
     tokens::write(file.path(), &[&shop, &reader]);
     let launch = &mut nodes.cluster.launches[node];
-    *launch = launch.clone().with("CAUSEWAY_TOKENS_FILE", file.path().to_str().unwrap());
+    *launch = launch.clone().with_path("CAUSEWAY_TOKENS_FILE", file.path());
     nodes.cluster.restart(node).await;
     let mut client = nodes.follower();
     client.expect_error("INCR cart/1", "-NOAUTH");

@@ -5,7 +5,7 @@ mod ranked;
 mod watch;
 
 use causeway_testkit::redis::{BINARY, RedisNode, assert_error};
-use causeway_testkit::{Events, send, until};
+use causeway_testkit::{send, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ async fn http_and_redis_read_each_others_writes() {
     api.write(json!({"values": {"db3/a": "grüß"}, "base64": {"bytes": "/wA="}, "add": {"n": 5}, "ttl": 9_000})).await;
     client.expect("SELECT 3; GET a; SELECT 0; GET bytes; INCR n", json!(["+OK", "grüß", "+OK", r"\xff\x00", 6]));
     assert!((8_000..=9_000).contains(&client.call("TTL n").as_i64().unwrap()));
-    assert_eq!(api.write(json!({"add": {"n": 1}})).await.status, 200);
+    api.write(json!({"add": {"n": 1}})).await;
     assert_eq!(client.call("GET n"), "7");
 
     client.call(&format!("HSET h a 1 b {BINARY} c 3; HDEL h c; SELECT 15; SET s ann EXAT 4102444800; SELECT 0"));
@@ -47,7 +47,7 @@ async fn http_serves_an_expiry_beyond_its_own_limit() {
 #[tokio::test]
 async fn a_transaction_is_one_event_and_a_renewal_is_none() {
     let node = RedisNode::start(&[]).await;
-    let mut events = Events::open(node.process.api.request(Method::GET, "/watch")).await.unwrap().unwrap();
+    let mut events = node.process.api.events("/watch").await;
     let mut client = node.client();
     let mut next_change = async || {
         while let Some(event) = events.next().await.unwrap() {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use causeway_testkit::causeway;
+use causeway_testkit::ask;
 use causeway_testkit::corpus::damaged_values;
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add, add_concurrently};
 use causeway_testkit::redis::ordered::OrderedNodes;
@@ -26,8 +26,7 @@ async fn hyperloglogs_conflict_only_with_other_values() {
     let flagged = siblings.iter().filter(|sibling| sibling["hyperloglog"] == true).count();
     assert_eq!((&conflict["key"], siblings.len(), flagged), (&json!("mixed"), 3, 2));
 
-    let listed = causeway().args(["conflicts", "--node", &cluster.launches[1].port.to_string()]).output().unwrap();
-    let listed = String::from_utf8(listed.stdout).unwrap();
+    let listed = ask(cluster.nodes[1].port, &["conflicts"]).out;
     assert!(listed.contains("mixed") && !listed.contains("visitors"), "{listed}");
 }
 

@@ -1,7 +1,6 @@
 //! What a node tells of its keys, and of commands that it lacks.
 
 use causeway_testkit::redis::{RealRedis, RedisNode};
-use causeway_testkit::until;
 
 #[tokio::test]
 async fn memory_usage_grows_with_the_value() {
@@ -43,8 +42,8 @@ async fn each_missing_command_is_logged_once_up_to_a_limit() {
     for (first, second) in ('a'..='z').flat_map(|first| ('a'..='e').map(move |second| (first, second))) {
         client.pipeline(&format!("module.{first}{second}"));
     }
-    let complete = async || Some(node.process.log()).filter(|log| log.contains("no more than 100"));
-    let log = until(complete, async || node.process.log()).await.to_uppercase();
+    node.process.until_logged("no more than 100").await;
+    let log = node.process.log().to_uppercase();
     let counts = ["GEOADD", "CLIENT TRACKING", "FCALL", "MODULE.", "STRANGER", "PRIVATE", &issued.token.to_uppercase()];
     assert_eq!(counts.map(|text| log.matches(text).count()), [1, 1, 1, 97, 0, 0, 0]);
 }

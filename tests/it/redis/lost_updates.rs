@@ -1,6 +1,6 @@
 //! Concurrent writes of which readers see only one.
 
-use causeway_testkit::redis::{Client, cluster, is_error};
+use causeway_testkit::redis::{Client, cluster};
 use causeway_testkit::{Cluster, until};
 
 const WARNING: &str = "an update was lost";
@@ -19,9 +19,8 @@ async fn noticed(cluster: &Cluster, node: usize, keys: usize) -> (f64, Vec<Strin
 async fn run_concurrently(cluster: &Cluster, ports: [u16; 3], at_first: &str, at_last: &str) {
     cluster.until_converged().await;
     cluster.cut_off(2);
-    for (port, commands) in [(ports[0], at_first), (ports[2], at_last)] {
-        assert!(!Client::connect(port).pipeline(commands).iter().any(is_error), "{commands}");
-    }
+    Client::connect(ports[0]).call(at_first);
+    Client::connect(ports[2]).call(at_last);
     cluster.heal();
     cluster.until_converged().await;
 }

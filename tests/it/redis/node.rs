@@ -4,16 +4,12 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::thread;
 
-use causeway_testkit::redis::{Client, RedisNode, assert_error, encode};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, encode, number};
 use causeway_testkit::until;
 use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 
 const CLIENTS: usize = 8;
-
-fn number(reply: &Value) -> u64 {
-    reply.as_str().map_or(0, |text| text.parse().unwrap())
-}
 
 #[tokio::test]
 async fn concurrent_commands_are_exact() {

@@ -35,7 +35,7 @@ async fn trace_of_a_partitioned_set_reaches_all_nodes() {
     let mut client = Client::connect(ports[0]);
     client.expect_error(&format!("SETNX {} 1", "private".repeat(2_000)), "CAUSEWAY_MAX_KEY_BYTES");
     client.call("SET private-key private-value");
-    let set = collector.until(HANG_TIMEOUT, |spans| spans.iter().find(|span| span.name == "SET").cloned()).await;
+    let set = collector.until_named("SET").await;
     assert_eq!((&*set.service, &*set.attributes["db.system.name"]), ("node0", "redis"));
     assert!(set.attributes.contains_key("causeway.dot") && !set.is_error && collector.named("SETNX")[0].is_error);
     assert!(collector.named("apply").is_empty());
@@ -53,7 +53,7 @@ async fn forwarded_write_is_one_trace_through_the_primary_to_all_nodes() {
     let chosen = until_primary_among(&cluster, &[0, 1, 2]).await;
     let [primary, near, third] = [0, 1, 2].map(|offset| format!("node{}", (chosen + offset) % 3));
     assert_eq!(Client::connect(ports[(chosen + 1) % 3]).call("INCR private"), 1);
-    let apply = collector.until(HANG_TIMEOUT, |spans| spans.iter().find(|span| span.name == "apply").cloned()).await;
+    let apply = collector.until_named("apply").await;
     for peer in [&near, &third] {
         let path = [(&*near, "INCR"), (&primary, "INCR"), (&primary, &format!("replicate {peer}")), (peer, "apply")];
         let trace = collector.until_trace_has(HANG_TIMEOUT, &apply.trace_id, &path).await;

@@ -11,7 +11,7 @@ use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, linked_cluste
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add};
 use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode};
 use causeway_testkit::tokens::{self, issue};
-use causeway_testkit::{Authority, Run, TlsFiles, causeway, free_ports, until};
+use causeway_testkit::{Authority, Run, TlsFiles, causeway, free_ports, run_with_variables, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -231,10 +231,7 @@ async fn settings_of_the_other_commands_apply() {
     redis.client().call("SET k v; ACL SETUSER reader on nopass ~* +@read +info +select");
     let run = |user: &str, settings: &[(&str, &str)]| {
         let from = format!("redis://{user}:@127.0.0.1:{}?protocol=3", redis.port);
-        let mut command = causeway();
-        command.args(["copy", &from, &format!("rediss://{user}:@127.0.0.1:{}", node.port)]);
-        command.envs(settings.iter().copied());
-        Run::of(command, b"")
+        run_with_variables(&["copy", &from, &format!("rediss://{user}:@127.0.0.1:{}", node.port)], settings)
     };
 
     let trust = ("CAUSEWAY_TLS_CA_FILE", ca);

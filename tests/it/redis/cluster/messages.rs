@@ -4,7 +4,7 @@ use causeway_testkit::otlp::{Collector, WHOLE};
 use causeway_testkit::redis::{
     Client, RedisNode, SHORT_LOG, cluster, cluster_with, heal_by_state_transfer, next_message, until_newer, with_all,
 };
-use causeway_testkit::{Clocks, Events, HANG_TIMEOUT};
+use causeway_testkit::{Clocks, HANG_TIMEOUT};
 use serde_json::json;
 
 const LATE: &str = "causeway_late_messages_total";
@@ -125,11 +125,11 @@ async fn messages_count_towards_the_limits_of_an_op() {
 #[tokio::test]
 async fn a_watch_shows_only_the_keys_of_ops_with_messages() {
     let node = RedisNode::start(&[]).await;
-    let mut events = Events::open(node.process.api.request(reqwest::Method::GET, "/watch")).await.unwrap().unwrap();
-    assert_eq!(events.next().await.unwrap().unwrap().name, "start");
+    let mut events = node.process.api.events("/watch").await;
+    events.expect("start").await;
     node.client().call("PUBLISH news private");
     node.client().call("MULTI; PUBLISH news private; SET row 7; EXEC");
-    let change = events.next().await.unwrap().unwrap();
+    let change = events.expect("change").await;
     assert_eq!(change.json()["entries"][0]["key"], "row");
     assert!(!change.data.contains("private"));
 }

@@ -17,10 +17,6 @@ pub(super) async fn get(api: &Api, path: &str, status: u16) -> Value {
     answer.json()
 }
 
-async fn read_many(api: &Api, keys: Value) -> Value {
-    send(api.json_request(Method::POST, "/read", &json!({"keys": keys}))).await.unwrap().json()
-}
-
 /// Returns the elements of each page.
 pub(super) async fn pages(api: &Api, query: &str) -> Vec<Vec<Value>> {
     let (mut pages, mut after) = (Vec::new(), String::new());
@@ -58,7 +54,7 @@ async fn every_read_has_a_collection_in_msgpack() {
         listed.push(json!({"key": key, "siblings": 1, "base64": base64, flag: true}));
         all_base64[key] = base64;
     }
-    let many = read_many(api, json!(["h", "q", "s", "z"])).await;
+    let many = send_ok(api.read_many("", ["h", "q", "s", "z"])).await.json();
     assert_eq!([&many["values"], &many["base64"]], [&json!({"h": null, "q": null, "s": null, "z": null}), &all_base64]);
     assert_eq!(get(api, "/keys?values=true", 200).await["keys"], json!(listed));
     assert_eq!(get(api, "/keys?values=true&prefix=q", 200).await["keys"], json!([listed[1]]));
@@ -122,7 +118,8 @@ async fn a_collection_over_the_limit_is_read_only_in_pages() {
         client.call(&format!("HSET large {field} {}", "v".repeat(1_000_000)));
     }
     client.call("SET a 1; HSET small f v");
-    for refusal in [get(api, "/keys/large", 409).await, read_many(api, json!(["a", "large"])).await] {
+    let many = send(api.read_many("", ["a", "large"])).await.unwrap();
+    for refusal in [get(api, "/keys/large", 409).await, many.json()] {
         assert_eq!((&refusal["type"], &refusal["key"]), (&json!("/problems/collection-too-large"), &json!("large")));
         assert!(refusal["detail"].as_str().unwrap().contains("GET /elements"), "{refusal}");
     }
@@ -141,8 +138,7 @@ async fn http_touches_replaces_and_deletes_a_collection() {
     client.call("HSET c/h a 1 b 2; SADD c/s x; SADD c/t y");
     assert_eq!(api.write(json!({"touch": ["c/h"], "ttl": 9_000})).await.json()["missing"], json!([]));
     assert!((8_000..=9_000).contains(&client.call("TTL c/h").as_i64().unwrap()));
-    let added = send(api.patch_body("", &json!({"add": {"c/s": 1}}))).await.unwrap();
-    assert_eq!(added.json()["type"], "/problems/not-a-counter");
+    send(api.patch_body("", &json!({"add": {"c/s": 1}}))).await.unwrap().assert_problem(409, "not-a-counter");
 
     let seen = api.get("/keys").await.context();
     client.call("HSET c/h c 3");

@@ -28,13 +28,12 @@ fn text(value: &Value) -> String {
 
 impl Follower {
     async fn start(api: &Api, path: &str) -> Self {
-        let events = Events::open(api.request(Method::GET, path)).await.unwrap().unwrap();
-        Self { events, copy: BTreeMap::new() }
+        Self { events: api.events(path).await, copy: BTreeMap::new() }
     }
 
     /// Applies all changes that the node has, and returns their entries.
     async fn sync(&mut self, api: &Api) -> Vec<Value> {
-        let (last, mut entries) = (api.set("sync", "").await.json()["dot"].clone(), Vec::new());
+        let (last, mut entries) = (api.set("sync", "").await.dot(), Vec::new());
         while let Some(event) = self.events.next().await.unwrap() {
             let change = event.json();
             if change["dot"] == last {

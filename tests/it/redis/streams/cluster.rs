@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use causeway_testkit::Cluster;
 use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG, assert_error, cluster, expect_everywhere, heal_by_state_transfer, is_error,
-    until_newer,
+    Client, RedisNode, SHORT_LOG, assert_error, cluster, expect_everywhere, heal_by_state_transfer, until_newer,
 };
 use serde_json::json;
 
@@ -128,7 +127,7 @@ async fn read_beside(cluster: &Cluster, ports: [u16; 3], before: &str, commands:
     here.call("XREADGROUP GROUP g earlier COUNT 1 STREAMS s >");
     cluster.until_converged().await;
     cluster.cut_off(2);
-    assert!(!here.pipeline(commands).iter().any(is_error), "{commands}");
+    here.call(commands);
     assert_eq!(deliver(&mut there), ["b"]);
     cluster.heal();
     cluster.until_converged().await;

@@ -138,6 +138,11 @@ pub fn strings(reply: &Value) -> Vec<String> {
     serde_json::from_value(reply.clone()).unwrap()
 }
 
+/// Returns the number in a string, or 0 for a missing key.
+pub fn number(reply: &Value) -> u64 {
+    reply.as_str().map_or(0, |text| text.parse().unwrap())
+}
+
 pub fn is_error(reply: &Value) -> bool {
     reply.as_str().is_some_and(|text| matches!(text.as_bytes(), [b'-', b'A'..=b'Z', ..]))
 }

@@ -3,17 +3,14 @@
 use serde_json::json;
 
 use crate::api::Api;
-use crate::command::Run;
-use crate::process::causeway;
+use crate::command::{Run, run_with_variables};
 use crate::redis::client::Client;
 
 /// With this setting, a node gets the ops of a stopped peer from nobody, and so stays behind.
 pub const NO_FORWARDING: (&str, &str) = ("CAUSEWAY_FORWARD_AFTER_MS", "600000");
 
 fn healthcheck(port: u16, options: &[&str]) -> Run {
-    let mut command = causeway();
-    command.arg("healthcheck").args(options).env("CAUSEWAY_LISTEN", format!("127.0.0.1:{port}"));
-    Run::of(command, b"")
+    run_with_variables(&[&["healthcheck"], options].concat(), &[("CAUSEWAY_LISTEN", &format!("127.0.0.1:{port}"))])
 }
 
 /// Checks all that the Redis port says of the node's role.
@@ -41,7 +38,7 @@ pub async fn expect_catching_up(api: &Api, port: u16, is_catching_up: bool) {
     assert_eq!(status["state"], if is_catching_up { "catching-up" } else { "serving" });
     healthcheck(port, &[]).printed();
     if is_catching_up {
-        assert_eq!((strict.status, &strict.json()["type"]), (503, &json!("/problems/catching-up")));
+        strict.assert_problem(503, "catching-up");
         assert!(healthcheck(port, &["--strict"]).failed(1).contains("catching-up"));
         assert_eq!(api.get("/backup").await.json()["type"], "/problems/catching-up");
     } else {

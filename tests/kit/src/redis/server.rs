@@ -1,17 +1,18 @@
 //! A real Redis.
 
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::command::KillOnDrop;
 use crate::redis::client::Client;
 use crate::{free_ports, until};
 
 /// An empty `redis-server` 7.0, which ends when this is dropped.
 pub struct RealRedis {
     pub port: u16,
-    process: Child,
+    _process: KillOnDrop,
     _directory: TempDir,
 }
 
@@ -26,19 +27,12 @@ impl RealRedis {
         // `SORT … ALPHA` follows the locale.
         command.env("LC_ALL", "C");
         let process = command.current_dir(&directory).stdout(Stdio::null()).spawn().unwrap();
-        let redis = Self { port, process, _directory: directory };
+        let redis = Self { port, _process: KillOnDrop(process), _directory: directory };
         until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
         redis
     }
 
     pub fn client(&self) -> Client {
         Client::connect(self.port)
-    }
-}
-
-impl Drop for RealRedis {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

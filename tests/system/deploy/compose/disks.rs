@@ -272,9 +272,8 @@ impl Written {
 
     /// Writes on a node that has none of the key's expected values, which get a sibling.
     async fn beside(&mut self, api: &Api, key: &str, value: &str) {
-        let answer = api.set(key, value).await.json();
-        let dot = answer["dot"].as_str().unwrap().to_owned();
-        assert!(self.dots.insert(dot.clone()), "{dot} was answered before: {answer}");
+        let dot = api.set(key, value).await.dot();
+        assert!(self.dots.insert(dot.clone()), "{dot} of {key} was answered before");
         self.unread.insert(key.to_owned());
         self.keys.entry(key.to_owned()).or_default().insert((value.to_owned(), dot));
     }

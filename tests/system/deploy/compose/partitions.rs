@@ -125,8 +125,7 @@ async fn three_islands_with_a_thousand_writes_each_come_together() {
     println!("3 × 1,000 writes apart: equal {:?} after the heal", healed.elapsed());
     for node in ALL {
         for (key, values) in &expected {
-            let siblings = cluster.apis[node].siblings(key).await;
-            let shown = BTreeSet::from_iter(siblings.into_iter().map(|(value, _)| value));
+            let shown = BTreeSet::from_iter(cluster.apis[node].values(key).await);
             assert_eq!(&shown, values, "{key} on node{node}");
         }
     }

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
-use causeway_testkit::{docker, setting, succeed, until};
+use causeway_testkit::{Api, docker, setting, succeed, until};
 use serde_json::Value;
 
 use super::cluster::{NODES, log, until_healthy, until_jaeger_has, volume_at};
@@ -181,7 +181,5 @@ async fn with_a_new_disk(clone: &mut Clone) {
     docker(&["volume", "rm", &of_another_project]);
     assert_ne!(created(), before);
     until_healthy();
-    let read = ["-s", "http://127.0.0.1:8001/read?key=cart"];
-    let has_it = async || (succeed(Command::new("curl").args(read)).stdout == b"both").then_some(());
-    until(has_it, async || "node1 did not get the data again".to_owned()).await;
+    Api::new(8001).until_reads("cart", "both").await;
 }

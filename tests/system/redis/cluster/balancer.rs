@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::convert::identity;
 use std::fs;
 use std::net::{TcpStream, UdpSocket};
-use std::process::{Child, Command};
+use std::process::Command;
 
 use causeway_testkit::init::InitDirectory;
 use causeway_testkit::redis::{Client, NO_FORWARDING, RedisNode, cluster, info};
-use causeway_testkit::{HANG_TIMEOUT, free_ports, namespace, until};
+use causeway_testkit::{HANG_TIMEOUT, KillOnDrop, free_ports, namespace, until};
 use tempfile::{NamedTempFile, TempDir};
 
 const PAGE: &str = include_str!("../../../../docs/redis/overview.md");
@@ -21,9 +21,8 @@ fn on_loopback(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
-/// Killed on drop.
 struct Haproxy {
-    child: Child,
+    _process: KillOnDrop,
     port: u16,
     directory: TempDir,
 }
@@ -40,7 +39,7 @@ impl Haproxy {
         fs::write(&file, change(recipe)).unwrap();
         let log = fs::File::create(directory.path().join("log")).unwrap();
         let child = Command::new("haproxy").args(["-db", "-f"]).arg(file).stderr(log).spawn();
-        Self { child: child.expect("haproxy is missing: tests/run processes gets it"), port, directory }
+        Self { _process: KillOnDrop(child.expect("haproxy is missing: tests/run processes gets it")), port, directory }
     }
 
     fn log(&self) -> String {
@@ -65,9 +64,6 @@ impl Haproxy {
 
 impl Drop for Haproxy {
     fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
         if std::thread::panicking() {
             eprintln!("{}", self.log());
         }

@@ -74,8 +74,7 @@ async fn new_nodes_that_met_only_each_other_have_not_caught_up() {
 
     let new = [hosts.start(1, &[0, 1, 2]).await, hosts.start(2, &[0, 1, 2]).await];
     for node in &new {
-        let has_met = async || node.api.status().await["peers"][1]["up_to_date"].as_bool();
-        until(has_met, async || node.log()).await;
+        node.api.until_status(|status| status["peers"][1]["up_to_date"].is_boolean()).await;
         node.api.until_status(|status| status["state"] == "serving").await;
     }
     let _old = hosts.start(0, &[0]).await;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::redis::{Client, cluster, encode, is_error};
+use causeway_testkit::redis::{Client, cluster, encode, is_error, number};
 use causeway_testkit::{HANG_TIMEOUT, until};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -41,15 +41,11 @@ fn try_call(client: &mut Client, command: &str) -> Option<Value> {
     client.next_reply().inspect(|reply| assert!(!is_error(reply), "{command}: {reply}"))
 }
 
-fn version_of(row: &Value) -> u64 {
-    row.as_str().map_or(0, |text| text.parse().unwrap())
-}
-
 /// Writes a row, and then publishes its version with the version of another node's row that it has read.
 fn write_and_announce(client: &mut Client, (writer, version): RowVersion) -> Option<Value> {
     let other = (writer + 1) % WRITERS;
     try_call(client, &format!("SET row{writer} {version}"))?;
-    let seen = version_of(&try_call(client, &format!("GET row{other}"))?);
+    let seen = number(&try_call(client, &format!("GET row{other}"))?);
     try_call(client, &format!("PUBLISH changed {}", json!([[writer, version], [other, seen]])))
 }
 
@@ -79,7 +75,7 @@ fn listen(port: u16, heard: &mut BTreeSet<RowVersion>) -> Option<()> {
         assert_eq!(newer, None, "{message} came twice, or out of order");
         heard.insert(rows[0]);
         let read = try_call(&mut reader, &format!("MGET row{} row{}", rows[0].0, rows[1].0))?;
-        assert!([0, 1].iter().all(|at| version_of(&read[at]) >= rows[*at].1), "heard {message}, but read {read}");
+        assert!([0, 1].iter().all(|at| number(&read[at]) >= rows[*at].1), "heard {message}, but read {read}");
     }
 }
 

@@ -31,9 +31,8 @@ async fn dump_gets_a_remedy_that_works() {
     }
 
     node.process.crash();
-    let mut refused = node.launch.clone().with("CAUSEWAY_DATA_DIR", folder).start();
-    assert_eq!(refused.ended().await.code(), Some(1));
-    assert!(refused.log().contains(REMEDY), "{}", refused.log());
+    let log = node.launch.clone().with("CAUSEWAY_DATA_DIR", folder).failed_start().await;
+    assert!(log.contains(REMEDY), "{log}");
 
     fs::copy(&dump, node.launch.data_dir(0).join("dump.rdb")).unwrap();
     node.process = node.launch.start_ready().await;

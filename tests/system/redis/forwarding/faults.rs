@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply};
+use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply, until_named};
 use causeway_testkit::redis::{Client, SHORT_LOG, SHORT_LOG_BYTES, assert_error, encode, is_error};
 use causeway_testkit::until;
 use rustix::process::Signal;
@@ -82,7 +82,7 @@ async fn client_that_gives_up_at_a_node_far_behind_takes_no_job() {
     }
     nodes.cluster.nodes[behind] = nodes.cluster.launches[behind].start();
     let node = &nodes.cluster.nodes[behind];
-    until(async || node.log_of_this_start().find("is the primary"), async || node.log()).await;
+    until_named(node, |_| true).await;
     node.api.until_metric("causeway_state_transfer_receiving", |transfers| transfers > 0.0).await;
     let mut worker = nodes.follower();
     worker.send(&encode("LPOP jobs"));

@@ -2,44 +2,31 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use causeway_testkit::redis::ordered::{ALL, until_named};
 use causeway_testkit::redis::{with_all, with_port};
-use causeway_testkit::{Authority, Cluster, Launch, Process, TlsFiles, free_ports, until};
+use causeway_testkit::{Authority, Cluster, KillOnDrop, Launch, Process, TlsFiles, free_ports, until};
 use tempfile::TempDir;
 
 const PRIMARY: usize = 0;
 const FOLLOWER: usize = 1;
 
-/// Keeps some threads of a node from their sockets and timers, until it is dropped. They hold no lock meanwhile.
-struct Blockade(Vec<Child>);
-
-impl Blockade {
-    async fn of(node: &Process, name_prefix: &str) -> Self {
-        let mut blockade = Self(Vec::new());
-        for thread in fs::read_dir(format!("/proc/{}/task", node.id())).unwrap().flatten() {
-            let read = |file| fs::read_to_string(thread.path().join(file));
-            if read("comm").is_ok_and(|name| name.starts_with(name_prefix)) {
-                let mut strace = Command::new("strace");
-                strace.args(["-q", "-o", "/dev/null", "-e", "inject=/^epoll_p?wait:delay_enter=300s", "-p"]);
-                blockade.0.push(strace.arg(thread.file_name()).spawn().expect("this test needs strace"));
-                let is_free = || read("status").is_ok_and(|status| status.contains("TracerPid:\t0"));
-                until(async || (!is_free()).then_some(()), async || "this test needs the right to trace".into()).await;
-            }
-        }
-        assert!(!blockade.0.is_empty(), "no thread is named {name_prefix}");
-        blockade
-    }
-}
-
-impl Drop for Blockade {
-    fn drop(&mut self) {
-        for strace in &mut self.0 {
-            let _ = strace.kill();
-            let _ = strace.wait();
+/// Keeps some threads of a node from their sockets and timers, until the result is dropped. They hold no lock meanwhile.
+async fn block_threads(node: &Process, name_prefix: &str) -> Vec<KillOnDrop> {
+    let mut tracers = Vec::new();
+    for thread in fs::read_dir(format!("/proc/{}/task", node.id())).unwrap().flatten() {
+        let read = |file| fs::read_to_string(thread.path().join(file));
+        if read("comm").is_ok_and(|name| name.starts_with(name_prefix)) {
+            let mut strace = Command::new("strace");
+            strace.args(["-q", "-o", "/dev/null", "-e", "inject=/^epoll_p?wait:delay_enter=300s", "-p"]);
+            tracers.push(KillOnDrop(strace.arg(thread.file_name()).spawn().expect("this test needs strace")));
+            let is_free = || read("status").is_ok_and(|status| status.contains("TracerPid:\t0"));
+            until(async || (!is_free()).then_some(()), async || "this test needs the right to trace".into()).await;
         }
     }
+    assert!(!tracers.is_empty(), "no thread is named {name_prefix}");
+    tracers
 }
 
 /// Returns nodes whose peers use the clients' port.
@@ -72,7 +59,7 @@ async fn cluster(scheme: &str) -> Cluster {
 async fn starved_primary_keeps_its_role() {
     for scheme in ["http", "https"] {
         let mut cluster = cluster(scheme).await;
-        let _blockade = Blockade::of(&cluster.nodes[PRIMARY], "serve-").await;
+        let _blockade = block_threads(&cluster.nodes[PRIMARY], "serve-").await;
         // A new process knows only what the primary answers from now on.
         cluster.restart(FOLLOWER).await;
         for node in &cluster.nodes {
@@ -86,7 +73,7 @@ async fn starved_primary_keeps_its_role() {
 async fn starved_follower_goes_on_asking() {
     let mut cluster = cluster("http").await;
     // These threads send bundles and pushes.
-    let _blockade = Blockade::of(&cluster.nodes[FOLLOWER], "tokio-").await;
+    let _blockade = block_threads(&cluster.nodes[FOLLOWER], "tokio-").await;
     cluster.nodes[PRIMARY].crash();
     until_named(&cluster.nodes[FOLLOWER], |named| named != PRIMARY).await;
 }
