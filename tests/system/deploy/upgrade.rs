@@ -23,9 +23,9 @@ use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
 use causeway_protocol::format::identity;
 use causeway_testkit::history::{Recorder, Sent, unanswered, written};
 use causeway_testkit::load::{Load, Plan, read_all};
+use causeway_testkit::redis::{cluster_with, with_all};
 use causeway_testkit::{Api, Cluster, Launch, Random, send, send_ok, setting, until};
 use parking_lot::Mutex;
-use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
@@ -50,17 +50,21 @@ fn previous() -> PathBuf {
     setting("CAUSEWAY_PREVIOUS").into()
 }
 
+/// Starts three nodes of the previous version, with Redis ports and with links that can be cut.
+async fn old_cluster(settings: &[(&str, &str)]) -> (Cluster, [u16; 3]) {
+    cluster_with(|_, launch| with_all(launch.of(Some(&previous())), settings)).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release"]
 async fn nodes_are_replaced_one_by_one_while_clients_write() {
-    let previous = previous();
-    let mut upgrade = Upgrade::start(&previous).await;
+    let mut upgrade = Upgrade::start().await;
     upgrade.check("all old").await;
     for node in 0..NODES {
         upgrade.replace(node).await;
         upgrade.check(&format!("{} new", node + 1)).await;
     }
-    upgrade.go_back(NODES - 1, &previous).await;
+    upgrade.go_back(NODES - 1).await;
     upgrade.finish().await;
 }
 
@@ -78,8 +82,8 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    async fn start(previous: &Path) -> Self {
-        let cluster = Cluster::mesh_with(|_, launch| launch.of(Some(previous))).await;
+    async fn start() -> Self {
+        let cluster = Cluster::mesh_with(|_, launch| launch.of(Some(&previous()))).await;
         let recorder = Recorder::new();
         (0..NODES).for_each(|node| recorder.node(node as NodeId, What::Up(Volume::Empty)));
         let nodes = (0..).zip(&cluster.nodes).map(|(id, node)| (id, node.api.clone())).collect();
@@ -171,26 +175,21 @@ impl Upgrade {
         if api.status().await.get("protocol").is_none() {
             return;
         }
-        let known = async || {
-            let status = api.status().await;
-            let as_they_say = |peer: &Value| {
-                let id = peer["node"].as_u64()? as usize;
-                Some(peer["version"].is_string() && peer["protocol"] == self.protocols[id])
-            };
-            status["peers"].as_array()?.iter().all(|peer| as_they_say(peer) == Some(true)).then_some(())
+        let is_known = |peer: &Value| {
+            let protocol = peer["node"].as_u64().map(|id| &self.protocols[id as usize]);
+            peer["version"].is_string() && protocol == Some(&peer["protocol"])
         };
-        let describe = async || format!("{} does not say {:?}", api.status().await["peers"], self.protocols);
-        until(known, describe).await;
+        api.until_status(|status| status["peers"].as_array().is_some_and(|peers| peers.iter().all(is_known))).await;
     }
 
     /// Starts the previous version on a directory of this one. If the directory's format is newer, the start fails and
     /// changes nothing; otherwise, the node works.
-    async fn go_back(&mut self, node: usize, previous: &Path) {
+    async fn go_back(&mut self, node: usize) {
         self.stop(node).await;
         let launch = &self.cluster.launches[node];
         let format = format_of(launch, node);
         if format == self.format {
-            self.start_again(node, Some(previous)).await;
+            self.start_again(node, Some(&previous())).await;
             self.check("one went back").await;
             self.replace(node).await;
         } else {
@@ -260,7 +259,7 @@ pub(super) async fn read_back(api: &Api, expected: &BTreeMap<String, String>) ->
     let keys: Vec<&String> = expected.keys().collect();
     let mut shown = BTreeMap::new();
     for keys in keys.chunks(KEYS_A_READ) {
-        let answer = send_ok(api.json_request(Method::POST, "/read", &json!({ "keys": keys }))).await;
+        let answer = send_ok(api.read_many("", keys)).await;
         let values = answer.json()["values"].as_object().unwrap().clone();
         shown.extend(values.into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))));
     }

@@ -1,20 +1,16 @@
 //! The collections of release 0.3.0 meet this version. That release deletes a large one with a clearing, which goes by time.
 
-use causeway_testkit::redis::{BusyClient, Client, cluster_with, expect_everywhere, names, strings, until_newer};
+use causeway_testkit::redis::{BusyClient, Client, expect_everywhere, names, strings, until_newer};
 use causeway_testkit::{Cluster, Launch, backup_bytes, until_few_records};
 use serde_json::json;
-use tempfile::TempDir;
 
 use super::{
-    NEWEST_FORMAT, NODES, expect_refused_downgrade, format_of, previous, switch, switch_all, until_newest_format,
+    NEWEST_FORMAT, NODES, expect_refused_downgrade, format_of, old_cluster, previous, switch, switch_all,
+    until_newest_format,
 };
 use crate::redis::removals::{MANY, READ_ALL_TYPES, WRITE_SURVIVORS, fill_all_types, increment_fields, survivors};
 
 const OLD_FORMAT: u32 = 8;
-
-async fn old_cluster() -> (Cluster, [u16; 3]) {
-    cluster_with(|_, launch| launch.of(Some(&previous()))).await
-}
 
 async fn until_all_have_the_newest_format(cluster: &Cluster) {
     for (node, launch) in cluster.launches.iter().enumerate() {
@@ -25,7 +21,7 @@ async fn until_all_have_the_newest_format(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.3.0"]
 async fn unfinished_clearing_reads_the_same_and_its_cleanup_ends() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[]).await;
     let mut client = Client::connect(ports[0]);
     fill_all_types(&mut client);
     cluster.until_equal(1).await;
@@ -48,7 +44,7 @@ async fn unfinished_clearing_reads_the_same_and_its_cleanup_ends() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.3.0"]
 async fn stored_tombstones_and_increments_are_deleted_exactly() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[]).await;
     let [mut here, mut there, _] = ports.map(Client::connect);
     here.call_in_batches("HSET large", names(MANY).map(|name| format!("plain-{name} 1")));
     for key in ["large", "small"] {
@@ -79,7 +75,7 @@ async fn stored_tombstones_and_increments_are_deleted_exactly() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.3.0"]
 async fn rolling_upgrade_keeps_all_writes_to_collections() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[]).await;
     let writes = "RPUSH l @; SADD s @; ZADD z # @; HSET h @ 1; HINCRBY sums n 1; ZINCRBY scores 1 n; HINCRBY gone @ 1";
     let mut written = Vec::new();
     for node in 0..NODES {
@@ -112,7 +108,7 @@ async fn rolling_upgrade_keeps_all_writes_to_collections() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.3.0"]
 async fn downgrade_works_until_the_last_node_is_upgraded() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[]).await;
     increment_fields(&mut Client::connect(ports[2]), "h", names(2));
     switch(&mut cluster, 0, None).await;
     switch(&mut cluster, 1, None).await;
@@ -138,8 +134,7 @@ async fn downgrade_works_until_the_last_node_is_upgraded() {
 #[tokio::test]
 #[ignore = "needs the binary of release 0.3.0"]
 async fn node_without_peers_raises_its_format_at_once() {
-    let directory = TempDir::new().unwrap();
-    let launch = Launch::alone(directory.path());
+    let launch = Launch::temporary();
     let older = launch.clone().of(Some(&previous())).start_ready().await;
     older.api.write(json!({"add": {"visits": 1}, "ttl": 3_600})).await;
     older.kill();
@@ -152,7 +147,7 @@ async fn node_without_peers_raises_its_format_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.3.0"]
 async fn older_peer_that_was_never_heard_gets_a_bulk_removal_after_its_upgrade() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[]).await;
     cluster.cut_off(0);
     cluster.wipe(0);
     switch(&mut cluster, 0, None).await;

@@ -2,10 +2,9 @@
 //! commands.
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
 use std::process::Stdio;
 
-use causeway_testkit::{Cluster, HANG_TIMEOUT, back_up, causeway_at, send, send_ok, until};
+use causeway_testkit::{Cluster, HANG_TIMEOUT, KillOnDrop, back_up, causeway_at, send, send_ok, until};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -37,8 +36,8 @@ pub(super) async fn refusals(cluster: &Cluster, node: usize, older: usize) -> Ve
     let mut problems = Vec::new();
     for request in requests {
         let answer = send(request).await.unwrap();
+        answer.assert_problem(409, "not-supported-yet");
         let problem = answer.json();
-        assert_eq!((answer.status, &problem["type"]), (409, &json!("/problems/not-supported-yet")), "{problem}");
         assert_eq!(problem["address"], cluster.api(older).url(""));
         problems.push(problem);
     }
@@ -57,8 +56,7 @@ async fn until_stored(cluster: &Cluster, upgraded: usize) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.1.0"]
 async fn peer_version_is_remembered_across_restarts() {
-    let previous = previous();
-    let mut cluster = Cluster::mesh_with(|_, launch| launch.of(Some(&previous))).await;
+    let mut cluster = Cluster::mesh_with(|_, launch| launch.of(Some(&previous()))).await;
     switch(&mut cluster, 0, None).await;
     switch(&mut cluster, 1, None).await;
     until_stored(&cluster, 1).await;
@@ -76,11 +74,11 @@ async fn peer_version_is_remembered_across_restarts() {
 }
 
 /// Takes a backup of node 0, and restores it with the previous release. Returns the message if that fails.
-fn restore_with(previous: &Path, cluster: &Cluster) -> Result<(), String> {
+fn restore_with_previous(cluster: &Cluster) -> Result<(), String> {
     let directory = TempDir::new().unwrap();
     back_up(cluster.launches[0].port, &directory.path().join("file"));
     let arguments = ["restore", "file", "--data-dir", "data", "--node-id", "0"];
-    let restore = causeway_at(previous).current_dir(&directory).args(arguments).output().unwrap();
+    let restore = causeway_at(&previous()).current_dir(&directory).args(arguments).output().unwrap();
     assert_eq!(directory.path().join("data/identity").exists(), restore.status.success());
     if restore.status.success() { Ok(()) } else { Err(String::from_utf8(restore.stderr).unwrap()) }
 }
@@ -88,8 +86,7 @@ fn restore_with(previous: &Path, cluster: &Cluster) -> Result<(), String> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.1.0"]
 async fn downgrade_works_until_the_first_extended_write() {
-    let previous = previous();
-    let mut cluster = Cluster::mesh_with(|_, launch| launch.of(Some(&previous))).await;
+    let mut cluster = Cluster::mesh_with(|_, launch| launch.of(Some(&previous()))).await;
     switch_all(&mut cluster).await;
     let api = cluster.api(0);
     let before = api.set("cart/1", "tea").await;
@@ -101,11 +98,11 @@ async fn downgrade_works_until_the_first_extended_write() {
     let siblings = api.siblings("large").await;
     assert_eq!(siblings.len(), 4);
     cluster.until_converged().await;
-    assert_eq!(restore_with(&previous, &cluster), Ok(()));
+    assert_eq!(restore_with_previous(&cluster), Ok(()));
     // One node stops cleanly, and the others are killed.
     cluster.nodes[0].signal(Signal::TERM);
     cluster.nodes[0].ended().await;
-    for program in [Some(&*previous), None] {
+    for program in [Some(&*previous()), None] {
         for node in 0..NODES {
             switch(&mut cluster, node, program).await;
             assert!(cluster.api(node).siblings("large").await == siblings, "node {node} of {program:?}");
@@ -117,7 +114,7 @@ async fn downgrade_works_until_the_first_extended_write() {
     cluster.until_acknowledged().await;
     cluster.api(2).write(json!({"add": {"visits": 1}})).await;
     cluster.until_converged().await;
-    let message = restore_with(&previous, &cluster).unwrap_err();
+    let message = restore_with_previous(&cluster).unwrap_err();
     assert!(message.contains(NEWER_RECORD), "{message}");
     for node in 0..NODES {
         until_newest_format(&cluster.launches[node], node).await;
@@ -146,11 +143,10 @@ async fn cluster_with_all_kinds() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.1.0"]
 async fn the_commands_of_the_previous_release_work_with_extended_values() {
-    let previous = previous();
     let cluster = cluster_with_all_kinds().await;
     let nodes = cluster.nodes.iter().map(|node| node.api.url("")).collect::<Vec<_>>().join(",");
     let command = |line: &str| {
-        let mut command = causeway_at(&previous);
+        let mut command = causeway_at(&previous());
         command.args(line.split(' ')).args(["--node", &nodes]);
         command
     };
@@ -173,13 +169,10 @@ async fn the_commands_of_the_previous_release_work_with_extended_values() {
         assert!(output.status.success() && printed.contains(expected), "{line}: {output:?}");
     }
 
-    let mut watch = command("watch --after 0").stdout(Stdio::piped()).spawn().unwrap();
-    let lines = BufReader::new(watch.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut watch = KillOnDrop(command("watch --after 0").stdout(Stdio::piped()).spawn().unwrap());
+    let lines = BufReader::new(watch.0.stdout.take().unwrap()).lines().map(Result::unwrap);
     let reading = spawn_blocking(|| lines.take_while(|line| !line.ends_with("bytes = replaced")).collect::<Vec<_>>());
-    let printed = timeout(HANG_TIMEOUT, reading).await;
-    watch.kill().unwrap();
-    watch.wait().unwrap();
-    let printed = printed.unwrap().unwrap().join("\n");
+    let printed = timeout(HANG_TIMEOUT, reading).await.unwrap().unwrap().join("\n");
     for change in ["session = ann", "visits = 7", "mixed = text"] {
         assert_eq!(printed.matches(change).count(), 1, "{printed}");
     }

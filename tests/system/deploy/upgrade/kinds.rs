@@ -1,16 +1,14 @@
 //! Values of every kind pass between this version and a release since 0.2.0: in its directories and in its ops.
 
-use causeway_testkit::redis::{Client, with_port};
-use causeway_testkit::{Cluster, free_ports};
+use causeway_testkit::redis::Client;
 use serde_json::json;
 
-use super::{NODES, previous, switch};
+use super::{NODES, old_cluster, switch};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release"]
 async fn values_of_every_kind_survive_an_upgrade() {
-    let (previous, ports) = (previous(), free_ports::<NODES>());
-    let mut cluster = Cluster::mesh_with(|id, launch| with_port(launch.of(Some(&previous)), ports[id as usize])).await;
+    let (mut cluster, ports) = old_cluster(&[]).await;
     for node in 0..NODES {
         cluster.until_acknowledged().await;
         // Each version writes, and then each version reads.

@@ -4,24 +4,21 @@
 use std::path::Path;
 
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG, cluster_with, expect_everywhere, heal_by_state_transfer, is_error, names, with_all,
+    Client, RedisNode, SHORT_LOG, expect_everywhere, heal_by_state_transfer, is_error, names,
 };
 use causeway_testkit::{Api, Cluster, causeway_at, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
-    NEWEST_FORMAT, NODES, expect_refused_downgrade, format_of, previous, switch, switch_all, until_newest_format,
+    NEWEST_FORMAT, NODES, expect_refused_downgrade, format_of, old_cluster, previous, switch, switch_all,
+    until_newest_format,
 };
 
 const END: u64 = 9_000_000_000;
 const OLD_KEYS: [&str; 7] = ["hash", "emptied", "session", "sum", "beside", "plain", "mixed"];
 const OLD_READS: &str = "HGETALL hash; HLEN hash; HGET hash gone; HSCAN hash 0; EXISTS emptied; HGETALL session; \
     EXPIRETIME session; GET sum; EXPIRETIME sum; GET beside; GET plain; TYPE mixed";
-
-async fn old_cluster() -> (Cluster, [u16; 3]) {
-    cluster_with(|_, launch| with_all(launch.of(Some(&previous())), &[SHORT_LOG])).await
-}
 
 /// Writes [`OLD_KEYS`] on both sides of a partition, and leaves node 2 cut off.
 async fn write_conflicts(cluster: &Cluster, ports: [u16; 3]) {
@@ -72,14 +69,14 @@ async fn until_sets_work(ports: [u16; 3]) {
     }
 }
 
-fn back_up_with(program: &Path, api: &Api, file: &Path) -> bool {
-    causeway_at(program).arg("backup").arg(file).args(["--node", &api.url("")]).output().unwrap().status.success()
+fn back_up_with_previous(api: &Api, file: &Path) -> bool {
+    causeway_at(&previous()).arg("backup").arg(file).args(["--node", &api.url("")]).output().unwrap().status.success()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.2.0"]
 async fn old_values_read_the_same_and_take_new_writes() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[SHORT_LOG]).await;
     write_conflicts(&cluster, ports).await;
     cluster.heal();
     cluster.until_converged().await;
@@ -88,7 +85,7 @@ async fn old_values_read_the_same_and_take_new_writes() {
 
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("backup");
-    assert!(back_up_with(&previous(), cluster.api(0), &file));
+    assert!(back_up_with_previous(cluster.api(0), &file));
     let restored = RedisNode::restored_from(&file).await;
     assert_eq!(shown(&restored.process.api, restored.client()).await, before);
 
@@ -135,7 +132,7 @@ fn write_all_kinds(client: &mut Client, round: usize) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.2.0"]
 async fn only_sets_are_refused_while_a_peer_is_older() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[SHORT_LOG]).await;
     let mut rounds = 0;
     for upgraded in 0..NODES - 1 {
         switch(&mut cluster, upgraded, None).await;
@@ -161,7 +158,7 @@ async fn only_sets_are_refused_while_a_peer_is_older() {
 
     // Nothing has a new form yet, so 0.2.0 takes the backups and the directories.
     let directory = TempDir::new().unwrap();
-    assert!(back_up_with(&previous(), cluster.api(0), &directory.path().join("old")));
+    assert!(back_up_with_previous(cluster.api(0), &directory.path().join("old")));
     for program in [Some(&*previous()), None] {
         switch(&mut cluster, 0, program).await;
         expect_everywhere(&cluster, ports, "GET n", json!([(rounds + 1).to_string()])).await;
@@ -170,7 +167,7 @@ async fn only_sets_are_refused_while_a_peer_is_older() {
     switch(&mut cluster, 2, None).await;
     until_sets_work(ports).await;
     expect_everywhere(&cluster, ports, "SMEMBERS upgraded", json!([["x"]])).await;
-    assert!(!back_up_with(&previous(), cluster.api(0), &directory.path().join("new")));
+    assert!(!back_up_with_previous(cluster.api(0), &directory.path().join("new")));
     until_newest_format(&cluster.launches[0], 0).await;
     cluster.nodes[0].crash();
     expect_refused_downgrade(&cluster.launches[0], NEWEST_FORMAT, 7).await;
@@ -180,7 +177,7 @@ async fn only_sets_are_refused_while_a_peer_is_older() {
 #[ignore = "needs the binary of release 0.2.0"]
 async fn state_transfers_work_in_both_directions() {
     for upgraded in [&[0, 1][..], &[2]] {
-        let (mut cluster, ports) = old_cluster().await;
+        let (mut cluster, ports) = old_cluster(&[SHORT_LOG]).await;
         for node in upgraded {
             switch(&mut cluster, *node, None).await;
         }
@@ -199,7 +196,7 @@ async fn state_transfers_work_in_both_directions() {
 async fn hdel_does_not_walk_an_old_hash_for_each_field() {
     const FIELDS: usize = 20_000;
     const WALKS: usize = 10;
-    let (mut cluster, ports) = cluster_with(|_, launch| launch.of(Some(&previous()))).await;
+    let (mut cluster, ports) = old_cluster(&[]).await;
     Client::connect(ports[0]).call(&format!("HSET h {} 1; WAIT 2 0", Vec::from_iter(names(FIELDS)).join(" 1 ")));
     switch_all(&mut cluster).await;
     until_sets_work(ports).await;
@@ -222,7 +219,7 @@ async fn hdel_does_not_walk_an_old_hash_for_each_field() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.2.0"]
 async fn publishing_is_refused_until_the_last_node_is_upgraded() {
-    let (mut cluster, ports) = old_cluster().await;
+    let (mut cluster, ports) = old_cluster(&[SHORT_LOG]).await;
     for node in 0..NODES - 1 {
         switch(&mut cluster, node, None).await;
     }

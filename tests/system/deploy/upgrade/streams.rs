@@ -1,17 +1,15 @@
 //! Streams, HyperLogLogs and ordered writes pass between this version and a release since 0.4.0.
 
-use causeway_testkit::redis::{Client, cluster_with};
-use causeway_testkit::{Cluster, Launch};
+use causeway_testkit::Cluster;
+use causeway_testkit::redis::Client;
 use serde_json::json;
 
-use super::{NODES, previous, switch};
+use super::{NODES, old_cluster, switch};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of release 0.4.0 or later"]
 async fn groups_counts_and_ids_go_on_through_an_upgrade() {
-    let previous = previous();
-    let ordered = |_, launch: Launch| launch.of(Some(&previous)).with("CAUSEWAY_REDIS_ORDERED", "1");
-    let (mut cluster, ports) = cluster_with(ordered).await;
+    let (mut cluster, ports) = old_cluster(&[("CAUSEWAY_REDIS_ORDERED", "1")]).await;
     Client::connect(ports[0]).call("XGROUP CREATE jobs workers 0 MKSTREAM");
     let mut writes = 0;
     for upgraded in 0..=NODES {

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use causeway_testkit::redis::{SHORT_LOG, SHORT_LOG_BYTES, with_all};
-use causeway_testkit::{Cluster, send, until};
+use causeway_testkit::{Cluster, send};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -59,11 +59,8 @@ async fn older_peer_that_was_never_heard_gets_everything_after_its_upgrade() {
         cluster.api(1).set("meanwhile", "old").await;
         api.until_reads("meanwhile", "old").await;
         let advice = "node 1 runs an older release, which can't read this node's writes: upgrade it";
-        let is_told = async || {
-            let in_status = api.status().await["peers"][0]["why"].as_str()?.starts_with(advice);
-            (in_status && cluster.nodes[0].log().contains(advice)).then_some(())
-        };
-        until(is_told, async || api.status().await.to_string()).await;
+        api.until_peer(1, |peer| peer["why"].as_str().is_some_and(|why| why.starts_with(advice))).await;
+        cluster.nodes[0].until_logged(advice).await;
         api.write(json!({"add": {"visits": 1}})).await;
         assert_eq!(cluster.api(1).read("visits").await, None);
 
