@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{docker, send, until, until_answers};
+use causeway_testkit::{docker, until};
 use reqwest::Method;
 use tokio::time::{sleep, sleep_until};
 
@@ -74,6 +74,8 @@ pub(super) async fn until_peers_have_all(cluster: &Cluster, node: usize) {
     let read = |node: usize| cluster.apis[node].request(Method::GET, "/read?key=nothing");
     let context = read(node).send().await.unwrap().headers()["causal-context"].clone();
     for peer in ALL {
-        until_answers(404, async || send(read(peer).header("causal-context", &context)).await.unwrap()).await;
+        let status = async || read(peer).header("causal-context", &context).send().await.unwrap().status();
+        until(async || (status().await == 404).then_some(()), async || format!("node{peer} lacks ops of node{node}"))
+            .await;
     }
 }
