@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use causeway_protocol::types::CollectionType::Hash;
 
-use super::elements;
 use crate::call::Call;
 use crate::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
 use crate::numbers::{FloatOperand, integer};
-use crate::reply::{OK, Reply};
+use crate::reply::Reply;
 
 fn field(call: &mut Call) -> Result<Option<Arc<[u8]>>> {
     let (key, name) = (call.key()?, call.bytes()?);
@@ -17,10 +16,6 @@ fn field(call: &mut Call) -> Result<Option<Arc<[u8]>>> {
 
 pub(super) fn hget(call: &mut Call) -> Result<Reply> {
     Ok(field(call)?.into())
-}
-
-pub(super) fn hmget(call: &mut Call) -> Result<Reply> {
-    elements::look_up(call, Hash, Reply::from)
 }
 
 pub(super) fn hstrlen(call: &mut Call) -> Result<Reply> {
@@ -33,10 +28,6 @@ pub(super) fn hset(call: &mut Call) -> Result<Reply> {
         added += usize::from(call.keys.put_element(&key, Hash, name, value)?);
     }
     Ok(added.into())
-}
-
-pub(super) fn hmset(call: &mut Call) -> Result<Reply> {
-    hset(call).map(|_| OK)
 }
 
 pub(super) fn hsetnx(call: &mut Call) -> Result<Reply> {

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use causeway_protocol::types::key_name::name_of;
-use causeway_protocol::types::{Cause, CollectionType, Element, End, KeyspaceError, Limit, Span};
+use causeway_protocol::types::{Cause, CollectionType, Element, End, KeyspaceError, Limit, READ_BYTES_PER_BYTE, Span};
 use itertools::Itertools;
 
 use super::blocking::{self, take_first};
@@ -17,8 +17,6 @@ use crate::reply::Reply;
 const REMOVAL_BYTES: usize = 64;
 /// A member that many origins have incremented needs a reset for each. A push has room for so many, beside the names.
 const MAX_RESETS: usize = 300_000;
-/// Reading a value to remove it costs about as much as this fraction of its size in the op.
-const READ_BYTES_PER_BYTE: usize = 8;
 
 /// The first and the last rank that a client asks for. Negative ones count from the last element.
 #[derive(Clone, Copy)]

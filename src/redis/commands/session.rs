@@ -110,8 +110,3 @@ pub(super) fn reset(call: &mut Call) -> Result<Reply> {
         ClientSession { library: call.session.library.take(), ..ClientSession::new(call.session.id, call.server) };
     Ok(Reply::Status("RESET"))
 }
-
-/// The pipeline ends the connection.
-pub(super) fn quit(_: &mut Call) -> Result<Reply> {
-    Ok(OK)
-}

@@ -3,7 +3,7 @@
 use causeway_protocol::types::CollectionType::Set;
 
 use super::combinations::{Combination, SetOperation};
-use super::{elements, random};
+use super::random;
 use crate::call::Call;
 use crate::element_list::{Columns, DistinctElements, ElementList, Grouping};
 use crate::error::{Result, SYNTAX, error};
@@ -15,10 +15,6 @@ pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
         added += usize::from(call.keys.put_element(&key, Set, member, b"")?);
     }
     Ok(added.into())
-}
-
-pub(super) fn smismember(call: &mut Call) -> Result<Reply> {
-    elements::look_up(call, Set, |value| value.is_some().into())
 }
 
 pub(super) fn smove(call: &mut Call) -> Result<Reply> {

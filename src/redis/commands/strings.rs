@@ -192,10 +192,6 @@ pub(super) fn setrange(call: &mut Call) -> Result<Reply> {
     Ok(bytes.len().into())
 }
 
-pub(super) fn incrby(call: &mut Call) -> Result<Reply> {
-    add(call, |call| call.integer())
-}
-
 pub(super) fn decrby(call: &mut Call) -> Result<Reply> {
     add(call, |call| call.integer()?.checked_neg().ok_or(error("decrement would overflow")))
 }

@@ -22,6 +22,7 @@ use super::{
     CommandSpec, bitfields, bits, client, command, config, expiry, hyperloglogs, info, inspection, keys, pubsub,
     replication, scans, scripting, sentinel, server, session, sorting, strings, transactions,
 };
+use crate::reply::OK;
 
 pub(crate) static COMMANDS: LazyLock<Vec<CommandSpec>> =
     LazyLock::new(|| [OF_KEYS, collections::ROWS, OF_NODE].concat());
@@ -61,7 +62,8 @@ const OF_KEYS: &[CommandSpec] = &[
 
     command(Counters, "incr", 2, Write, OneKey, |call| strings::add(call, |_| Ok(1))).help("key", "Adds 1"),
     command(Counters, "decr", 2, Write, OneKey, |call| strings::add(call, |_| Ok(-1))).help("key", "Subtracts 1"),
-    command(Counters, "incrby", 3, Write, OneKey, strings::incrby).help("key amount", "Adds a whole number"),
+    command(Counters, "incrby", 3, Write, OneKey, |call| strings::add(call, |call| call.integer()))
+        .help("key amount", "Adds a whole number"),
     command(Counters, "decrby", 3, Write, OneKey, strings::decrby).help("key amount", "Subtracts a whole number"),
     command(Counters, "incrbyfloat", 3, Update, OneKey, strings::incrbyfloat)
         .help("key amount", "Adds any number, and writes the sum as a string").causing(KeyCause::IncrByFloat),
@@ -141,7 +143,7 @@ const OF_NODE: &[CommandSpec] = &[
     command(Scans, "flushall", -1, Write, NoKeys, |call| scans::flush(call, None))
         .help("[ASYNC|SYNC]", "Deletes all keys").causing(KeyCause::Flush),
 
-    command(Transactions, "multi", 1, Keyless, NoKeys, transactions::multi)
+    command(Transactions, "multi", 1, Keyless, NoKeys, |_| Ok(OK))
         .help("", "Begins to queue commands").with(&[Begins]),
     command(Transactions, "exec", 1, Keyless, NoKeys, transactions::exec)
         .help("", "Runs the queued commands as one write").with(&[Commits]),
@@ -199,7 +201,7 @@ const OF_NODE: &[CommandSpec] = &[
     command(Connection, "echo", 2, Keyless, NoKeys, session::echo).help("message", "Returns the message"),
     command(Connection, "reset", 1, Open, NoKeys, session::reset)
         .help("", "Resets the connection").with(&[Discards, LogsOut]),
-    command(Connection, "quit", -1, Open, NoKeys, session::quit).help("", "Closes the connection").with(&[Closes]),
+    command(Connection, "quit", -1, Open, NoKeys, |_| Ok(OK)).help("", "Closes the connection").with(&[Closes]),
 
     command(Server, "info", -1, Keyless, NoKeys, info::info).help("[section ...]", "Describes the node"),
     command(Server, "config", -2, Keyless, NoKeys, config::config)

@@ -18,10 +18,6 @@ const WATCH_BYTES: usize = 96;
 /// Stands for no timeout.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-pub(super) fn multi(_: &mut Call) -> Result<Reply> {
-    Ok(OK)
-}
-
 pub(super) fn exec(_: &mut Call) -> Result<Reply> {
     Err(error("EXEC without MULTI"))
 }

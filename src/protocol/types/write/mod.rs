@@ -17,6 +17,6 @@ pub(crate) use change::ChangeError;
 pub use change::{Add, Change, ElementChanges, ExpiryChange, HyperLogLogWrite, Restart};
 pub(super) use change::{ElementChange, ElementEdit, ListTrim};
 pub(crate) use next_op::NextOp;
-pub use removal::{NamingBudget, RemovalBudgets};
+pub use removal::{NamingBudget, READ_BYTES_PER_BYTE, RemovalBudgets};
 pub(crate) use seen::ClientKnowledge;
 pub(crate) use writer::EntryWriter;

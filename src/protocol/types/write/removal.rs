@@ -10,7 +10,7 @@ use crate::types::versions::Form;
 use crate::types::view::Collection;
 
 /// Reading a value to remove it costs about as much as this fraction of its size in the op.
-const READ_BYTES_PER_BYTE: usize = 8;
+pub const READ_BYTES_PER_BYTE: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub struct NamingBudget {

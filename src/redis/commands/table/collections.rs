@@ -17,11 +17,13 @@ use crate::commands::{
     CommandSpec, combinations, command, elements, hashes, lists, random, ranked, sets, sorted_sets, streams,
 };
 use crate::element_list::{Columns, Grouping};
+use crate::reply::{OK, Reply};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[CommandSpec] = &[
     command(Hashes, "hget", 3, Read, OneKey, hashes::hget).help("key field", "Returns a field"),
-    command(Hashes, "hmget", -3, Read, OneKey, hashes::hmget).help("key field [field ...]", "Returns several fields"),
+    command(Hashes, "hmget", -3, Read, OneKey, |call| elements::look_up(call, Hash, Reply::from))
+        .help("key field [field ...]", "Returns several fields"),
     command(Hashes, "hgetall", 2, Read, OneKey,
         |call| elements::all(call, Hash, Columns::NamesAndValues, Grouping::Map))
         .help("key", "Returns all names and values"),
@@ -39,7 +41,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(Hashes, "hscan", -3, Scan, OneKey, |call| elements::scan(call, Hash))
         .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next fields"),
     command(Hashes, "hset", -4, Write, OneKey, hashes::hset).help("key field value [field value ...]", "Writes fields"),
-    command(Hashes, "hmset", -4, Write, OneKey, hashes::hmset)
+    command(Hashes, "hmset", -4, Write, OneKey, |call| hashes::hset(call).map(|_| OK))
         .help("key field value [field value ...]", "Writes fields"),
     command(Hashes, "hsetnx", 4, Write, OneKey, hashes::hsetnx)
         .help("key field value", "Writes a field if it does not exist"),
@@ -58,7 +60,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(Sets, "scard", 2, Read, OneKey, |call| elements::count(call, Set)).help("key", "Counts the members"),
     command(Sets, "sismember", 3, Read, OneKey, |call| elements::contains(call, Set))
         .help("key member", "Tells whether the set has a member"),
-    command(Sets, "smismember", -3, Read, OneKey, sets::smismember)
+    command(Sets, "smismember", -3, Read, OneKey, |call| elements::look_up(call, Set, |value| value.is_some().into()))
         .help("key member [member ...]", "Tells which of the members the set has"),
     command(Sets, "smembers", 2, Read, OneKey, |call| elements::all(call, Set, Columns::Names, Grouping::Set))
         .help("key", "Returns all members"),
