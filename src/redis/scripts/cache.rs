@@ -10,14 +10,24 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-use super::compiler::compile_script;
+use super::compiler::{MAX_SOURCE_BYTES, compile_script};
 use super::counters::IncrementedKeys;
-use crate::error::{Result, error, shown};
+use super::limits::StopReason;
+use super::run::past_limit;
+use crate::ServerState;
+use crate::call::Call;
+use crate::error::{Need, Result, error, over_limit, shown};
+use crate::limits::NO_SETTING;
+use crate::turn::TurnPermits;
 
 const LOADED_BYTES: u64 = 24 << 20;
 const EVALUATED_BYTES: u64 = 4 << 20;
 /// The memory of a cached script, without its bytecode.
 const ENTRY_BYTES: usize = 256;
+/// A longer script needs a long turn to be compiled.
+const MAX_TRIAL_SOURCE_BYTES: usize = 8 << 10;
+/// A longer script also needs a large turn, because the compiler can take 170 times as much memory as the text.
+const MAX_ORDINARY_SOURCE_BYTES: usize = 64 << 10;
 
 /// The hexadecimal digits of a SHA-1, in lower case.
 pub(super) type Sha = [u8; 40];
@@ -153,5 +163,50 @@ impl ScriptCache {
 
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.loaded.weight() + self.evaluated.weight()
+    }
+}
+
+/// Returns the script with this text. The cache keeps it while it has room.
+pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
+    if source.len() > MAX_SOURCE_BYTES {
+        return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", NO_SETTING));
+    }
+    let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
+    if let Some(script) = cache.find(&sha) {
+        return Ok(script);
+    }
+    if source.len() > MAX_TRIAL_SOURCE_BYTES {
+        call.turn.require_long()?;
+    }
+    let max_memory_bytes = call.server.options.limits.scripts.memory_bytes;
+    if source.len() > MAX_ORDINARY_SOURCE_BYTES && call.turn.take_script_memory() < max_memory_bytes {
+        return Err(Need::LargeTurn.into());
+    }
+    if call.transaction.is_some_and(|began| began.elapsed() > call.turn.script_time()) {
+        return Err(past_limit(call, StopReason::Time));
+    }
+    let script = Arc::new(Script::compile(sha, source, call.server.forwarding.is_on())?);
+    cache.insert(script.clone());
+    Ok(script)
+}
+
+/// Puts a script into the cache, outside of a batch. An invalid one is left out: the command that runs it gets the error.
+pub(crate) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
+    if source.len() > MAX_SOURCE_BYTES {
+        return;
+    }
+    let (cache, sha) = (&server.scripts.cache, sha_of(source));
+    let mut script = cache.find(&sha);
+    if script.is_none() {
+        let mut permits = TurnPermits::default();
+        if source.len() > MAX_ORDINARY_SOURCE_BYTES {
+            server.turns.wait_for_large(&mut permits).await;
+        }
+        let source = source.to_vec();
+        let compiled = server.scripts.thread.run(move || Script::compile(sha, &source, true).ok()).await;
+        script = compiled.flatten().map(Arc::new).inspect(|script| cache.insert(script.clone()));
+    }
+    if let Some(script) = script.filter(|_| pins) {
+        cache.pin(&script);
     }
 }

@@ -20,7 +20,6 @@ mod decimal;
 mod interpreter;
 pub mod libraries;
 mod limits;
-mod loading;
 mod run;
 mod steps;
 mod thread;
@@ -28,7 +27,7 @@ mod thread;
 use std::time::Duration;
 
 use self::cache::ScriptCache;
-pub(super) use self::loading::{learn, load};
+pub(super) use self::cache::{learn, load};
 pub(super) use self::run::run;
 use self::thread::ScriptThread;
 
