@@ -21,7 +21,8 @@ impl DiskStorage {
     /// and one for each collection whose counts need a walk.
     pub fn sweeps(&self) -> usize {
         let published = self.shared.published.load();
-        published.engine().sweeps.len() + published.engine().counts.unfinished()
+        let queued = published.engine().sweeps.lock().len();
+        queued + published.engine().counts.unfinished()
     }
 
     /// Takes one step of a sweep. Returns `false` if there is none, or the disk has no room for it. Commits wait only for a

@@ -30,14 +30,7 @@ const GAP_SEARCH_ELEMENTS: usize = 64;
 type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 /// The unfinished sweeps, with their ids. They take turns.
-#[derive(Default)]
-pub(crate) struct SweepQueue(Mutex<VecDeque<(u64, Sweep)>>);
-
-impl SweepQueue {
-    pub(crate) fn len(&self) -> usize {
-        self.0.lock().len()
-    }
-}
+pub(crate) type SweepQueue = Mutex<VecDeque<(u64, Sweep)>>;
 
 /// One step of a sweep. Steps must not overlap.
 pub(crate) struct SweepStep {
@@ -55,7 +48,7 @@ impl Engine {
     pub(crate) fn add_sweep(&self, write: &EngineWrite, sweep: Sweep) -> u64 {
         let id = self.unique_number();
         write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
-        self.sweeps.0.lock().push_back((id, sweep));
+        self.sweeps.lock().push_back((id, sweep));
         id
     }
 
@@ -79,7 +72,7 @@ impl Engine {
                 }
                 None => state.layout = ElementLayout::Migrating,
             }
-            self.sweeps.0.lock().push_back((id, sweep));
+            self.sweeps.lock().push_back((id, sweep));
         }
         self.versions.change_elements(|recovered| *recovered = state);
         self.find_gaps()
@@ -88,7 +81,7 @@ impl Engine {
     /// Gaps are not stored. A read from both ends of each masked collection finds the outer ones again, before a write has to.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
-        for (_, Sweep { removal, ranges }) in &*self.sweeps.0.lock() {
+        for (_, Sweep { removal, ranges }) in &*self.sweeps.lock() {
             let Some(removal) = removal else { continue };
             for end in [End::First, End::Last] {
                 let names = NameRange::in_order(removal.kind).read_from(end);
@@ -109,7 +102,7 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
 impl SweepStep {
     /// Call between writes.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
-        let mut sweeps = engine.sweeps.0.lock();
+        let mut sweeps = engine.sweeps.lock();
         let (id, sweep) = sweeps.front()?.clone();
         sweeps.rotate_left(1);
         Some(Self { id, sweep, version: engine.now(), found: Vec::new(), next: None })
@@ -163,7 +156,7 @@ impl SweepStep {
         let Self { id, mut sweep, next, .. } = self;
         let range = sweep.ranges.pop().expect("a sweep has a range");
         sweep.ranges.extend(next.map(|next| next..range.end));
-        let mut sweeps = engine.sweeps.0.lock();
+        let mut sweeps = engine.sweeps.lock();
         let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
         if !sweep.ranges.is_empty() {
             write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
