@@ -257,10 +257,8 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
     let installed = store.install(builder).unwrap();
     assert_eq!((&installed.floor, &installed.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
     assert_eq!((installed.checkpoint.totals, installed.checkpoint.hlc), (peer.checkpoint.totals, peer.checkpoint.hlc));
-    for _ in 0..2 {
-        assert_eq!(store.log_start(), installed.checkpoint.position);
-        assert!(store.ops_after(0, ALL).unwrap().is_empty());
-    }
+    assert_eq!(store.log_start(), installed.checkpoint.position);
+    assert!(store.ops_after(0, ALL).unwrap().is_empty());
     drop(store);
     let (store, recovered) = subject.open();
     // A restart does not continue from a clock reading that came from a peer.

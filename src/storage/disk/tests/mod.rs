@@ -8,7 +8,6 @@ mod damage;
 mod directory_builder;
 mod elements;
 mod full_compaction;
-mod hot_keys;
 mod node;
 mod old_formats;
 mod out_of_line;
@@ -264,6 +263,40 @@ fn reads_do_not_wait_for_commits() {
     assert_eq!(store.all_keys().len(), 1);
     assert_eq!(store.ops(&[range(OWN, 1, 1)], ALL).unwrap().len(), 1);
     assert!(store.disk_bytes().unwrap() > 0);
+}
+
+/// Cached siblings are those of the reader's read version.
+#[test]
+fn readers_see_each_key_as_of_their_snapshot_during_commits() {
+    const KEYS: u64 = 7;
+    // The value of a key after `counter` ops, which write the keys in turn.
+    let expected = |key: u64, counter: u64| {
+        (0..KEYS).map(|back| counter.saturating_sub(back)).find(|counter| counter % KEYS == key).unwrap_or(0)
+    };
+    let mut store = TestStore::default();
+    let disk = store.disk.clone().unwrap();
+    let done = AtomicBool::new(false);
+    let read = || {
+        let mut reads = 0;
+        while !done.load(Relaxed) || reads < 1_000 {
+            let snapshot = disk.snapshot().unwrap();
+            let counter = snapshot.vector().get(OWN);
+            for key in 0..KEYS {
+                let siblings = snapshot.siblings(&format!("key{key}")).unwrap();
+                let found = siblings.latest().map_or(0, |latest| latest.value.text().unwrap().parse().unwrap());
+                assert_eq!(found, expected(key, counter), "key{key} after {counter} ops");
+                reads += 1;
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(read);
+        scope.spawn(read);
+        for counter in 1..=500 {
+            store.write(OWN, &[(&format!("key{}", counter % KEYS), Some(&counter.to_string()))]);
+        }
+        done.store(true, Relaxed);
+    });
 }
 
 /// The store needs several flushes and compactions.
