@@ -8,19 +8,20 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
 use tracing::Span;
 
+/// By default, a method ignores its event. [`ObserverPair`] must pass each one on.
 pub trait Observer: Send + Sync + 'static {
     /// An op became visible on this node.
-    fn visible(&self, visible: &Visible);
+    fn visible(&self, _visible: &Visible) {}
 
     /// A peer's statement says that it now has these ops of this node; `by_state`: by a state transfer. `latencies`:
     /// pairs of a number of ops and the time since they were accepted, as far as this process knows.
-    fn acknowledged(&self, peer: NodeId, ops: &[OpRange], by_state: bool, latencies: &[(u64, Duration)]);
+    fn acknowledged(&self, _peer: NodeId, _ops: &[OpRange], _by_state: bool, _latencies: &[(u64, Duration)]) {}
 
     /// A peer became unreachable, or is back.
-    fn peer(&self, link: LinkId, node: Option<NodeId>, change: PeerChange);
+    fn peer(&self, _link: LinkId, _node: Option<NodeId>, _change: PeerChange) {}
 
     /// A duplicate node id was seen, this node's or another's; or it is no longer seen.
-    fn duplicate_id(&self, node: NodeId, seen: bool);
+    fn duplicate_id(&self, _node: NodeId, _seen: bool) {}
 
     /// An attempt to reach a peer begins; `ops` are those of [`PushAttempt`]. Returns its span, which is disabled if
     /// nobody wants one. Threads that serve requests must not call this, because it may read the log.
@@ -28,16 +29,16 @@ pub trait Observer: Send + Sync + 'static {
         Span::none()
     }
 
-    fn tried(&self, attempt: &PushAttempt);
+    fn tried(&self, _attempt: &PushAttempt) {}
 
     /// A commit of `ops` ops is durable; it `took` this long.
-    fn committed(&self, ops: usize, took: Duration);
+    fn committed(&self, _ops: usize, _took: Duration) {}
 
     /// The delivery buffer is full ([`View::buffer_full`]) or has room again.
-    fn delivery_buffer(&self, view: &View);
+    fn delivery_buffer(&self, _view: &View) {}
 
     /// A node that is not configured pushed, for the first time since the start.
-    fn unknown_member(&self, node: NodeId);
+    fn unknown_member(&self, _node: NodeId) {}
 }
 
 #[derive(Clone, Debug)]
@@ -59,16 +60,7 @@ pub struct PushAttempt {
 /// An observer that ignores everything.
 pub struct NoObserver;
 
-impl Observer for NoObserver {
-    fn visible(&self, _: &Visible) {}
-    fn acknowledged(&self, _: NodeId, _: &[OpRange], _: bool, _: &[(u64, Duration)]) {}
-    fn peer(&self, _: LinkId, _: Option<NodeId>, _: PeerChange) {}
-    fn duplicate_id(&self, _: NodeId, _: bool) {}
-    fn tried(&self, _: &PushAttempt) {}
-    fn committed(&self, _: usize, _: Duration) {}
-    fn delivery_buffer(&self, _: &View) {}
-    fn unknown_member(&self, _: NodeId) {}
-}
+impl Observer for NoObserver {}
 
 /// Calls the first observer, then the second.
 pub struct ObserverPair(pub Arc<dyn Observer>, pub Arc<dyn Observer>);

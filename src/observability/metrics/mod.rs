@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use causeway_node::{AdmissionLimit, NodeHandle, Observer, PushAttempt, wall_now};
 use causeway_protocol::causality::{NodeId, WallMs};
-use causeway_protocol::replica::{LinkId, OpRange, PeerChange, View, Visible};
+use causeway_protocol::replica::{OpRange, Visible};
 use collector::NodeCollector;
 use parking_lot::Mutex;
 use prometheus::{Histogram, IntCounter, IntCounterVec, Opts, Registry};
@@ -157,10 +157,6 @@ impl Observer for NodeMetrics {
         observed.flush();
     }
 
-    fn peer(&self, _: LinkId, _: Option<NodeId>, _: PeerChange) {}
-
-    fn duplicate_id(&self, _: NodeId, _: bool) {}
-
     fn tried(&self, attempt: &PushAttempt) {
         let Some(peer) = self.peers.get(attempt.link.0) else { return };
         let outcome = attempt.error.as_ref().map_or(OK, |(error_type, _)| *error_type);
@@ -175,10 +171,6 @@ impl Observer for NodeMetrics {
         self.commit_seconds.observe(took.as_secs_f64());
         self.commit_ops.observe(ops as f64);
     }
-
-    fn delivery_buffer(&self, _: &View) {}
-
-    fn unknown_member(&self, _: NodeId) {}
 }
 
 /// Returns 0 if `at` is in the future, since clocks may differ.

@@ -154,8 +154,6 @@ impl Observer for TelemetryObserver {
         }
     }
 
-    fn committed(&self, _: usize, _: Duration) {}
-
     fn unknown_member(&self, node: NodeId) {
         tracing::warn!(
             node = node.0,

@@ -10,12 +10,10 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, Method, StatusCode};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{self, ListenOptions, ListenerEnd};
-use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, PushAttempt, RunningNode};
+use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, PushAttempt, RunningNode};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::replica::{
-    COMMON_OP_BYTES, LinkId, LinkView, OpRange, PeerChange, Recovered, ReplicaOptions, Seed, View, Visible,
-};
+use causeway_protocol::replica::{COMMON_OP_BYTES, LinkView, OpRange, Recovered, ReplicaOptions, Seed};
 use causeway_replication::{EndpointOptions, GuardMetrics, SenderOptions};
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
 use causeway_testkit::{Api, HANG_TIMEOUT, Link, until};
@@ -87,16 +85,12 @@ impl Setup {
         // Each node needs its own subscriber, so that its spans stay separate.
         let (subscriber, _) = subscriber("off", LogFormat::Json, std::io::sink, telemetry.tracer());
         let runtime = Background(Some(runtime_with(Dispatch::new(subscriber))));
-        let tries = Arc::new(Tries {
-            inner: telemetry.observer(),
-            failed: Mutex::default(),
-            panics_before_push: AtomicBool::default(),
-            panics_after_push: AtomicBool::default(),
-        });
+        let tries = Arc::new(Tries::default());
+        let observer = Arc::new(ObserverPair(tries.clone(), telemetry.observer()));
         let identity = StoreIdentity { cluster: self.cluster.to_owned(), node: NodeId(self.id) };
         let (storage, recovered) = until_opened(|| DiskStorage::open_with(&self.directory, &identity, self.disk)).await;
         let storage = Arc::new(storage);
-        let mut running = self.start_on(storage.clone(), recovered, tries.clone());
+        let mut running = self.start_on(storage.clone(), recovered, observer.clone());
         let handle = running.handle.clone();
         telemetry.attach(handle.clone());
         let urls = self.peers.iter().map(|(_, port)| format!("http://127.0.0.1:{port}")).collect();
@@ -104,7 +98,7 @@ impl Setup {
         let report_requests = std::mem::take(&mut running.report_requests);
         let senders = runtime.inside(|| {
             let options = self.senders.clone();
-            causeway_replication::spawn(urls, orders, report_requests, handle.clone(), tries.clone(), options)
+            causeway_replication::spawn(urls, orders, report_requests, handle.clone(), observer, options)
         });
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let (keys, boot) = (self.senders.keys.clone(), getrandom::u64().unwrap());
@@ -181,9 +175,9 @@ impl Node {
     }
 }
 
-/// Records the error types of failed pushes, and passes all events on.
+/// Records the error types of failed pushes.
+#[derive(Default)]
 pub(super) struct Tries {
-    inner: Arc<dyn Observer>,
     failed: Mutex<Vec<&'static str>>,
     panics_before_push: AtomicBool,
     panics_after_push: AtomicBool,
@@ -205,43 +199,14 @@ impl Tries {
 }
 
 impl Observer for Tries {
-    fn visible(&self, visible: &Visible) {
-        self.inner.visible(visible);
-    }
-
-    fn acknowledged(&self, peer: NodeId, ops: &[OpRange], by_state: bool, latencies: &[(u64, Duration)]) {
-        self.inner.acknowledged(peer, ops, by_state, latencies);
-    }
-
-    fn peer(&self, link: LinkId, node: Option<NodeId>, change: PeerChange) {
-        self.inner.peer(link, node, change);
-    }
-
-    fn duplicate_id(&self, node: NodeId, seen: bool) {
-        self.inner.duplicate_id(node, seen);
-    }
-
-    fn trying(&self, peer: Option<NodeId>, address: &str, ops: &[OpRange]) -> Span {
+    fn trying(&self, _: Option<NodeId>, _: &str, _: &[OpRange]) -> Span {
         assert!(!self.panics_before_push.swap(false, Ordering::SeqCst), "the test asked for this panic");
-        self.inner.trying(peer, address, ops)
+        Span::none()
     }
 
     fn tried(&self, attempt: &PushAttempt) {
         assert!(!self.panics_after_push.swap(false, Ordering::SeqCst), "the test asked for this panic");
         self.failed.lock().unwrap().extend(attempt.error.as_ref().map(|(error_type, _)| error_type));
-        self.inner.tried(attempt);
-    }
-
-    fn committed(&self, ops: usize, took: Duration) {
-        self.inner.committed(ops, took);
-    }
-
-    fn unknown_member(&self, node: NodeId) {
-        self.inner.unknown_member(node);
-    }
-
-    fn delivery_buffer(&self, view: &View) {
-        self.inner.delivery_buffer(view);
     }
 }
 
