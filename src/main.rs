@@ -20,7 +20,7 @@ use causeway_net::security::secrets;
 use causeway_node::{
     AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired, keep_sweeping,
 };
-use causeway_observability::metrics::{self, MetricsOptions, NodeMetrics};
+use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
 use causeway_protocol::types::RemovalBudgets;
@@ -129,12 +129,13 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
     let registry = Registry::new();
     telemetry.register(&registry);
-    let metrics = Arc::new(NodeMetrics::register(&registry, metrics_options(&config)));
+    let options = node_options(&config)?;
+    let metrics = Arc::new(NodeMetrics::register(&registry, options.clone(), REVISION));
     let observer: Arc<dyn Observer> = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));
     let start = info_span!("start");
     let opening = {
         let (config, observer, start) = (config.clone(), observer.clone(), start.clone());
-        spawn_blocking(move || start.in_scope(|| start_node(&config, observer)))
+        spawn_blocking(move || start.in_scope(|| start_node(&config, options, observer)))
     };
     let mut running = tokio::select! {
         running = opening => running.unwrap_or_else(|error| resume_unwind(error.into_panic()))?,
@@ -230,32 +231,39 @@ async fn run_until_signal(
     }
 }
 
-fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
-    info!(data_dir = %absolute(&config.data_dir).display(), "opening the data");
-    let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
-    let dot_cache_bytes = config.cache_bytes / 3;
-    let options = DiskOptions::with_caches(config.cache_bytes - dot_cache_bytes).with_log_limit(config.max_log_bytes);
-    let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, options)?;
+fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
     let peers = config.peers.iter().map(|peer| peer.id).collect();
-    let options = NodeOptions {
+    Ok(NodeOptions {
         replica: ReplicaOptions {
             removed: config.removed.clone(),
             max_siblings: config.limits.siblings,
             max_op_bytes: max_op_bytes(config),
             max_waiting_ops: config.replication.delivery_buffer_ops,
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
-            dot_cache_bytes,
+            dot_cache_bytes: config.cache_bytes / 3,
             forward_after_ms: config.replication.forward_after_ms,
             max_message_age_ms: config.replication.max_message_age_ms,
             digest_interval_ms: config.replication.digest_interval_ms,
             ..ReplicaOptions::new(&config.cluster, config.node, peers)
         },
         seed: Seed { boot: getrandom::u64()?, random: getrandom::u64()? },
-        admission: admission(config),
+        admission: AdmissionLimit {
+            requests: config.waiting.requests,
+            bytes: config.waiting.bytes,
+            wait: Duration::from_millis(config.waiting.ms),
+        },
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
-    };
+    })
+}
+
+fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
+    info!(data_dir = %absolute(&config.data_dir).display(), "opening the data");
+    let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
+    let cache_bytes = config.cache_bytes - options.replica.dot_cache_bytes;
+    let disk = DiskOptions::with_caches(cache_bytes).with_log_limit(config.max_log_bytes);
+    let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
     let running = causeway_node::start(options, Arc::new(storage), recovered, observer);
     let running = running.map_err(system("can't start the node's threads"))?;
     let address = |(host, port)| causeway_node::ClientAddress { host, port };
@@ -283,25 +291,6 @@ fn sender_options(config: &Config) -> SenderOptions {
         state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
         idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
         ..SenderOptions::default()
-    }
-}
-
-fn admission(config: &Config) -> AdmissionLimit {
-    AdmissionLimit {
-        requests: config.waiting.requests,
-        bytes: config.waiting.bytes,
-        wait: Duration::from_millis(config.waiting.ms),
-    }
-}
-
-fn metrics_options(config: &Config) -> MetricsOptions {
-    let peers = config.peers.iter().map(|peer| metrics::MeasuredPeer { node: peer.id, address: peer.url.clone() });
-    MetricsOptions {
-        peers: peers.collect(),
-        admission: admission(config),
-        max_delivery_buffer_ops: config.replication.delivery_buffer_ops,
-        max_delivery_buffer_bytes: config.replication.delivery_buffer_bytes,
-        revision: REVISION,
     }
 }
 

@@ -88,10 +88,7 @@ impl Inspector {
         let status = self.status();
         let view = &*status.view;
         let Damage { keys, log, .. } = self.damage();
-        let links = (0..view.links.len()).map(|index| {
-            let state_transfer = status.sending.get(index).copied().flatten().map(TransferReport::from);
-            Ok(LinkReport { state_transfer, ..self.link_report(view, index)? })
-        });
+        let links = (0..view.links.len()).map(|index| self.link_report(&status, index));
         Ok(NodeReport {
             node: self.node.members().own.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -142,7 +139,8 @@ impl Inspector {
         Ok(self.node.disk().ops(&[range], BatchLimit { ops: 1, bytes: 1 })?.into_iter().next())
     }
 
-    fn link_report(&self, view: &View, index: usize) -> Result<LinkReport, StorageError> {
+    fn link_report(&self, status: &NodeStatus, index: usize) -> Result<LinkReport, StorageError> {
+        let view = &*status.view;
         let link: &LinkView = &view.links[index];
         let lacks = view.lacks(link);
         let failure = link.away_since.and_then(|_| self.node.contacts().failure(LinkId(index)));
@@ -159,7 +157,7 @@ impl Inspector {
             bytes_to_ship: self.node.disk().op_bytes(&lacks)?,
             oldest_waiting_ms: self.oldest(&lacks)?.map(|at| at.0),
             latency: link.node.and_then(|node| self.node.shared.history.recent_latency(node, super::wall_now())),
-            state_transfer: None,
+            state_transfer: status.sending.get(index).copied().flatten().map(TransferReport::from),
         })
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
-use causeway_node::{Inspector, NodeHandle};
+use causeway_node::NodeHandle;
 use tokio::sync::Semaphore;
 
 use super::common::answers::AnswerMemory;
@@ -23,7 +23,6 @@ struct ClusterState {
     node: NodeHandle,
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
-    inspector: Inspector,
     /// Permits for streams of cluster events.
     watchers: Arc<Semaphore>,
 }
@@ -31,13 +30,7 @@ struct ClusterState {
 type SharedClusterState = State<Arc<ClusterState>>;
 
 pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<AnswerMemory>) -> Router {
-    let state = ClusterState {
-        inspector: node.inspector(),
-        watchers: Arc::new(Semaphore::new(overview::MAX_WATCHERS)),
-        node,
-        options,
-        answers,
-    };
+    let state = ClusterState { watchers: Arc::new(Semaphore::new(overview::MAX_WATCHERS)), node, options, answers };
     Router::new()
         .route(routes::STATUS, get(status::status))
         .route(routes::CLUSTER, get(overview::cluster))

@@ -189,7 +189,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
 )]
 pub(super) async fn cluster(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
-    let reports = state.inspector.ask(None, REPORT_TIMEOUT).await;
+    let reports = state.node.inspector().ask(None, REPORT_TIMEOUT).await;
     let nodes = nodes(&state, reports).await?;
     Ok(view::json(&whole(&state, &nodes)))
 }
@@ -243,7 +243,7 @@ pub(super) async fn events(State(state): SharedClusterState, request: Request) -
         let detail = "this node has reached its limit of cluster event streams";
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WATCHERS)
     })?;
-    let nodes = nodes(&state, state.inspector.ask(None, FIRST_REPORT_TIMEOUT).await).await?;
+    let nodes = nodes(&state, state.node.inspector().ask(None, FIRST_REPORT_TIMEOUT).await).await?;
     let first = event(&state, &nodes);
     let write = |events| send_changes(state.clone(), nodes, events);
     Ok(sse::answer(&request, &state.options, &state.answers, first, place, write))

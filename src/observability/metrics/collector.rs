@@ -5,16 +5,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use causeway_node::{Inspector, NodeHandle, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
+use causeway_node::{NodeHandle, NodeOptions, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
 use causeway_protocol::replica::{LinkView, OpRange, View};
 use causeway_storage::Damage;
 
 use super::scrape::Scrape;
-use super::{MetricsOptions, NodeMetrics, seconds_since};
+use super::{NodeMetrics, seconds_since};
 
 pub(super) struct NodeCollector {
     pub(super) node: NodeHandle,
-    pub(super) inspector: Inspector,
     pub(super) metrics: Arc<NodeMetrics>,
     /// The start by the monotonic clock.
     pub(super) attached: Instant,
@@ -22,15 +21,15 @@ pub(super) struct NodeCollector {
 
 impl NodeCollector {
     pub(super) fn collect(&self, scrape: &mut Scrape) {
-        let status = self.inspector.status();
+        let status = self.node.inspector().status();
         self.add_node(&status.view, scrape);
         self.add_storage(&status.view, scrape);
         self.add_expiry(&status.view, scrape);
         self.add_queues(&status, scrape);
         add_counters(&status, scrape);
         add_transfer("causeway_state_transfer_receiving", status.incoming, &[], scrape);
-        for ((link, peer), sending) in status.view.links.iter().zip(&self.metrics.options.peers).zip(&status.sending) {
-            let labels = [("peer", &*peer.label())];
+        for ((link, peer), sending) in status.view.links.iter().zip(&self.metrics.peers).zip(&status.sending) {
+            let labels = [("peer", &*peer.label)];
             self.add_peer(&status.view, link, &labels, scrape);
             add_transfer("causeway_state_transfer_sending", *sending, &labels, scrape);
         }
@@ -40,7 +39,7 @@ impl NodeCollector {
         let members = self.node.members();
         let build = [
             ("version", env!("CARGO_PKG_VERSION")),
-            ("revision", self.metrics.options.revision.unwrap_or("unknown")),
+            ("revision", self.metrics.revision.unwrap_or("unknown")),
             ("node", &members.own.to_string()),
             ("cluster", &members.cluster),
         ];
@@ -63,14 +62,14 @@ impl NodeCollector {
         gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
         gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
         gauge("causeway_primary", "1 while this node is the primary.", self.node.roles().is_primary().into());
-        let differing = self.inspector.differently_ordered_peers().len() as f64;
+        let differing = self.node.inspector().differently_ordered_peers().len() as f64;
         gauge("causeway_ordered_differing_peers", "Peers with other settings for ordered databases.", differing);
         gauge("causeway_clock_ahead_seconds", "How far the newest op is ahead of this node's clock.", ahead);
         gauge("causeway_unknown_members", "Nodes that pushed to this node and are not in CAUSEWAY_PEERS.", unknown);
     }
 
     fn add_storage(&self, view: &View, scrape: &mut Scrape) {
-        let Damage { keys, log, found } = self.inspector.damage();
+        let Damage { keys, log, found } = self.node.inspector().damage();
         for (part, damaged) in [("keys", keys), ("log", log)] {
             scrape.gauge("causeway_damage", "1 while this part has known damage.", &[("part", part)], damaged.into());
         }
@@ -86,7 +85,7 @@ impl NodeCollector {
         if let Ok(bytes) = self.node.disk().disk_bytes() {
             gauge("causeway_disk_bytes", "Size of the node's data on disk.", bytes);
         }
-        if let Ok(space) = self.inspector.disk_space() {
+        if let Ok(space) = self.node.inspector().disk_space() {
             gauge("causeway_disk_size_bytes", "Size of the data's file system.", space.size);
             gauge("causeway_disk_free_bytes", "Available space on the data's file system.", space.free);
         }
@@ -106,7 +105,7 @@ impl NodeCollector {
     }
 
     fn add_queues(&self, status: &NodeStatus, scrape: &mut Scrape) {
-        let MetricsOptions { admission, max_delivery_buffer_ops, max_delivery_buffer_bytes, .. } = self.metrics.options;
+        let NodeOptions { admission, replica, .. } = &self.metrics.options;
         let mut gauge = |name, help, value: usize| scrape.gauge(name, help, &[], value as f64);
         gauge("causeway_waiting_requests", "Writes and pushes that wait for the disk.", status.waiting_requests);
         gauge("causeway_waiting_bytes", "Size of the keys and values that wait for the disk.", status.waiting_bytes);
@@ -115,8 +114,8 @@ impl NodeCollector {
         gauge("causeway_max_waiting_bytes", "Size limit for keys and values that wait for the disk.", admission.bytes);
         gauge("causeway_delivery_buffer_ops", "Received ops that wait for dependencies.", status.view.waiting_ops);
         gauge("causeway_delivery_buffer_bytes", "Size of ops that wait for dependencies.", status.view.waiting_bytes);
-        gauge("causeway_max_delivery_buffer_ops", "Limit for ops in the delivery buffer.", max_delivery_buffer_ops);
-        gauge("causeway_max_delivery_buffer_bytes", "Size limit of the delivery buffer.", max_delivery_buffer_bytes);
+        gauge("causeway_max_delivery_buffer_ops", "Limit for ops in the delivery buffer.", replica.max_waiting_ops);
+        gauge("causeway_max_delivery_buffer_bytes", "Size limit of the delivery buffer.", replica.max_waiting_bytes);
         // `http` registers this metric for other limits. The registry demands the same help text in both places.
         let help = "Requests refused because the node was overloaded, by limit.";
         scrape.counter("causeway_overload_refusals_total", help, &[("limit", "waiting")], status.refused_requests);
@@ -133,7 +132,7 @@ impl NodeCollector {
         if let Ok(bytes) = self.node.disk().op_bytes(&lacks) {
             gauge("causeway_peer_to_ship_bytes", "Encoded size of the ops that the peer lacks.", bytes as f64);
         }
-        let oldest = if lacks.is_empty() { Some(now) } else { self.inspector.oldest(&lacks).ok().flatten() };
+        let oldest = if lacks.is_empty() { Some(now) } else { self.node.inspector().oldest(&lacks).ok().flatten() };
         if let Some(age) = oldest.map(|oldest| seconds_since(oldest, now)) {
             gauge("causeway_peer_to_ship_oldest_seconds", "Age of the oldest op that the peer lacks, or 0.", age);
         }

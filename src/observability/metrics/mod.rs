@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_node::{AdmissionLimit, NodeHandle, Observer, PushAttempt, wall_now};
+use causeway_node::{NodeHandle, NodeOptions, Observer, PushAttempt, wall_now};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{OpRange, Visible};
 use collector::NodeCollector;
@@ -38,47 +38,23 @@ const REPLICATION_SECONDS: [f64; 18] = [
 /// The outcome of a push that was answered.
 const OK: &str = "ok";
 
-/// A configured peer.
-#[derive(Clone, Debug)]
-pub struct MeasuredPeer {
-    /// The peer's id; `None` if only its port is configured.
-    pub node: Option<NodeId>,
-    pub address: String,
-}
-
-impl MeasuredPeer {
-    /// The peer's name in labels, which stays the same while this process runs.
-    fn label(&self) -> String {
-        self.node.map_or_else(|| self.address.clone(), |node| format!("node{node}"))
-    }
-}
-
-/// The settings that appear in metrics.
-#[derive(Clone, Debug)]
-pub struct MetricsOptions {
-    /// The configured peers, in the order of the configuration.
-    pub peers: Vec<MeasuredPeer>,
-    /// The limits for requests that wait for the disk.
-    pub admission: AdmissionLimit,
-    pub max_delivery_buffer_ops: usize,
-    pub max_delivery_buffer_bytes: usize,
-    /// The revision of the source that this program was built from, if it is known.
-    pub revision: Option<&'static str>,
-}
-
 /// Counts what a node does.
 pub struct NodeMetrics {
     commit_seconds: Histogram,
     commit_ops: Histogram,
     apply_seconds: Histogram,
     peers: Vec<PeerMetrics>,
-    options: MetricsOptions,
+    options: NodeOptions,
+    /// The revision of the source that this program was built from, if it is known.
+    revision: Option<&'static str>,
     /// In milliseconds.
     newest_timestamp: AtomicU64,
     started: WallMs,
 }
 
 struct PeerMetrics {
+    /// The peer's name in labels, which stays the same while this process runs.
+    label: String,
     /// The peer's id, if it is known.
     node: Mutex<Option<NodeId>>,
     acknowledged_seconds: Histogram,
@@ -88,14 +64,17 @@ struct PeerMetrics {
 }
 
 impl PeerMetrics {
-    fn register(registry: &Registry, peer: &MeasuredPeer) -> Self {
-        let opts = |name, help| Opts::new(name, help).const_label("peer", peer.label());
+    /// `node` is `None` if only the peer's port is configured.
+    fn register(registry: &Registry, node: Option<NodeId>, address: &str) -> Self {
+        let label = node.map_or_else(|| address.to_owned(), |node| format!("node{node}"));
+        let opts = |name, help| Opts::new(name, help).const_label("peer", label.clone());
         let latency = opts("causeway_acknowledgement_latency_seconds", "Time until the peer acknowledged a write.");
         let pushed_ops = opts("causeway_pushed_ops_total", "Ops in pushes that the peer answered.");
         let pushes = opts("causeway_pushes_total", "Attempts to push to the peer, by outcome: ok or an error.type.");
 
         Self {
-            node: Mutex::new(peer.node),
+            label,
+            node: Mutex::new(node),
             acknowledged_seconds: histogram(registry, latency, &REPLICATION_SECONDS),
             pushes: counter_by(registry, pushes, "outcome", &[OK]),
             pushed_ops: counter(registry, pushed_ops),
@@ -105,19 +84,21 @@ impl PeerMetrics {
 
 impl NodeMetrics {
     /// Registers the metrics. Each node needs a registry of its own.
-    pub fn register(registry: &Registry, options: MetricsOptions) -> Self {
+    pub fn register(registry: &Registry, options: NodeOptions, revision: Option<&'static str>) -> Self {
         let commit_seconds = Opts::new("causeway_commit_duration_seconds", "Time to make a group of ops durable.");
         let commit_ops = Opts::new("causeway_commit_ops", "Ops made durable by one commit.");
         let apply_seconds = Opts::new(
             "causeway_apply_latency_seconds",
             "Time until another node's write was visible here. Compares the clocks of both nodes.",
         );
+        let peers = options.replica.peers.iter().zip(&options.addresses);
         Self {
             commit_seconds: histogram(registry, commit_seconds, &COMMIT_SECONDS),
             commit_ops: histogram(registry, commit_ops, &COMMIT_OPS),
             apply_seconds: histogram(registry, apply_seconds, &REPLICATION_SECONDS),
-            peers: options.peers.iter().map(|peer| PeerMetrics::register(registry, peer)).collect(),
+            peers: peers.map(|(node, address)| PeerMetrics::register(registry, *node, address)).collect(),
             options,
+            revision,
             newest_timestamp: AtomicU64::default(),
             started: wall_now(),
         }
@@ -130,8 +111,7 @@ impl NodeMetrics {
 
     /// Registers the metrics that are read from the node at each scrape.
     pub fn attach(self: &Arc<Self>, registry: &Registry, node: NodeHandle) {
-        let inspector = node.inspector();
-        let collector = NodeCollector { node, inspector, metrics: self.clone(), attached: Instant::now() };
+        let collector = NodeCollector { node, metrics: self.clone(), attached: Instant::now() };
         scrape::register(registry, move |scrape| collector.collect(scrape));
     }
 }
