@@ -16,6 +16,7 @@ use std::time::Duration;
 use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
+use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
 use causeway_node::{
     AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired, keep_sweeping,
@@ -24,7 +25,7 @@ use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
 use causeway_protocol::types::RemovalBudgets;
-use causeway_replication::{EndpointOptions, SenderOptions};
+use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use causeway_util::background::{self, watched};
 use futures_util::future::join_all;
@@ -152,28 +153,25 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     tokio::spawn(watched("the removal of expired values", keep_removing_expired(running.handle.clone())));
     tokio::spawn(watched("the sweep of removed elements", keep_sweeping(running.handle.clone())));
     let listeners = bind(&config).await?;
-    let urls = config.peers.iter().map(|peer| peer.url.clone()).collect();
-    let (orders, report_requests) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
-    // The tasks in the sets below (`_watching`, `_senders` and others) stop when this function drops the sets, or with
-    // the node.
-    let (keys, _watching) = secrets::start(config.secrets.clone(), &config.cluster, &registry);
-    let (clients, _watching_tokens) = secrets::start_tokens(config.tokens.clone(), &registry);
+    let keys = secrets::start(config.secrets.clone(), &config.cluster, &registry);
+    let clients = secrets::start_tokens(config.tokens.clone(), &registry);
     let (files, material) = config.tls.clone();
-    let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
+    let tls = secrets::start_tls(files, material, &registry);
     let roles = running.handle.roles().report().takes_part().then(start_role_thread).transpose()?;
-    let role_runtime = roles.as_ref().and_then(|express| express.workers.runtimes().next());
-    let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), role_runtime, ..sender_options(&config) };
+    let options = SenderOptions {
+        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
+        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
+        keys: keys.clone(),
+        tls: tls.clone(),
+        role_runtime: roles.as_ref().and_then(|express| express.workers.runtimes().next()),
+        ..SenderOptions::default()
+    };
     let (stop, _) = watch::channel(false);
     let workers =
         Workers::start("serve", available_parallelism().map_or(1, NonZero::get), causeway_node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
-    let endpoint = EndpointOptions {
-        keys,
-        boot: getrandom::u64()?,
-        max_op_bytes: max_op_bytes(&config),
-        metrics: causeway_replication::GuardMetrics::register(&registry),
-    };
+    let guard = PeerGuard::new(keys, getrandom::u64()?, &registry);
     let api = HttpOptions {
         sampler: telemetry.sampler(),
         tls: tls.clients().is_some(),
@@ -183,11 +181,12 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
         ..http_options(&config)
     };
     let parts =
-        ServerParts { node: &running.handle, registry: &registry, api, endpoint, tls, stop: &stop, workers: &workers };
+        ServerParts { node: &running.handle, registry: &registry, api, guard, tls, stop: &stop, workers: &workers };
     let servers = serve(&config, listeners, parts, roles.as_ref());
-    // A node that asked for roles before it answers would take itself for cut off.
-    let _senders =
-        causeway_replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
+    let urls = running.handle.members().addresses.clone();
+    // The senders start last: a node that asked for roles before it answers would take itself for cut off. They stop when this
+    // function drops their set, or with the node.
+    let _senders = causeway_replication::spawn(&urls, &mut running, observer, options);
     start.in_scope(|| banner(&config));
     drop(start);
     Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
@@ -284,14 +283,6 @@ fn absolute(path: &Path) -> PathBuf {
 /// Besides what its commands write, an op has the resets of its removals.
 fn max_op_bytes(config: &Config) -> usize {
     (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
-}
-
-fn sender_options(config: &Config) -> SenderOptions {
-    SenderOptions {
-        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
-        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
-        ..SenderOptions::default()
-    }
 }
 
 fn banner(config: &Config) {

@@ -8,13 +8,13 @@ use causeway_cli::config::{Config, PeerListen};
 use causeway_http::HttpOptions;
 use causeway_http::console;
 use causeway_net::listen::{self, ExpressThread, ListenOptions, ListenerEnd, LocalFilter, Workers};
+use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::tls::ActiveTls;
 use causeway_node::NodeHandle;
 use causeway_observability::metrics::watches::{self, LimitWatch};
 use causeway_observability::requests::RequestMetrics;
 use causeway_redis::scripts::ScriptLimits;
 use causeway_redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
-use causeway_replication::EndpointOptions;
 use causeway_util::background::watched;
 use causeway_util::budget::Budget;
 use futures_util::FutureExt;
@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
-use super::{REQUESTS_GRACE, REVISION, StartError};
+use super::{REQUESTS_GRACE, REVISION, StartError, max_op_bytes};
 
 pub(super) struct Listeners {
     clients: TcpListener,
@@ -77,7 +77,7 @@ pub(super) struct ServerParts<'a> {
     pub(super) node: &'a NodeHandle,
     pub(super) registry: &'a Registry,
     pub(super) api: HttpOptions,
-    pub(super) endpoint: EndpointOptions,
+    pub(super) guard: PeerGuard,
     pub(super) tls: ActiveTls,
     pub(super) stop: &'a watch::Sender<bool>,
     pub(super) workers: &'a Arc<Workers>,
@@ -89,7 +89,7 @@ pub(super) fn serve(
     parts: ServerParts,
     roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
-    let ServerParts { node, registry, mut api, endpoint, tls, stop, workers } = parts;
+    let ServerParts { node, registry, mut api, guard, tls, stop, workers } = parts;
     let [bodies, redis_bodies] = port_budgets(config, config.max_bodies_bytes, api.limits.largest_request_bytes());
     let [answers, redis_answers] = port_budgets(config, config.max_answers_bytes, 0);
     (api.bodies, api.answers) = (bodies, answers);
@@ -97,7 +97,7 @@ pub(super) fn serve(
     let redis =
         listeners.redis.map(|listener| (listener, redis_options(config, &api, redis_bodies, redis_answers, registry)));
     let mut clients = causeway_http::router(node.clone(), api).merge(console::router());
-    let peers = causeway_replication::router(node.clone(), endpoint);
+    let peers = causeway_replication::router(node.clone(), guard, max_op_bytes(config));
     let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
         + config.redis_max_connections * (usize::from(redis.is_some()) + usize::from(listeners.sentinel.is_some()));
     let http_connections = max_connections(config.max_connections, all_wanted);

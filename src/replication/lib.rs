@@ -27,23 +27,21 @@ mod state_transfer;
 #[cfg(test)]
 mod tests;
 mod transport;
-mod versions;
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_net::security::auth::SharedKeyring;
-pub use causeway_net::security::guard::{GuardMetrics, HELLO_CALL};
+pub use causeway_net::security::guard::HELLO_CALL;
 use causeway_net::security::tls::ActiveTls;
-use causeway_node::{NodeHandle, Observer, PendingReport};
-use causeway_protocol::replica::{LinkId, SendOrder};
+use causeway_node::{Observer, RunningNode};
+use causeway_protocol::replica::LinkId;
 use causeway_storage::BatchLimit;
 use causeway_util::background::watched;
-pub use receiver::{EndpointOptions, router};
+pub use receiver::router;
 use sender::Sender;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use transport::Transport;
 
@@ -103,22 +101,20 @@ impl Default for SenderOptions {
     }
 }
 
-/// Starts a sender for each peer on the current runtime. `urls` (`http://HOST:PORT`, or `https`), `orders` and
-/// `report_requests` are in the configured order, as in the node's [`RunningNode`](causeway_node::RunningNode). A sender
-/// ends when its node does; dropping the set ends all at once. If the node takes part in the choice of the primary,
-/// it also asks each peer for its role.
+/// Starts a sender for each peer on the current runtime, and takes the node's orders and report requests for them. `urls`
+/// (`http://HOST:PORT`, or `https`) are in the configured order. A sender ends when its node does; dropping the set ends all
+/// at once. If the node takes part in the choice of the primary, it also asks each peer for its role.
 pub fn spawn(
-    urls: Vec<String>,
-    orders: Vec<mpsc::Receiver<SendOrder>>,
-    report_requests: Vec<mpsc::Receiver<PendingReport>>,
-    handle: NodeHandle,
+    urls: &[String],
+    node: &mut RunningNode,
     observer: Arc<dyn Observer>,
     options: SenderOptions,
 ) -> JoinSet<()> {
+    let handle = &node.handle;
     let transport = |url: &str| Transport::new(url, handle.members().own, &options);
     let mut senders = JoinSet::new();
     senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(handle.clone())));
-    for (url, report_requests) in urls.iter().zip(report_requests) {
+    for (url, report_requests) in urls.iter().zip(node.report_requests.drain(..)) {
         let asking = reports::ask(report_requests, transport(url));
         senders.spawn(watched(format!("the task for node reports of {url}"), asking));
     }
@@ -127,7 +123,7 @@ pub fn spawn(
         let sending = forwarding::keep_sending(items, transport(url), handle.clone());
         senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
     }
-    for (index, (url, orders)) in urls.iter().zip(orders).enumerate() {
+    for (index, (url, orders)) in urls.iter().zip(node.orders.drain(..)).enumerate() {
         if handle.roles().report().takes_part() {
             let asking = roles::keep_asking(LinkId(index), transport(url).marking(ROLE_MARK), handle.clone());
             let asking = watched(format!("the task for role reports of {url}"), asking);

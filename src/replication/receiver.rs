@@ -1,5 +1,6 @@
 //! The replication endpoint: takes pushes, chunks of state transfers and bundles of commands.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,18 +12,17 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use causeway_net::security::auth::SharedKeyring;
-use causeway_net::security::guard::{self, GuardMetrics, PeerGuard};
+use causeway_net::security::guard::{self, PeerGuard};
 use causeway_node::{NodeHandle, PushError};
 use causeway_protocol::format::{FormatError, forwarding, message, state_transfer};
 use causeway_protocol::replica::Rejection;
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::reports::{self, ReportEndpoint};
-use super::versions::VersionRefusals;
 use super::{CALL, COMMANDS_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
 
 /// What a push may have besides its largest op.
@@ -41,6 +41,9 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Larger pushes are not decoded on the threads that serve requests.
 const MAX_DECODED_INLINE_BYTES: usize = 32 << 10;
 
+/// How many kinds of refusals are remembered and logged. Strangers must not be able to use up memory or fill the log.
+const MAX_LOGGED: usize = 64;
+
 #[derive(Clone)]
 struct Endpoint {
     node: NodeHandle,
@@ -49,33 +52,23 @@ struct Endpoint {
     /// because it has at least one key with all its siblings.
     room: Arc<Semaphore>,
     room_bytes: usize,
-    refused: Arc<VersionRefusals>,
-}
-
-#[derive(Clone, Debug)]
-pub struct EndpointOptions {
-    /// The secrets that signatures are checked with.
-    pub keys: SharedKeyring,
-    /// Random bits of this process.
-    pub boot: u64,
-    pub max_op_bytes: usize,
-    pub metrics: GuardMetrics,
+    /// The refusals of messages of other versions that were logged.
+    logged: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The routes of the replication endpoint.
-pub fn router(node: NodeHandle, options: EndpointOptions) -> Router {
-    let max_push_bytes = options.max_op_bytes + ENVELOPE_BYTES;
+pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router {
+    let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
     let room_bytes = max_push_bytes.max(MIN_ROOM_BYTES);
     let room = Arc::new(Semaphore::new(room_bytes / ROOM_UNIT_BYTES));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
-    let endpoint = Endpoint { node, max_push_bytes, room, room_bytes, refused: Arc::default() };
+    let endpoint = Endpoint { node, max_push_bytes, room, room_bytes, logged: Arc::default() };
     // Commands wait for pushes, so they must not take their room.
     let room = Arc::new(Semaphore::new(room_bytes / ROOM_UNIT_BYTES));
     let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).with_state(Endpoint { room, ..endpoint.clone() });
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(bundles);
-    let guard = PeerGuard::new(options.keys, options.boot, options.metrics);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
 }
@@ -84,7 +77,7 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
     let length = check(request.headers(), endpoint.max_push_bytes)?;
     let _room = endpoint.room(length).await?;
     let body = read(request.into_body(), length).await?;
-    let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.refused.note(error))?;
+    let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
     Ok(respond(message::encode_answer(&endpoint.node.push(push).await?)))
 }
 
@@ -92,7 +85,7 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
     let length = check(request.headers(), endpoint.room_bytes)?;
     let _room = endpoint.room(length).await?;
     let body = read(request.into_body(), length).await?;
-    let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.refused.note(error))?;
+    let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
     Ok(respond(state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?)))
 }
 
@@ -117,6 +110,17 @@ impl Endpoint {
         match timeout(PUSH_TIMEOUT, self.room.clone().acquire_many_owned(self.units(bytes))).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => Err(CallRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
+        }
+    }
+
+    /// Logs why a message was refused, if its version is the cause and this was not logged yet.
+    fn log_refusal(&self, error: &FormatError) {
+        if !error.is_of_another_version() {
+            return;
+        }
+        let mut logged = self.logged.lock();
+        if logged.len() < MAX_LOGGED && logged.insert(error.to_string()) {
+            tracing::warn!(%error, "refusing a message from a peer of another version: {error}");
         }
     }
 }

@@ -20,7 +20,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::stream;
 use parking_lot::Mutex;
-use prometheus::{IntCounter, IntCounterVec, Registry, register_int_counter_vec_with_registry};
+use prometheus::{IntCounterVec, Registry, register_int_counter_vec_with_registry};
 use tokio::time::Instant;
 
 use super::auth::{
@@ -45,44 +45,24 @@ pub struct PeerGuard(Arc<GuardInner>);
 
 struct GuardInner {
     gate: RequestVerifier,
-    metrics: GuardMetrics,
+    /// By reason.
+    refusals: IntCounterVec,
     logged: Mutex<BTreeMap<(Option<u32>, &'static str), Instant>>,
 }
 
-/// The metrics of one node's guard. Cheap to clone.
-#[derive(Clone, Debug)]
-pub struct GuardMetrics(IntCounterVec);
-
-impl GuardMetrics {
-    /// Registers the metrics. Each node needs a registry of its own.
-    pub fn register(registry: &Registry) -> Self {
-        let refused = register_int_counter_vec_with_registry!(
+impl PeerGuard {
+    /// `boot` are random bits of this process. Each node needs a registry of its own.
+    pub fn new(keys: SharedKeyring, boot: u64, registry: &Registry) -> Self {
+        let refusals = register_int_counter_vec_with_registry!(
             "causeway_peer_refusals_total",
             "Requests of peers refused because they lack a valid signature, by reason.",
             &["reason"],
             registry
         );
-        let metrics = Self(refused.expect("this is valid, and each node has a registry of its own"));
+        let refusals = refusals.expect("this is valid, and each node has a registry of its own");
         // Every reason has a value from the start.
-        RejectReason::ALL.iter().for_each(|refusal| drop(metrics.of(*refusal)));
-        metrics
-    }
-
-    fn of(&self, refusal: RejectReason) -> IntCounter {
-        self.0.with_label_values(&[refusal.reason()])
-    }
-}
-
-impl Default for GuardMetrics {
-    fn default() -> Self {
-        Self::register(&Registry::new())
-    }
-}
-
-impl PeerGuard {
-    /// `boot` are random bits of this process.
-    pub fn new(keys: SharedKeyring, boot: u64, metrics: GuardMetrics) -> Self {
-        Self(Arc::new(GuardInner { gate: RequestVerifier::new(keys, boot), metrics, logged: Mutex::default() }))
+        RejectReason::ALL.iter().for_each(|why| drop(refusals.with_label_values(&[why.reason()])));
+        Self(Arc::new(GuardInner { gate: RequestVerifier::new(keys, boot), refusals, logged: Mutex::default() }))
     }
 
     fn admit(&self, request: &Request) -> Result<(VerifiedRequest, Option<Challenge>), RejectedRequest> {
@@ -103,7 +83,7 @@ impl PeerGuard {
     }
 
     fn refuse(&self, refused: RejectedRequest) -> Response {
-        self.0.metrics.of(refused.why).inc();
+        self.0.refusals.with_label_values(&[refused.why.reason()]).inc();
         self.log(refused);
         let (reason, why) = (refused.why.reason(), refused.why);
         let problem = format!(

@@ -21,7 +21,7 @@ use prometheus::{IntGauge, Registry, register_int_gauge_with_registry};
 pub use provide::{SecretOrigin, new_secret, provide, write_atomically};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 pub use tls::{TlsFiles, clean_pem, read_tls, start_tls};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::security::auth::{ClientAccess, InvalidSecrets, InvalidTokens, Keyring, Secrets, SharedKeyring, Tokens};
@@ -146,21 +146,22 @@ struct FileWatch {
 }
 
 /// Returns the keys of a node. They come from the secrets that its file had at the start, and change with the file
-/// until the returned set is dropped.
-pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, registry: &Registry) -> (SharedKeyring, JoinSet<()>) {
+/// for as long as the current runtime lasts.
+pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, registry: &Registry) -> SharedKeyring {
     let invalid_gauge = invalid_gauge("causeway_secret_file_bad", "the cluster's secrets", registry);
-    let Some((path, secrets)) = file else { return (SharedKeyring::default(), JoinSet::new()) };
+    let Some((path, secrets)) = file else { return SharedKeyring::default() };
     let keyring = Keyring::new(&secrets, cluster);
     log_keys("this cluster has secrets", &keyring);
     let keys = SharedKeyring::new(keyring);
     let watch = FileWatch::of_secrets(path, cluster, keys.clone(), secrets, invalid_gauge);
-    (keys, JoinSet::from_iter([watched("the reload of secrets", watch.run())]))
+    tokio::spawn(watched("the reload of secrets", watch.run()));
+    keys
 }
 
 /// Returns which clients a node admits. The tokens change with their file, as in [`start`].
-pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> (ClientAccess, JoinSet<()>) {
+pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> ClientAccess {
     let invalid_gauge = invalid_gauge("causeway_tokens_file_bad", "the tokens of clients", registry);
-    let Some((path, tokens)) = file else { return (ClientAccess::default(), JoinSet::new()) };
+    let Some((path, tokens)) = file else { return ClientAccess::default() };
     log_tokens("clients need a token", &tokens);
     let clients = ClientAccess::with(tokens.clone());
     let (paths, active) = (vec![path.clone()], clients.clone());
@@ -169,7 +170,8 @@ pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> (Cl
         log_tokens("the tokens of clients were reloaded", tokens);
         active.replace(tokens.clone());
     });
-    (clients, JoinSet::from_iter([watched("the reload of tokens", watch.run())]))
+    tokio::spawn(watched("the reload of tokens", watch.run()));
+    clients
 }
 
 fn invalid_gauge(name: &str, what: &str, registry: &Registry) -> IntGauge {

@@ -7,7 +7,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use causeway_util::background::watched;
 use causeway_util::text;
 use prometheus::{IntGauge, IntGaugeVec, Registry, register_int_gauge_vec_with_registry};
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge};
@@ -71,15 +70,15 @@ pub fn clean_pem(bytes: &[u8]) -> String {
 }
 
 /// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes
-/// with the files until the returned set is dropped.
-pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registry) -> (ActiveTls, JoinSet<()>) {
+/// with the files for as long as the current runtime lasts.
+pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registry) -> ActiveTls {
     let invalid_gauge = invalid_gauge("causeway_tls_files_bad", "a certificate or key", registry);
     let expiry = ExpiryMetrics::register(registry);
     let tls = ActiveTls::new(material.clone());
     let identity = files.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
     let paths: Vec<PathBuf> = identity.chain(&files.authorities).cloned().collect();
     if paths.is_empty() {
-        return (tls, JoinSet::new());
+        return tls;
     }
     let started = unix_time();
     log_material("this node speaks TLS", &material);
@@ -93,10 +92,9 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
         // Log this last: when the line appears, the new files are in force.
         log_material("the files for TLS were reloaded", material);
     });
-    let mut tasks = JoinSet::new();
-    tasks.spawn(watched("the reload of certificates", watch.run()));
-    tasks.spawn(watched("the check of certificates' dates", keep_checking_dates(tls.clone(), started)));
-    (tls, tasks)
+    tokio::spawn(watched("the reload of certificates", watch.run()));
+    tokio::spawn(watched("the check of certificates' dates", keep_checking_dates(tls.clone(), started)));
+    tls
 }
 
 struct ExpiryMetrics {

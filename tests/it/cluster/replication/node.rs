@@ -10,13 +10,15 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, Method, StatusCode};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{self, ListenOptions, ListenerEnd};
+use causeway_net::security::guard::PeerGuard;
 use causeway_node::{AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, PushAttempt, RunningNode};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TraceOptions, subscriber};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::replica::{COMMON_OP_BYTES, LinkView, OpRange, Recovered, ReplicaOptions, Seed};
-use causeway_replication::{EndpointOptions, GuardMetrics, SenderOptions};
+use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, Storage, StoreIdentity};
 use causeway_testkit::{Api, HANG_TIMEOUT, Link, until};
+use prometheus::Registry;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -93,18 +95,16 @@ impl Setup {
         let mut running = self.start_on(storage.clone(), recovered, observer.clone());
         let handle = running.handle.clone();
         telemetry.attach(handle.clone());
-        let urls = self.peers.iter().map(|(_, port)| format!("http://127.0.0.1:{port}")).collect();
-        let orders = std::mem::take(&mut running.orders);
-        let report_requests = std::mem::take(&mut running.report_requests);
-        let senders = runtime.inside(|| {
-            let options = self.senders.clone();
-            causeway_replication::spawn(urls, orders, report_requests, handle.clone(), observer, options)
-        });
+        let urls: Vec<_> = self.peers.iter().map(|(_, port)| format!("http://127.0.0.1:{port}")).collect();
+        let senders =
+            runtime.inside(|| causeway_replication::spawn(&urls, &mut running, observer, self.senders.clone()));
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
-        let (keys, boot) = (self.senders.keys.clone(), getrandom::u64().unwrap());
-        let endpoint = EndpointOptions { keys, boot, max_op_bytes: COMMON_OP_BYTES, metrics: GuardMetrics::default() };
-        let router = causeway_http::router(handle.clone(), options)
-            .merge(causeway_replication::router(handle.clone(), endpoint));
+        let guard = PeerGuard::new(self.senders.keys.clone(), getrandom::u64().unwrap(), &Registry::new());
+        let router = causeway_http::router(handle.clone(), options).merge(causeway_replication::router(
+            handle.clone(),
+            guard,
+            COMMON_OP_BYTES,
+        ));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let listen = ListenOptions { stop_grace: Duration::from_millis(100), ..ListenOptions::default() };
