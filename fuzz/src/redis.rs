@@ -85,13 +85,8 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
 fn node(directory: &Path) -> RunningNode {
     let identity = StoreIdentity { cluster: "fuzz".to_owned(), node: NodeId(0) };
     let (storage, recovered) = DiskStorage::open(directory, &identity).expect("an empty directory");
-    let options = NodeOptions {
-        replica: ReplicaOptions::new("fuzz", NodeId(0), Vec::new()),
-        seed: Seed { boot: 1, random: 2 },
-        admission: AdmissionLimit { requests: 16, bytes: 64 << 20, wait: Duration::from_secs(20) },
-        addresses: Vec::new(),
-        min_free_bytes: 0,
-        max_log_bytes: 1 << 30,
-    };
+    let replica = ReplicaOptions::new("fuzz", NodeId(0), Vec::new());
+    let admission = AdmissionLimit { requests: 16, bytes: 64 << 20, wait: Duration::from_secs(20) };
+    let options = NodeOptions::new(replica, Seed { boot: 1, random: 2 }, admission);
     start(options, Arc::new(storage), recovered, Arc::new(NoObserver)).expect("two threads")
 }

@@ -239,12 +239,8 @@ mod tests {
         history.acknowledged(peer, &[range(1, 100)], after(10), WallMs(1_000_000));
         // Unknown ops, and another node's.
         history.acknowledged(peer, &[range(500, 600)], after(10), WallMs(1_000_000));
-        history.acknowledged(
-            peer,
-            &[OpRange { origin: Origin { node: NodeId(9), ..OWN }, ..range(1, 9) }],
-            after(10),
-            WallMs(1_000_000),
-        );
+        let foreign = OpRange { origin: Origin { node: NodeId(9), ..OWN }, ..range(1, 9) };
+        history.acknowledged(peer, &[foreign], after(10), WallMs(1_000_000));
         let latency = history.recent_latency(peer, WallMs(1_000_000)).expect("of a hundred ops");
         assert_eq!((latency.ops, latency.max_us), (100, 10_000));
         assert!((8_000..=10_000).contains(&latency.p50_us), "{latency:?}");

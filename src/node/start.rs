@@ -41,6 +41,13 @@ pub struct NodeOptions {
     pub max_log_bytes: u64,
 }
 
+impl NodeOptions {
+    /// Returns options without addresses and without a disk reserve, for a log of 1 GiB.
+    pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
+        Self { replica, seed, admission, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
+    }
+}
+
 pub struct RunningNode {
     /// The interface for other modules.
     pub handle: NodeHandle,

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 mod gated;
-mod keyspace_events;
 mod messages;
 mod state_transfer;
 
@@ -26,14 +25,7 @@ use crate::writers::STEP_TIME;
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
 fn options(admission: AdmissionLimit) -> NodeOptions {
-    NodeOptions {
-        replica: ReplicaOptions::new("test", NodeId(0), Vec::new()),
-        seed: Seed { boot: 9, random: 9 },
-        admission,
-        addresses: vec![],
-        min_free_bytes: 0,
-        max_log_bytes: 1 << 30,
-    }
+    NodeOptions::new(ReplicaOptions::new("test", NodeId(0), Vec::new()), Seed { boot: 9, random: 9 }, admission)
 }
 
 /// A node on a store of its own. It stops when it is dropped.

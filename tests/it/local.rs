@@ -72,8 +72,7 @@ impl Node {
         replica.digest_interval_ms = 100;
         let seed = Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() };
         let admission = AdmissionLimit { requests: setup.max_waiting, bytes: 64 << 20, wait: Duration::from_secs(20) };
-        let options =
-            NodeOptions { replica, seed, admission, addresses: vec![], min_free_bytes: 0, max_log_bytes: 1 << 30 };
+        let options = NodeOptions::new(replica, seed, admission);
         let running = start(options, storage, recovered, Arc::new(NoObserver)).unwrap();
         let handle = running.handle.clone();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -63,17 +63,27 @@ impl Collector {
     }
 }
 
-/// Starts telemetry, with a subscriber for this thread.
-fn start(collector: &Collector) -> (Telemetry, DefaultGuard) {
-    let options = TraceOptions::new("http://collector");
-    let telemetry = Telemetry::with_exporter(NodeId(0), "test", &options, collector.clone()).unwrap();
-    let (subscriber, _) = subscriber("off", LogFormat::Json, std::io::sink, telemetry.tracer());
-    (telemetry, set_default(subscriber))
+/// Telemetry, with a subscriber for this thread.
+struct TracedNode {
+    telemetry: Telemetry,
+    observer: Arc<dyn Observer>,
+    collector: Collector,
+    _subscriber: DefaultGuard,
 }
 
-/// Ends telemetry after everything was exported.
-async fn end(telemetry: Telemetry) {
-    assert!(telemetry.shutdown(Duration::from_secs(20)).await);
+impl TracedNode {
+    fn start(collector: Collector) -> Self {
+        let options = TraceOptions::new("http://collector");
+        let telemetry = Telemetry::with_exporter(NodeId(0), "test", &options, collector.clone()).unwrap();
+        let (subscriber, _) = subscriber("off", LogFormat::Json, std::io::sink, telemetry.tracer());
+        Self { observer: telemetry.observer(), telemetry, collector, _subscriber: set_default(subscriber) }
+    }
+
+    /// Ends telemetry after everything was exported.
+    async fn end(self) -> Collector {
+        assert!(self.telemetry.shutdown(Duration::from_secs(20)).await);
+        self.collector
+    }
 }
 
 const ORIGIN: Origin = Origin { node: NodeId(0), incarnation: Incarnation(7) };
@@ -92,18 +102,8 @@ fn at(ms: u64) -> SystemTime {
 
 fn visible(counter: u64, accepted_ms: u64, flags: u8, from: Option<NodeId>) -> Visible {
     let entry = Entry::new("k".into(), Some("v".into()), Vec::new());
-    let op = Op {
-        dot: ORIGIN.dot(counter),
-        parents: Vec::new(),
-        deps: Vec::new(),
-        hlc: Hlc::at(WallMs(accepted_ms)),
-        entries: vec![entry],
-        trace: Some(trace(counter, flags)),
-        idempotency_key: None,
-        request: None,
-        publication: None,
-        is_ordered: false,
-    };
+    let mut op = Op::new(ORIGIN.dot(counter), Hlc::at(WallMs(accepted_ms)), vec![entry]);
+    op.trace = Some(trace(counter, flags));
     Visible { op: Arc::new(op), from, received: WallMs(accepted_ms + 5), is_late: false, concurrent_with: None }
 }
 
@@ -136,15 +136,13 @@ fn assert_is_child_of_the_write(span: &SpanData, counter: u64) {
 
 #[tokio::test]
 async fn replication_span_records_state_transfer() {
-    let collector = Collector::default();
-    let (telemetry, _subscriber) = start(&collector);
-    let observer = telemetry.observer();
+    let node = TracedNode::start(Collector::default());
     for counter in [1, 2] {
-        observer.visible(&visible(counter, 1_000, 1, None));
+        node.observer.visible(&visible(counter, 1_000, 1, None));
     }
-    observer.acknowledged(PEER, &[range(1, 1)], true, &[]);
-    observer.acknowledged(PEER, &[range(2, 2)], false, &[]);
-    end(telemetry).await;
+    node.observer.acknowledged(PEER, &[range(1, 1)], true, &[]);
+    node.observer.acknowledged(PEER, &[range(2, 2)], false, &[]);
+    let collector = node.end().await;
 
     let spans = collector.named("replicate node1");
     let events = |span: &SpanData| span.events.iter().map(|event| event.name.to_string()).collect::<Vec<_>>();
@@ -156,16 +154,14 @@ async fn replication_span_records_state_transfer() {
 
 #[tokio::test]
 async fn replication_span_lasts_from_acceptance_to_acknowledgement() {
-    let collector = Collector::default();
-    let (telemetry, _subscriber) = start(&collector);
-    let observer = telemetry.observer();
-    observer.visible(&visible(1, 1_000, 1, None));
-    try_at(&*observer, 900, &[], Some("connect"));
-    try_at(&*observer, 1_400, &[range(1, 1)], Some("connect"));
-    try_at(&*observer, 1_800, &[range(1, 1)], Some("lookup"));
-    try_at(&*observer, 2_200, &[range(1, 1)], None);
-    observer.acknowledged(PEER, &[range(1, 1)], false, &[]);
-    end(telemetry).await;
+    let node = TracedNode::start(Collector::default());
+    node.observer.visible(&visible(1, 1_000, 1, None));
+    try_at(&*node.observer, 900, &[], Some("connect"));
+    try_at(&*node.observer, 1_400, &[range(1, 1)], Some("connect"));
+    try_at(&*node.observer, 1_800, &[range(1, 1)], Some("lookup"));
+    try_at(&*node.observer, 2_200, &[range(1, 1)], None);
+    node.observer.acknowledged(PEER, &[range(1, 1)], false, &[]);
+    let collector = node.end().await;
 
     let span = collector.one("replicate node1");
     assert_is_child_of_the_write(&span, 1);
@@ -180,10 +176,9 @@ async fn replication_span_lasts_from_acceptance_to_acknowledgement() {
 
 #[tokio::test]
 async fn apply_span_lasts_from_arrival_to_visibility() {
-    let collector = Collector::default();
-    let (telemetry, _subscriber) = start(&collector);
-    telemetry.observer().visible(&visible(3, 1_000, 1, Some(NodeId(2))));
-    end(telemetry).await;
+    let node = TracedNode::start(Collector::default());
+    node.observer.visible(&visible(3, 1_000, 1, Some(NodeId(2))));
+    let collector = node.end().await;
     let span = collector.one("apply");
     assert_is_child_of_the_write(&span, 3);
     assert_eq!(span.start_time, at(1_006));
@@ -193,15 +188,13 @@ async fn apply_span_lasts_from_arrival_to_visibility() {
 
 #[tokio::test]
 async fn unsampled_ops_have_no_spans() {
-    let collector = Collector::default();
-    let (telemetry, _subscriber) = start(&collector);
-    let observer = telemetry.observer();
-    observer.visible(&visible(1, 1_000, 0, None));
-    observer.visible(&visible(2, 1_000, 0, Some(PEER)));
-    try_at(&*observer, 1_400, &[range(1, 1)], Some("connect"));
-    try_at(&*observer, 1_500, &[range(1, 1)], None);
-    observer.acknowledged(PEER, &[range(1, 1)], false, &[]);
-    end(telemetry).await;
+    let node = TracedNode::start(Collector::default());
+    node.observer.visible(&visible(1, 1_000, 0, None));
+    node.observer.visible(&visible(2, 1_000, 0, Some(PEER)));
+    try_at(&*node.observer, 1_400, &[range(1, 1)], Some("connect"));
+    try_at(&*node.observer, 1_500, &[range(1, 1)], None);
+    node.observer.acknowledged(PEER, &[range(1, 1)], false, &[]);
+    let collector = node.end().await;
     assert!(collector.0.spans.lock().unwrap().is_empty());
 }
 
@@ -210,33 +203,21 @@ async fn after_a_restart_the_spans_come_from_the_log() {
     let directory = tempfile::tempdir().unwrap();
     let identity = StoreIdentity { cluster: "test".to_owned(), node: NodeId(0) };
     let (storage, recovered) = DiskStorage::open(directory.path(), &identity).unwrap();
-    let options = NodeOptions {
-        replica: ReplicaOptions::new("test", NodeId(0), Vec::new()),
-        seed: Seed { boot: 1, random: 1 },
-        admission: AdmissionLimit { requests: 1_000, bytes: 1 << 20, wait: Duration::from_millis(20) },
-        addresses: vec![],
-        min_free_bytes: 0,
-        max_log_bytes: 1 << 30,
-    };
+    let replica = ReplicaOptions::new("test", NodeId(0), Vec::new());
+    let admission = AdmissionLimit { requests: 1_000, bytes: 1 << 20, wait: Duration::from_millis(20) };
+    let options = NodeOptions::new(replica, Seed { boot: 1, random: 1 }, admission);
     let running = causeway_node::start(options, Arc::new(storage), recovered, Arc::new(NoObserver)).unwrap();
     let mut dots = Vec::new();
     for counter in 1..=600 {
-        let write = Write {
-            entries: vec![("k".into(), Some("v".into()).into())],
-            replaces: Replaces::Held,
-            trace: Some(trace(counter, u8::from(counter % 2 == 0))),
-            once: None,
-            messages: Vec::new(),
-            is_ordered: false,
-        };
+        let mut write = Write::new(vec![("k".into(), Some("v".into()).into())]);
+        write.trace = Some(trace(counter, u8::from(counter % 2 == 0)));
         dots.push(running.handle.write(write).await.unwrap().dot);
     }
 
-    let collector = Collector::default();
-    let (telemetry, _subscriber) = start(&collector);
-    telemetry.attach(running.handle.clone());
-    telemetry.observer().acknowledged(PEER, &[OpRange { origin: dots[0].origin, first: 1, last: 600 }], false, &[]);
-    end(telemetry).await;
+    let node = TracedNode::start(Collector::default());
+    node.telemetry.attach(running.handle.clone());
+    node.observer.acknowledged(PEER, &[OpRange { origin: dots[0].origin, first: 1, last: 600 }], false, &[]);
+    let collector = node.end().await;
     let spans = collector.named("replicate node1");
     assert_eq!(spans.len(), 300);
     assert_is_child_of_the_write(&spans[0], 2);
@@ -247,19 +228,17 @@ async fn after_a_restart_the_spans_come_from_the_log() {
 #[tokio::test]
 async fn long_partition_exports_bounded_spans() {
     const MINUTES: u64 = 10;
-    let collector = Collector::default();
-    let (telemetry, _subscriber) = start(&collector);
-    let observer = telemetry.observer();
+    let node = TracedNode::start(Collector::default());
     let mut written = 0;
     for ms in (0..MINUTES * 60_000).step_by(400) {
         written += 1;
-        observer.visible(&visible(written, ms, 1, None));
-        try_at(&*observer, ms, &[range(1, written)], Some("connect"));
+        node.observer.visible(&visible(written, ms, 1, None));
+        try_at(&*node.observer, ms, &[range(1, written)], Some("connect"));
     }
     let healed = MINUTES * 60_000;
-    try_at(&*observer, healed, &[range(1, written)], None);
-    observer.acknowledged(PEER, &[range(1, written)], false, &[]);
-    end(telemetry).await;
+    try_at(&*node.observer, healed, &[range(1, written)], None);
+    node.observer.acknowledged(PEER, &[range(1, written)], false, &[]);
+    let collector = node.end().await;
 
     let (attempts, successes): (Vec<_>, Vec<_>) =
         collector.named("push node1").into_iter().partition(|span| matches!(span.status, Status::Error { .. }));
@@ -280,27 +259,24 @@ async fn long_partition_exports_bounded_spans() {
 
 #[tokio::test]
 async fn flapping_stays_below_the_stated_number_of_spans() {
-    let collector = Collector::default();
-    let (telemetry, _subscriber) = start(&collector);
-    let observer = telemetry.observer();
-    observer.visible(&visible(1, 0, 1, None));
+    let node = TracedNode::start(Collector::default());
+    node.observer.visible(&visible(1, 0, 1, None));
     for ms in (0..60_000).step_by(200) {
         let error = (ms % 400 == 0).then_some("connection-lost");
         let ops = [range(1, 1)];
-        try_at(&*observer, ms, if error.is_some() { &ops } else { &[] }, error);
+        try_at(&*node.observer, ms, if error.is_some() { &ops } else { &[] }, error);
     }
-    end(telemetry).await;
+    let collector = node.end().await;
     assert_eq!(collector.named("push node1").len(), MAX_FAILED_PUSHES_A_MINUTE);
 }
 
 #[tokio::test]
 async fn a_burst_larger_than_the_queue_gets_through_whole() {
     let collector = Collector(Arc::new(Shared { pause: Duration::from_millis(10), ..Shared::default() }));
-    let (telemetry, _subscriber) = start(&collector);
-    let observer = telemetry.observer();
-    (1..=10_000).for_each(|counter| observer.visible(&visible(counter, 1_000, 1, None)));
-    observer.acknowledged(PEER, &[range(1, 10_000)], false, &[]);
-    end(telemetry).await;
+    let node = TracedNode::start(collector);
+    (1..=10_000).for_each(|counter| node.observer.visible(&visible(counter, 1_000, 1, None)));
+    node.observer.acknowledged(PEER, &[range(1, 10_000)], false, &[]);
+    let collector = node.end().await;
     assert_eq!(collector.named("replicate node1").len(), 10_000);
 }
 
@@ -308,13 +284,12 @@ async fn a_burst_larger_than_the_queue_gets_through_whole() {
 async fn hung_collector_blocks_nothing() {
     let collector = Collector::default();
     collector.set_closed(true);
-    let (telemetry, _subscriber) = start(&collector);
-    let observer = telemetry.observer();
+    let node = TracedNode::start(collector);
     for counter in 1..=50_000 {
-        observer.visible(&visible(counter, 1_000, 1, Some(PEER)));
+        node.observer.visible(&visible(counter, 1_000, 1, Some(PEER)));
     }
-    assert!(!telemetry.shutdown(Duration::from_millis(50)).await, "says that something is left");
-    collector.set_closed(false);
+    assert!(!node.telemetry.shutdown(Duration::from_millis(50)).await, "says that something is left");
+    node.collector.set_closed(false);
 }
 
 #[test]

@@ -100,11 +100,8 @@ impl Setup {
             runtime.inside(|| causeway_replication::spawn(&urls, &mut running, observer, self.senders.clone()));
         let options = HttpOptions { sampler: telemetry.sampler(), ..HttpOptions::default() };
         let guard = PeerGuard::new(self.senders.keys.clone(), getrandom::u64().unwrap(), &Registry::new());
-        let router = causeway_http::router(handle.clone(), options).merge(causeway_replication::router(
-            handle.clone(),
-            guard,
-            COMMON_OP_BYTES,
-        ));
+        let for_peers = causeway_replication::router(handle.clone(), guard, COMMON_OP_BYTES);
+        let router = causeway_http::router(handle.clone(), options).merge(for_peers);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let listen = ListenOptions { stop_grace: Duration::from_millis(100), ..ListenOptions::default() };
@@ -122,17 +119,11 @@ impl Setup {
 
     fn start_on(&self, storage: Arc<dyn Storage>, recovered: Recovered, observer: Arc<dyn Observer>) -> RunningNode {
         let peers = self.peers.iter().map(|(id, _)| id.map(NodeId)).collect();
-        let options = NodeOptions {
-            replica: ReplicaOptions {
-                digest_interval_ms: self.digest_interval_ms,
-                ..ReplicaOptions::new(self.cluster, NodeId(self.id), peers)
-            },
-            seed: Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() },
-            admission: AdmissionLimit { requests: 1_000, bytes: 64 << 20, wait: Duration::from_secs(20) },
-            addresses: vec![],
-            min_free_bytes: self.min_free_bytes,
-            max_log_bytes: 1 << 30,
-        };
+        let mut replica = ReplicaOptions::new(self.cluster, NodeId(self.id), peers);
+        replica.digest_interval_ms = self.digest_interval_ms;
+        let seed = Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() };
+        let admission = AdmissionLimit { requests: 1_000, bytes: 64 << 20, wait: Duration::from_secs(20) };
+        let options = NodeOptions { min_free_bytes: self.min_free_bytes, ..NodeOptions::new(replica, seed, admission) };
         causeway_node::start(options, storage, recovered, observer).unwrap()
     }
 }
