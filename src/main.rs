@@ -16,15 +16,16 @@ use std::time::Duration;
 use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
+use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
 use causeway_node::{
     AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired, keep_sweeping,
 };
-use causeway_observability::metrics::{self, MetricsOptions, NodeMetrics};
+use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
 use causeway_protocol::types::RemovalBudgets;
-use causeway_replication::{EndpointOptions, SenderOptions};
+use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use causeway_util::background::{self, watched};
 use futures_util::future::join_all;
@@ -129,12 +130,13 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
     let registry = Registry::new();
     telemetry.register(&registry);
-    let metrics = Arc::new(NodeMetrics::register(&registry, metrics_options(&config)));
+    let options = node_options(&config)?;
+    let metrics = Arc::new(NodeMetrics::register(&registry, options.clone(), REVISION));
     let observer: Arc<dyn Observer> = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));
     let start = info_span!("start");
     let opening = {
         let (config, observer, start) = (config.clone(), observer.clone(), start.clone());
-        spawn_blocking(move || start.in_scope(|| start_node(&config, observer)))
+        spawn_blocking(move || start.in_scope(|| start_node(&config, options, observer)))
     };
     let mut running = tokio::select! {
         running = opening => running.unwrap_or_else(|error| resume_unwind(error.into_panic()))?,
@@ -151,28 +153,25 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     tokio::spawn(watched("the removal of expired values", keep_removing_expired(running.handle.clone())));
     tokio::spawn(watched("the sweep of removed elements", keep_sweeping(running.handle.clone())));
     let listeners = bind(&config).await?;
-    let urls = config.peers.iter().map(|peer| peer.url.clone()).collect();
-    let (orders, report_requests) = (std::mem::take(&mut running.orders), std::mem::take(&mut running.report_requests));
-    // The tasks in the sets below (`_watching`, `_senders` and others) stop when this function drops the sets, or with
-    // the node.
-    let (keys, _watching) = secrets::start(config.secrets.clone(), &config.cluster, &registry);
-    let (clients, _watching_tokens) = secrets::start_tokens(config.tokens.clone(), &registry);
+    let keys = secrets::start(config.secrets.clone(), &config.cluster, &registry);
+    let clients = secrets::start_tokens(config.tokens.clone(), &registry);
     let (files, material) = config.tls.clone();
-    let (tls, _watching_tls) = secrets::start_tls(files, material, &registry);
+    let tls = secrets::start_tls(files, material, &registry);
     let roles = running.handle.roles().report().takes_part().then(start_role_thread).transpose()?;
-    let role_runtime = roles.as_ref().and_then(|express| express.workers.runtimes().next());
-    let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), role_runtime, ..sender_options(&config) };
+    let options = SenderOptions {
+        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
+        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
+        keys: keys.clone(),
+        tls: tls.clone(),
+        role_runtime: roles.as_ref().and_then(|express| express.workers.runtimes().next()),
+        ..SenderOptions::default()
+    };
     let (stop, _) = watch::channel(false);
     let workers =
         Workers::start("serve", available_parallelism().map_or(1, NonZero::get), causeway_node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
-    let endpoint = EndpointOptions {
-        keys,
-        boot: getrandom::u64()?,
-        max_op_bytes: max_op_bytes(&config),
-        metrics: causeway_replication::GuardMetrics::register(&registry),
-    };
+    let guard = PeerGuard::new(keys, getrandom::u64()?, &registry);
     let api = HttpOptions {
         sampler: telemetry.sampler(),
         tls: tls.clients().is_some(),
@@ -182,11 +181,12 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
         ..http_options(&config)
     };
     let parts =
-        ServerParts { node: &running.handle, registry: &registry, api, endpoint, tls, stop: &stop, workers: &workers };
+        ServerParts { node: &running.handle, registry: &registry, api, guard, tls, stop: &stop, workers: &workers };
     let servers = serve(&config, listeners, parts, roles.as_ref());
-    // A node that asked for roles before it answers would take itself for cut off.
-    let _senders =
-        causeway_replication::spawn(urls, orders, report_requests, running.handle.clone(), observer, options);
+    let urls = running.handle.members().addresses.clone();
+    // The senders start last: a node that asked for roles before it answers would take itself for cut off. They stop when this
+    // function drops their set, or with the node.
+    let _senders = causeway_replication::spawn(&urls, &mut running, observer, options);
     start.in_scope(|| banner(&config));
     drop(start);
     Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
@@ -230,32 +230,39 @@ async fn run_until_signal(
     }
 }
 
-fn start_node(config: &Config, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
-    info!(data_dir = %absolute(&config.data_dir).display(), "opening the data");
-    let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
-    let dot_cache_bytes = config.cache_bytes / 3;
-    let options = DiskOptions::with_caches(config.cache_bytes - dot_cache_bytes).with_log_limit(config.max_log_bytes);
-    let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, options)?;
+fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
     let peers = config.peers.iter().map(|peer| peer.id).collect();
-    let options = NodeOptions {
+    Ok(NodeOptions {
         replica: ReplicaOptions {
             removed: config.removed.clone(),
             max_siblings: config.limits.siblings,
             max_op_bytes: max_op_bytes(config),
             max_waiting_ops: config.replication.delivery_buffer_ops,
             max_waiting_bytes: config.replication.delivery_buffer_bytes,
-            dot_cache_bytes,
+            dot_cache_bytes: config.cache_bytes / 3,
             forward_after_ms: config.replication.forward_after_ms,
             max_message_age_ms: config.replication.max_message_age_ms,
             digest_interval_ms: config.replication.digest_interval_ms,
             ..ReplicaOptions::new(&config.cluster, config.node, peers)
         },
         seed: Seed { boot: getrandom::u64()?, random: getrandom::u64()? },
-        admission: admission(config),
+        admission: AdmissionLimit {
+            requests: config.waiting.requests,
+            bytes: config.waiting.bytes,
+            wait: Duration::from_millis(config.waiting.ms),
+        },
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
-    };
+    })
+}
+
+fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>) -> Result<RunningNode, StartError> {
+    info!(data_dir = %absolute(&config.data_dir).display(), "opening the data");
+    let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
+    let cache_bytes = config.cache_bytes - options.replica.dot_cache_bytes;
+    let disk = DiskOptions::with_caches(cache_bytes).with_log_limit(config.max_log_bytes);
+    let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
     let running = causeway_node::start(options, Arc::new(storage), recovered, observer);
     let running = running.map_err(system("can't start the node's threads"))?;
     let address = |(host, port)| causeway_node::ClientAddress { host, port };
@@ -276,33 +283,6 @@ fn absolute(path: &Path) -> PathBuf {
 /// Besides what its commands write, an op has the resets of its removals.
 fn max_op_bytes(config: &Config) -> usize {
     (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
-}
-
-fn sender_options(config: &Config) -> SenderOptions {
-    SenderOptions {
-        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
-        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
-        ..SenderOptions::default()
-    }
-}
-
-fn admission(config: &Config) -> AdmissionLimit {
-    AdmissionLimit {
-        requests: config.waiting.requests,
-        bytes: config.waiting.bytes,
-        wait: Duration::from_millis(config.waiting.ms),
-    }
-}
-
-fn metrics_options(config: &Config) -> MetricsOptions {
-    let peers = config.peers.iter().map(|peer| metrics::MeasuredPeer { node: peer.id, address: peer.url.clone() });
-    MetricsOptions {
-        peers: peers.collect(),
-        admission: admission(config),
-        max_delivery_buffer_ops: config.replication.delivery_buffer_ops,
-        max_delivery_buffer_bytes: config.replication.delivery_buffer_bytes,
-        revision: REVISION,
-    }
 }
 
 fn banner(config: &Config) {
