@@ -126,4 +126,13 @@ mod tests {
              2026-11-24T14:08:11.532Z  1.9c77d1f0a3b25e64.12  b deleted"
         );
     }
+
+    #[test]
+    fn json_change_is_one_line_with_cursor() {
+        let line = with_cursor(CHANGE, Some("7-1.9c77d1f0a3b25e64.12-0123456789abcdef")).unwrap();
+        assert!(!line.contains('\n'), "{line}");
+        let change: Value = serde_json::from_str(&line).unwrap();
+        assert_eq!(change["cursor"], "7-1.9c77d1f0a3b25e64.12-0123456789abcdef");
+        assert_eq!(change["entries"][0]["value"], "1\n2");
+    }
 }

@@ -122,7 +122,7 @@ fn first_wait_preference_is_used() {
         (&["wait=0"], 0.0),
         (&["wait=31"], 30.0),
     ] {
-        let wait = session::wait(&with(HeaderName::from_static("prefer"), prefer));
+        let wait = session::wait(&with(HeaderName::from_static("prefer"), prefer), &HttpOptions::default());
         assert_eq!(wait.as_secs_f64(), seconds, "{prefer:?}");
     }
 }

@@ -174,7 +174,7 @@ impl Node {
 pub(crate) fn node_options(replica: ReplicaOptions) -> NodeOptions {
     let seed = Seed { boot: getrandom::u64().unwrap(), random: getrandom::u64().unwrap() };
     let admission = AdmissionLimit { requests: 1_000, bytes: 64 << 20, wait: Duration::from_secs(20) };
-    NodeOptions { replica, seed, admission, addresses: vec![], min_free_bytes: 0, max_log_bytes: 1 << 30 }
+    NodeOptions::new(replica, seed, admission)
 }
 
 /// Waits for the signal to stop. If a node is dropped without a stop, it serves requests until its runtime ends.

@@ -55,6 +55,8 @@ pub struct HttpOptions {
     pub answers: Arc<Budget>,
     /// How long a request's body may take to arrive.
     pub body_timeout: Duration,
+    /// The longest wait that a request can ask for. A longer one is cut to this.
+    pub max_wait: Duration,
     /// How long a watch waits for a client that reads nothing, before the watch ends.
     pub watch_timeout: Duration,
     /// How long a watch may be silent before it sends its cursor.
@@ -88,6 +90,7 @@ impl Default for HttpOptions {
             bodies: Budget::new(96 << 20),
             answers: Budget::new(64 << 20),
             body_timeout: Duration::from_secs(30),
+            max_wait: Duration::from_secs(30),
             watch_timeout: Duration::from_secs(30),
             watch_keep_alive: Duration::from_secs(15),
             backup_timeout: Duration::from_secs(60),

@@ -170,7 +170,7 @@ pub(super) async fn elements(State(state): SharedDataState, request: Request) ->
         limit: query::page_limit(limit.as_deref(), state.options.limits.page_keys)?,
         encoding: Encoding::of(values.as_deref())?,
     };
-    RequestSession::of(request.headers())?.reached(&state.node).await?;
+    RequestSession::of(request.headers(), &state.options)?.reached(&state.node).await?;
     state.answers.clone().make(state.options.limits.answer_bytes, move || page(&state, query)).await
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn get(State(state): SharedDataState, request: Request) -> Resu
     let key = key_in(request.uri())?;
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
-    RequestSession::of(request.headers())?.reached(&state.node).await?;
+    RequestSession::of(request.headers(), &state.options)?.reached(&state.node).await?;
     read::answer(&state, &key, query, request.headers()).await
 }
 

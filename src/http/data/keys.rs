@@ -39,7 +39,7 @@ impl KeyRange {
     ) -> Result<Self, Problem> {
         access.to_prefix(prefix.as_deref().unwrap_or_default())?;
         let limit = query::page_limit(limit.as_deref(), state.options.limits.page_keys)?;
-        RequestSession::of(headers)?.reached(&state.node).await?;
+        RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
         let (prefix, after) = (prefix.unwrap_or_default().into_owned(), after.map(|after| after.into_owned()));
         Ok(Self { prefix, after, limit })
     }

@@ -91,7 +91,7 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
     let key = key.filter(|key| !key.is_empty()).ok_or_else(missing)?;
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
-    RequestSession::of(headers)?.reached(&state.node).await?;
+    RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
     answer(&state, &key, query, headers).await
 }
 

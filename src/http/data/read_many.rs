@@ -79,7 +79,7 @@ refusals!(
 pub(super) async fn read_many(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let [resolve, values] = query::params(request.uri().query(), ["resolve", "values"])?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
-    let session = RequestSession::of(request.headers())?;
+    let session = RequestSession::of(request.headers(), &state.options)?;
     let access = KeyAccess::of(request.extensions());
     let text = body::json(&state.options, request).await?;
     let keys = json::keys(&text.as_str()?, &state.options.limits)?;

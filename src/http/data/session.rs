@@ -13,14 +13,13 @@ use causeway_protocol::format::context;
 use tokio::time::Instant;
 
 use crate::common::headers::{CAUSAL_CONTEXT, context_value, single};
+use crate::common::options::HttpOptions;
 use crate::common::problem::{Kind, Problem};
 
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
 /// How long a request waits for a context or for acknowledgements if it does not say.
 const DEFAULT_WAIT: Duration = Duration::from_secs(2);
-/// The longest wait that a request can ask for. A longer one is cut to this.
-const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// Why the session of a request can be refused.
 pub(super) const REFUSALS: &[Kind] = &[Kind::BadContext, Kind::ContextNotReached];
@@ -34,9 +33,9 @@ pub(super) struct RequestSession {
 
 impl RequestSession {
     /// Parses the headers `Causal-Context` and `Prefer`.
-    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
+    pub(super) fn of(headers: &HeaderMap, options: &HttpOptions) -> Result<Self, Problem> {
         let context = context(headers)?;
-        Ok(Self { context, deadline: Instant::now() + wait(headers) })
+        Ok(Self { context, deadline: Instant::now() + wait(headers, options) })
     }
 
     /// How long the client is still willing to wait.
@@ -66,14 +65,14 @@ fn context(headers: &HeaderMap) -> Result<Option<CausalContext>, Problem> {
 
 /// Returns how long the client is willing to wait: `Prefer: wait=SECONDS`, also with a fraction. An invalid preference
 /// is ignored (RFC 7240, section 2).
-pub(crate) fn wait(headers: &HeaderMap) -> Duration {
+pub(crate) fn wait(headers: &HeaderMap, options: &HttpOptions) -> Duration {
     let preferences = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok());
     let wishes = preferences.flat_map(|value| value.split(',')).filter_map(|preference| {
         // A preference can have parameters after a semicolon. `wait` has none that are known.
         let (name, wish) = preference.split(';').next()?.split_once('=')?;
         seconds(wish.trim().trim_matches('"')).filter(|_| name.trim().eq_ignore_ascii_case("wait"))
     });
-    wishes.into_iter().next().map_or(DEFAULT_WAIT, |wish| wish.min(MAX_WAIT))
+    wishes.into_iter().next().map_or(DEFAULT_WAIT, |wish| wish.min(options.max_wait))
 }
 
 fn seconds(text: &str) -> Option<Duration> {

@@ -50,7 +50,7 @@ impl<'a> WriteRequest<'a> {
         Ok(Self {
             state,
             idempotency_key: headers::idempotency_key(headers)?,
-            session: RequestSession::of(headers)?,
+            session: RequestSession::of(headers, &state.options)?,
             replaces: Replaces::Held,
             acks: 1,
             trace: spans::of_write(headers),

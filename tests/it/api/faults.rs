@@ -126,3 +126,13 @@ fn complete(answer: &[u8]) -> bool {
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
     body.len() == length.parse::<usize>().unwrap()
 }
+
+#[tokio::test]
+async fn connection_over_the_limit_gets_503() {
+    let node = Node::alone_with(|setup| setup.listen.max_connections = 2).await;
+    let mut held = vec![raw::connect(node.port).await, raw::connect(node.port).await];
+    node.get("/read?key=key").await.assert_unavailable("overloaded");
+    held.pop();
+    // The server needs a moment to notice the closed connection.
+    until_answers(404, async || node.get("/read?key=key").await).await;
+}
