@@ -6,7 +6,7 @@ mod ops;
 mod state_transfer;
 mod trimming;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,6 @@ use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Orig
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates, KeyUpdate, Op, OpRange, Recovered};
 use causeway_protocol::types::{Entry, Key, LegacyValue, Number, Siblings, Value};
-use itertools::Itertools;
 use tempfile::TempDir;
 
 use super::{
@@ -173,9 +172,13 @@ impl DiskStorage {
     }
 }
 
+pub(super) fn sorted<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
+    BinaryHeap::from_iter(items).into_sorted_vec()
+}
+
 pub(super) fn files_with_ending(directory: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    entries.filter(|path| path.extension().is_some_and(|found| found == ending)).sorted().collect()
+    sorted(entries.filter(|path| path.extension().is_some_and(|found| found == ending)))
 }
 
 pub(super) fn flip_bit(file: &Path, byte: usize) {

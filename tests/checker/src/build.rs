@@ -1,7 +1,7 @@
 //! Builds the [`Model`] of a history, and reports shown values that no write can have written.
 
+use crate::QuickMap;
 use crate::ghosts;
-use crate::hash::QuickMap;
 use crate::history::{Call, Context, Dot, Event, Final, Micros, NodeId, Outcome, Replaces, Request, Shown};
 use crate::model::{
     Answer, FinalRecord, Kind, Model, PHANTOM, Sent, ShownRecord, Span, StateRecord, Write, WriteOutcome, WrittenKey,

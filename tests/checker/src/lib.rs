@@ -12,7 +12,6 @@
 mod build;
 pub mod data_types;
 mod ghosts;
-mod hash;
 pub mod history;
 pub mod hyperloglogs;
 mod model;
@@ -30,6 +29,9 @@ use history::Event;
 use properties::{availability, bounds, convergence, durability, final_state, only_seen, session_guarantees};
 use report::Verdict;
 pub use report::{MAX_VIOLATIONS, Report, Violation};
+
+/// Nothing may depend on the order of such a map.
+type QuickMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
 
 /// Checks a complete history: everything that clients did to a cluster since it was empty.
 pub fn check(events: &[Event]) -> Report {

@@ -4,14 +4,14 @@
 //! that has the first write therefore has the parents, too. So an incarnation implies only ops of its own node, and a
 //! short row of counters for each, computed once, is enough.
 
-use crate::hash::QuickMap;
+use crate::QuickMap;
 use crate::history::{Dot, Origin};
 
 /// The index of an origin in the sorted list of all origins. Those of one node are next to each other.
 pub(crate) type OriginIndex = u32;
 
 /// All writes of one origin up to a counter, or the dot of the last one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Entry {
     pub(crate) origin: OriginIndex,
     pub(crate) counter: u64,

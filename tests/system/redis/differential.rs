@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, Generator, RealRedis, RedisNode, clients, encode, info, is_error};
 use causeway_testkit::{HANG_TIMEOUT, Random};
-use itertools::Itertools;
 use serde_json::{Value, json};
 
 const COMMANDS: usize = 200_000;
@@ -248,7 +247,7 @@ async fn info_has_the_names_and_the_counts_of_redis() {
         }
         (info(&mut client, "INFO all"), clients(&mut client, "CLIENT INFO").remove(0))
     });
-    let own_names = ours.keys().filter(|name| !theirs.contains_key(*name)).join(" ");
+    let own_names = Vec::from_iter(ours.keys().filter(|name| !theirs.contains_key(*name)).cloned()).join(" ");
     let expected = "causeway_boot causeway_cluster causeway_node causeway_peers causeway_state causeway_sync \
         causeway_version server_name";
     assert_eq!(own_names, expected);

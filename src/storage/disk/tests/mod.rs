@@ -30,7 +30,7 @@ use itertools::Itertools;
 
 use super::record::RecordKey;
 use super::*;
-use crate::conformance::{ALL, OWN, OnDisk, TestStore, flip_bit, identity, origin, range, values};
+use crate::conformance::{ALL, OWN, OnDisk, TestStore, flip_bit, identity, origin, range, sorted, values};
 
 /// Each write is flushed at once, and each commit has its own log file.
 const IN_CHUNKS: DiskOptions = DiskOptions {
@@ -131,7 +131,7 @@ fn contents(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 
 /// The names of the files and directories directly in a directory, in order.
 fn entry_names(path: &Path) -> Vec<String> {
-    fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).sorted().collect()
+    sorted(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()))
 }
 
 fn wait_for_flush(store: &DiskStorage) {

@@ -46,7 +46,7 @@ fn peer(keys_had: &[&str]) -> (PeerState, Vec<(Address, Siblings)>) {
 
 /// What a store holds after [`KEYS`] and these keys were written.
 fn expected(more: &[&str]) -> Vec<String> {
-    KEYS.iter().chain(more).sorted().map(|key| format!("{key}={key}")).collect()
+    sorted(KEYS.iter().chain(more)).iter().map(|key| format!("{key}={key}")).collect()
 }
 
 #[test]

@@ -3,9 +3,9 @@
 //! "Strong eventual consistency" of Shapiro, Preguiça, Baquero and Zawirski (2011); Burckhardt (2014) for replicated
 //! data types whose value follows from what is visible.
 
-use crate::hash::{QuickMap, mix};
+use crate::QuickMap;
 use crate::history::{Event, Final, Resolve, Shown};
-use crate::model::{Answer, Kind, Model, PHANTOM, Span, StateRecord};
+use crate::model::{Answer, Kind, Model, PHANTOM, ShownRecord, StateRecord};
 use crate::report::{Property, Verdict};
 
 /// Compares all reads with each other, and the final states of the nodes.
@@ -15,50 +15,29 @@ pub(crate) fn check(model: &Model<'_>, verdict: &mut Verdict) {
     check_finals(model, verdict);
 }
 
-/// The first read of a key at some vector.
-struct First {
-    event: u32,
-    vector: Span,
-    state: u32,
-}
-
 fn check_reads(model: &Model<'_>, verdict: &mut Verdict) {
-    let mut firsts: QuickMap<u64, First> = QuickMap::with_capacity_and_hasher(model.states.len(), Default::default());
+    // The first read of each key at each vector.
+    let mut firsts = QuickMap::default();
     for Answer { event, context, kind, .. } in &model.answers {
-        let &Kind::Read { resolve, states } = kind else { continue };
         // Nodes may disagree about which sibling arrived last.
-        let way = match resolve {
-            Resolve::Arrival => continue,
-            Resolve::Newest => 0,
-            Resolve::All => 1,
-        };
-        let entries = model.vector(*context).iter();
-        let vector = entries.fold(way, |hash, entry| mix(mix(hash, entry.origin.into()), entry.counter));
-        for (number, state) in states.range().zip(model.states(states)) {
-            verdict.count(Property::Convergence, 1);
-            let here = First { event: *event, vector: *context, state: number as u32 };
-            let first = firsts.entry(mix(vector, state.key.into())).or_insert(here);
-            let other = &model.states[first.state as usize];
-            // Different keys or vectors may have the same hash. That is rare, and no violation.
-            let is_same = other.key == state.key && model.vector(first.vector) == model.vector(*context);
-            if is_same && !are_equal(model, other, state) {
-                verdict.fail(Property::Convergence, &[first.event, *event], || {
-                    let key = model.keys[state.key as usize];
-                    format!("{key:?} differs between two states at {}", model.vector_text(*context))
-                });
-            }
+        let &Kind::Read { resolve: resolve @ (Resolve::Newest | Resolve::All), states } = kind else { continue };
+        for state in model.states(states) {
+            let read = (resolve == Resolve::All, model.vector(*context), state.key);
+            let (first_event, first) = *firsts.entry(read).or_insert((*event, state));
+            verdict.require(Property::Convergence, are_equal(model, first, state), &[first_event, *event], || {
+                let key = model.keys[state.key as usize];
+                format!("{key:?} differs between two states at {}", model.vector_text(*context))
+            });
         }
     }
 }
 
 fn are_equal(model: &Model<'_>, one: &StateRecord, other: &StateRecord) -> bool {
-    let writes = |state: &StateRecord| {
-        let shown = model.shown(state.shown).iter();
-        shown.fold((0_u64, 0_u64), |(sum, mixed), shown| {
-            (sum + u64::from(shown.write), mixed.wrapping_add(mix(0, shown.write.into())))
-        })
-    };
-    one.siblings == other.siblings && one.shown.len() == other.shown.len() && writes(one) == writes(other)
+    let count = |state: &StateRecord, write| model.shown(state.shown).iter().filter(|it| it.write == write).count();
+    let is_in_both = |shown: &ShownRecord| count(one, shown.write) == count(other, shown.write);
+    one.siblings == other.siblings
+        && one.shown.len() == other.shown.len()
+        && model.shown(one.shown).iter().all(is_in_both)
 }
 
 /// A write must have the same clock reading in every answer.

@@ -10,8 +10,7 @@ use causeway_checker::history::{
     Call, Context, Detail, Dot, Event, Final, Key, Micros, NodeEvent, NodeId, Origin, Outcome, Refusal, Replaces,
     Request, Resolve, Shown, State, Value, Vector, Volume, What,
 };
-
-use crate::dice::Random;
+use fastrand::Rng;
 
 /// The effect of a planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +72,7 @@ struct Session {
 
 /// The cluster, its clients, and the events so far.
 pub(crate) struct Cluster {
-    random: Random,
+    random: Rng,
     now: Micros,
     nodes: Vec<Node>,
     sessions: Vec<Session>,
@@ -90,10 +89,10 @@ const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 impl Cluster {
     /// Makes a history of about this many requests.
     pub(crate) fn history(seed: u64, requests: usize, bug: Option<Bug>) -> Vec<Event> {
-        let mut random = Random(seed);
-        let count = 1 + random.below(4);
+        let mut random = Rng::with_seed(seed);
+        let count = 1 + random.usize(..4);
         let new = || Node { volume: Volumed::default(), copies: Vec::new(), origin: None, is_up: false };
-        let sessions = (0..2 + random.below(6)).map(|_| Session::default()).collect();
+        let sessions = (0..2 + random.usize(..6)).map(|_| Session::default()).collect();
         let nodes = (0..count).map(|_| new()).collect();
         let (ops, parents, events) = (Vec::new(), BTreeMap::new(), Vec::new());
         let mut cluster =
@@ -102,8 +101,8 @@ impl Cluster {
             cluster.up(node, Volume::Empty);
         }
         for _ in 0..requests {
-            cluster.now += 1 + cluster.random.below(30) as u64;
-            match cluster.random.below(100) {
+            cluster.now += 1 + cluster.random.usize(..30) as u64;
+            match cluster.random.usize(..100) {
                 0..=54 => cluster.request(),
                 55..=94 => cluster.deliver_one(),
                 95..=97 => cluster.restart(),
@@ -126,7 +125,7 @@ impl Cluster {
     }
 
     fn copy(&mut self) {
-        let node = self.random.below(self.nodes.len());
+        let node = self.random.usize(..self.nodes.len());
         let copy = (self.now, self.nodes[node].volume.clone());
         self.nodes[node].copies.push(copy);
         self.now += 1;
@@ -134,22 +133,22 @@ impl Cluster {
 
     /// Stops a node, perhaps with writes under way, or starts it.
     fn restart(&mut self) {
-        let node = self.random.below(self.nodes.len());
+        let node = self.random.usize(..self.nodes.len());
         if self.nodes[node].is_up {
-            for _ in 0..self.random.below(4) {
+            for _ in 0..self.random.usize(..4) {
                 self.lost_request(node);
             }
             self.nodes[node].is_up = false;
             return self.note(node, What::Down);
         }
-        match self.random.below(10) {
+        match self.random.usize(..10) {
             0 => {
                 self.nodes[node].volume = Volumed::default();
                 self.nodes[node].copies.clear();
                 self.up(node, Volume::Empty);
             }
             1..=2 if !self.nodes[node].copies.is_empty() => {
-                let place = self.random.below(self.nodes[node].copies.len());
+                let place = self.random.usize(..self.nodes[node].copies.len());
                 let (taken, volume) = self.nodes[node].copies[place].clone();
                 self.nodes[node].volume = volume;
                 let origin = self.nodes[node].origin;
@@ -239,18 +238,18 @@ impl Cluster {
     }
 
     fn deliver_one(&mut self) {
-        let (from, to) = (self.random.below(self.nodes.len()), self.random.below(self.nodes.len()));
+        let (from, to) = (self.random.usize(..self.nodes.len()), self.random.usize(..self.nodes.len()));
         if !self.nodes[to].is_up || !self.nodes[from].is_up {
             return;
         }
-        for _ in 0..1 + self.random.below(4) {
+        for _ in 0..1 + self.random.usize(..4) {
             let has = &self.nodes[to].volume.ops;
             let is_next = |op: &usize| self.bug == Some(Bug::DeliversEarly) || self.ops[*op].knew.is_subset(has);
             let lacking: Vec<usize> = self.nodes[from].volume.ops.difference(has).copied().filter(is_next).collect();
             if lacking.is_empty() {
                 return;
             }
-            let op = lacking[self.random.below(lacking.len())];
+            let op = lacking[self.random.usize(..lacking.len())];
             self.apply(to, op, false);
         }
     }
@@ -264,7 +263,7 @@ impl Cluster {
             _ => {
                 self.incarnations += 1;
                 // The names of incarnations are random, as in the product.
-                let incarnation = Random(self.incarnations).next() >> 40;
+                let incarnation = Rng::with_seed(self.incarnations).u64(..) >> 40;
                 Dot { origin: Origin { node: node as NodeId, incarnation }, counter: 1 }
             }
         };
@@ -291,21 +290,21 @@ impl Cluster {
 
     fn keys(&mut self) -> Vec<(Key, bool)> {
         let mut names: BTreeSet<&str> = BTreeSet::new();
-        for _ in 0..1 + self.random.below(2) {
-            names.insert(KEYS[self.random.below(KEYS.len())]);
+        for _ in 0..1 + self.random.usize(..2) {
+            names.insert(KEYS[self.random.usize(..KEYS.len())]);
         }
-        names.into_iter().map(|name| (Key::from(name), !self.random.percent(15))).collect()
+        names.into_iter().map(|name| (Key::from(name), self.random.u8(..100) >= 15)).collect()
     }
 
     fn free_session(&mut self) -> Option<usize> {
-        let session = self.random.below(self.sessions.len());
+        let session = self.random.usize(..self.sessions.len());
         (self.sessions[session].free < self.now).then_some(session)
     }
 
     fn push(&mut self, session: usize, node: usize, call: Call, context: Option<Arc<Context>>, outcome: Outcome) {
         let start =
-            (self.now - self.random.below(20).min(self.now as usize - 1) as u64).max(self.sessions[session].free);
-        let end = self.now + 1 + self.random.below(20) as u64;
+            (self.now - self.random.usize(..20).min(self.now as usize - 1) as u64).max(self.sessions[session].free);
+        let end = self.now + 1 + self.random.usize(..20) as u64;
         self.sessions[session].free = end + 1;
         let (session, node) = (session as u32, node as NodeId);
         let request = Request { session, node, start, end, context, call, outcome };
@@ -317,8 +316,8 @@ impl Cluster {
         let Some(session) = self.free_session() else { return };
         let context = self.sessions[session].context.clone().filter(|context| self.has_reached(node, context));
         let (keys, value) = (self.keys(), self.next_value());
-        let replaces = if context.is_some() && self.random.percent(50) { Replaces::Seen } else { Replaces::Held };
-        if self.random.percent(60) {
+        let replaces = if context.is_some() && self.random.u8(..100) < 50 { Replaces::Seen } else { Replaces::Held };
+        if self.random.u8(..100) < 60 {
             let seen = context.as_deref().filter(|_| replaces == Replaces::Seen);
             self.accept(node, &keys, value, seen);
         }
@@ -338,17 +337,17 @@ impl Cluster {
 
     fn request(&mut self) {
         let Some(session) = self.free_session() else { return };
-        let node = self.random.below(self.nodes.len());
-        if self.random.percent(10) {
+        let node = self.random.usize(..self.nodes.len());
+        if self.random.u8(..100) < 10 {
             // Takes the context of another session, or drops its own.
-            let other = self.random.below(self.sessions.len());
+            let other = self.random.usize(..self.sessions.len());
             self.sessions[session].context = self.sessions[other].context.clone().filter(|_| other != session);
         }
-        let context = self.sessions[session].context.clone().filter(|_| self.random.percent(60));
+        let context = self.sessions[session].context.clone().filter(|_| self.random.u8(..100) < 60);
         let (call, keys) = self.call(context.is_some());
         let refusal = match &context {
             _ if !self.nodes[node].is_up => Some(Refusal::Unreachable),
-            None if self.bug == Some(Bug::Refuses) && self.random.percent(3) => Some(Refusal::Overloaded),
+            None if self.bug == Some(Bug::Refuses) && self.random.u8(..100) < 3 => Some(Refusal::Overloaded),
             Some(context) if self.bug != Some(Bug::IgnoresContext) && !self.has_reached(node, context) => {
                 Some(Refusal::ContextNotReached)
             }
@@ -375,11 +374,11 @@ impl Cluster {
 
     fn call(&mut self, has_context: bool) -> (Call, Vec<(Key, bool)>) {
         let keys = self.keys();
-        if self.random.percent(50) {
-            let resolve = [Resolve::All, Resolve::Arrival, Resolve::Newest][self.random.below(3)];
+        if self.random.u8(..100) < 50 {
+            let resolve = [Resolve::All, Resolve::Arrival, Resolve::Newest][self.random.usize(..3)];
             return (Call::Read { keys: keys.iter().map(|(key, _)| key.clone()).collect(), resolve }, keys);
         }
-        let replaces = if has_context && self.random.percent(80) { Replaces::Seen } else { Replaces::Held };
+        let replaces = if has_context && self.random.u8(..100) < 80 { Replaces::Seen } else { Replaces::Held };
         (write_call(&keys, self.next_value(), replaces), keys)
     }
 }

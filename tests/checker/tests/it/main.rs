@@ -4,7 +4,6 @@
 
 mod builder;
 mod cluster;
-mod dice;
 mod json;
 mod properties;
 mod random;

@@ -6,8 +6,7 @@ use causeway_checker::history::{
     Call, Context, Detail, Dot, Event, Final, Key, Micros, NodeEvent, NodeId, Origin, Outcome, Replaces, Request,
     Resolve, Shown, State, Value, Vector, Volume, What,
 };
-
-use crate::dice::Random;
+use fastrand::Rng;
 
 struct Op {
     dot: Dot,
@@ -34,7 +33,7 @@ pub(crate) struct Size {
 }
 
 struct Maker {
-    random: Random,
+    random: Rng,
     nodes: Vec<Node>,
     ops: Vec<Op>,
     names: Vec<Key>,
@@ -98,18 +97,18 @@ pub(crate) fn history(seed: u64, size: Size) -> Vec<Event> {
     let node = || Node { counters: vec![0; size.nodes], prefix: 0, keys: vec![Vec::new(); size.keys], arrivals: 0 };
     let nodes = (0..size.nodes).map(|_| node()).collect();
     let names = (0..size.keys).map(|key| Key::from(format!("key-{key}"))).collect();
-    let mut maker = Maker { random: Random(seed), nodes, ops: Vec::new(), names };
+    let mut maker = Maker { random: Rng::with_seed(seed), nodes, ops: Vec::new(), names };
     let mut contexts: Vec<Option<Arc<Context>>> = vec![None; size.sessions];
     let mut events = Vec::with_capacity(size.requests + 2 * size.nodes);
     for node in 0..size.nodes as NodeId {
         events.push(Event::Node(NodeEvent { at: 1, node, what: What::Up(Volume::Empty) }));
     }
     for number in 0..size.requests {
-        let (session, mut node) = (maker.random.below(size.sessions), maker.random.below(size.nodes));
-        let key = maker.random.below(size.keys);
-        let lag = maker.random.below(40);
+        let (session, mut node) = (maker.random.usize(..size.sessions), maker.random.usize(..size.nodes));
+        let key = maker.random.usize(..size.keys);
+        let lag = maker.random.usize(..40);
         maker.catch_up(node, lag);
-        let context = contexts[session].clone().filter(|_| maker.random.percent(30));
+        let context = contexts[session].clone().filter(|_| maker.random.u8(..100) < 30);
         if let Some(context) = &context {
             // If the node does not include the context, asks another one that has all writes.
             let has = |dot: &Dot| maker.nodes[node].counters[dot.origin.node as usize] >= dot.counter;
@@ -119,7 +118,7 @@ pub(crate) fn history(seed: u64, size: Size) -> Vec<Event> {
             }
         }
         let start = 100 + 10 * number as Micros;
-        let (call, outcome) = if maker.random.percent(50) {
+        let (call, outcome) = if maker.random.u8(..100) < 50 {
             let (value, keys) = (maker.ops.len() as Value, vec![maker.names[key].clone()]);
             let call = Call::Write { value, keys, deletes: Vec::new(), replaces: Replaces::Held };
             (call, maker.write(node, key))

@@ -13,7 +13,6 @@ use reqwest::Method;
 use reqwest::tls::Version;
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::io::AsyncReadExt;
 
 use super::{file, spread};
 

@@ -1,4 +1,4 @@
-//! The planted bugs that only the schedules for data types can find.
+//! The planted bugs that only the schedules for data types, or those for HyperLogLogs, can find.
 
 use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STATE_MERGE, bug};
 use crate::extended::{BUILDER, KEY_WRITE, NEXT_OP};
@@ -10,6 +10,7 @@ const COLLECTION_WRITE: &str = "src/protocol/types/write/collection.rs";
 const COUNTER: &str = "src/protocol/types/view/counter.rs";
 const DEFERRED: &str = "src/protocol/replica/deferred.rs";
 const DOUBLE_POPS: &str = "src/protocol/replica/double_pops.rs";
+const HYPERLOGLOG: &str = "src/protocol/types/view/hyperloglog.rs";
 const DRAFT: &str = "src/protocol/types/transaction/collection_draft.rs";
 const GARBAGE: &str = "src/protocol/types/view/garbage.rs";
 const LIFE: &str = "src/protocol/types/view/life.rs";
@@ -154,4 +155,11 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("skipped-scan-ignores-changes", SCAN).replace("«self.progress == ScanProgress::Skipped» ||", "false"),
     bug("gap-not-split", SCAN).replace("«self.split_gap(name)»", "()"),
     bug("surviving-score-not-indexed", SCAN).replace("«self.rescored.insert(name.clone())»", "false"),
+];
+
+pub(crate) const HYPERLOGLOG_BUGS: &[Bug] = &[
+    bug("newest-hyperloglog-wins", HYPERLOGLOG).replace("if «strings.clone().count() < 2» {", "true"),
+    bug("expired-hyperloglog-is-united", HYPERLOGLOG).replace("«head.meta().since >= life.since»", "true"),
+    bug("expire-is-lost-to-pfadd", KEY_WRITE).replace("|| «value.is_hyperloglog()»", "false"),
+    bug("new-hyperloglog-continues-the-old", KEY_WRITE).replace("«write.is_continued»", "true"),
 ];

@@ -8,7 +8,6 @@
 mod bugs;
 mod data_types;
 mod extended;
-mod hyperloglogs;
 mod messages;
 mod ordered;
 mod plant;
@@ -33,7 +32,7 @@ const SUITES: [(&[Bug], &[&str]); 7] = [
     (data_types::TYPES_BUGS, &["--types"]),
     (messages::MESSAGE_BUGS, &["--messages"]),
     (ordered::ORDERED_BUGS, &["--ordered"]),
-    (hyperloglogs::HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
+    (data_types::HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
     (streams::STREAM_BUGS, &["--streams"]),
 ];
 

@@ -36,7 +36,7 @@ impl Cluster {
             };
             let listed = picked.into_iter().map(|sibling| self.shown(node, sibling, resolve == Resolve::All));
             let mut shown: Vec<Shown> = listed.collect();
-            if self.bug == Some(Bug::Invents) && self.random.percent(3) {
+            if self.bug == Some(Bug::Invents) && self.random.u8(..100) < 3 {
                 shown.iter_mut().take(1).for_each(|shown| shown.value = None);
             }
             states.push(State { siblings: siblings.len(), shown });
