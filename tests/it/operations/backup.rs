@@ -69,7 +69,7 @@ async fn no_backup_has_an_effect_without_its_cause() {
     let writing = tokio::spawn(write_pairs(cluster.api(0).clone(), cluster.api(1).clone(), stop.clone()));
     let (mut taken, mut last) = (Vec::new(), 0);
     while taken.len() < sized(3, 8) {
-        let file = cluster.directory.path().join(format!("{}", taken.len()));
+        let file = cluster.directory.path().join(format!("backup-{}", taken.len()));
         let (port, path) = (cluster.launches[taken.len() % 3].port, file.clone());
         tokio::task::spawn_blocking(move || back_up(port, &path)).await.unwrap();
         let found = keys(&file);
