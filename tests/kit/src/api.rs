@@ -1,6 +1,7 @@
 //! An HTTP client for one node.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use reqwest::header::HeaderMap;
 use reqwest::{Client, ClientBuilder, Method, RequestBuilder};
@@ -270,17 +271,26 @@ pub async fn until_answers(status: u16, request: impl AsyncFn() -> Answer) -> An
     until(has_status, async || format!("not {status}: {:.500}", request().await.body)).await
 }
 
-/// Waits until these nodes have the same version vector, with at least `ops` ops in it.
+/// Waits until these nodes have the same version vector, with at least `ops` ops in it. A backlog takes as long as the
+/// machine needs, so this waits for up to ten minutes while nodes get ops.
 pub async fn until_equal(apis: &[&Api], ops: u64) {
-    let equal = async || {
-        let vectors = vectors(apis).await;
-        let count: u64 = vectors[0].as_object()?.values().filter_map(Value::as_u64).sum();
-        (count >= ops && vectors.iter().all(|vector| *vector == vectors[0])).then_some(())
-    };
-    until(equal, async || format!("not equal: {:?}", vectors(apis).await)).await;
+    let describe = async || format!("not equal: {:?}", vectors(apis).await);
+    for _ in 0..40 {
+        let (began, before) = (Instant::now(), vectors(apis).await);
+        let is_equal_or_advances = async || {
+            let vectors = vectors(apis).await;
+            let count: u64 = vectors[0].as_object()?.values().filter_map(Value::as_u64).sum();
+            let is_equal = count >= ops && vectors.iter().all(|vector| *vector == vectors[0]);
+            (is_equal || (began.elapsed() > HANG_TIMEOUT / 2 && vectors != before)).then_some(is_equal)
+        };
+        if until(is_equal_or_advances, &describe).await {
+            return;
+        }
+    }
+    panic!("the nodes keep getting ops: {}", describe().await);
 }
 
-pub(crate) async fn vectors(apis: &[&Api]) -> Vec<Value> {
+async fn vectors(apis: &[&Api]) -> Vec<Value> {
     let mut vectors = Vec::new();
     for api in apis {
         vectors.push(api.status().await["vector"].take());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::api::{Api, until_equal, vectors};
+use crate::api::{Api, until_equal};
 use crate::command::run;
 use crate::link::Link;
 use crate::process::{Launch, Process};
@@ -127,18 +127,16 @@ impl Cluster {
 
     /// Waits until all nodes have the same ops, and checks that they store the same data.
     pub async fn until_converged(&self) {
+        // A fingerprint reads all data, so one early round of them could take all the time of the wait.
+        self.until_equal(0).await;
         let fingerprints = async || {
-            // A fingerprint reads all data, so one early round of them could take all the time of the wait.
-            if !vectors(&self.apis()).await.windows(2).all(|pair| pair[0] == pair[1]) {
-                return None;
-            }
             let mut all = Vec::new();
             for node in &self.nodes {
                 all.push(node.api.get("/fingerprint").await.json());
             }
             all.iter().all(|one| one["vector"] == all[0]["vector"]).then_some(all)
         };
-        let all = until(fingerprints, async || format!("not equal: {:?}", vectors(&self.apis()).await)).await;
+        let all = until(fingerprints, async || "the nodes keep getting ops".to_owned()).await;
         assert!(
             all.iter().all(|one| one["fingerprint"].is_string() && one["fingerprint"] == all[0]["fingerprint"]),
             "{all:?}"
@@ -156,7 +154,7 @@ impl Cluster {
 
     /// Waits until all nodes have the same version vector, with at least `ops` ops in it.
     pub async fn until_equal(&self, ops: u64) {
-        until_equal(&self.apis(), ops).await;
+        until_equal(&Vec::from_iter(self.nodes.iter().map(|node| &node.api)), ops).await;
     }
 
     /// Waits until every node knows that all its peers are up to date.
@@ -165,9 +163,5 @@ impl Cluster {
             let is_known = |peer: &Value| peer["up_to_date"] == true;
             node.api.until_status(|status| status["peers"].as_array().unwrap().iter().all(is_known)).await;
         }
-    }
-
-    fn apis(&self) -> Vec<&Api> {
-        self.nodes.iter().map(|node| &node.api).collect()
     }
 }
