@@ -123,8 +123,13 @@ async fn swapped_bare_ports_are_identified_again() {
 async fn silent_connection_is_dropped() {
     let plan = Plan::of(2, true).await;
     let nodes = plan.start_linked().await;
-    plan.way(0, 1).break_connections();
+    // The push may take a new connection, so the break must come after it has chosen one.
+    let way = plan.way(0, 1);
+    way.hold(CALL);
     nodes[0].api.set("second", "2").await;
+    until(async || (way.held_requests() > 0).then_some(()), async || "no push".to_owned()).await;
+    way.break_connections();
+    way.heal();
     nodes[1].api.until_reads("second", "2").await;
     assert!(nodes[0].tries.failed().contains(&"timeout"), "{:?}", nodes[0].tries.failed());
 }
