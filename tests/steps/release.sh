@@ -234,10 +234,10 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
 # The seeds follow those of CI.
 step_schedules() {
   need_simulator
-  simulate run 10000 --first 10000
-  simulate run 5000 --first 5000 --extended
-  simulate run 5000 --first 15000 --messages
-  for mode in types hyperloglogs ordered streams; do simulate run 30000 --first 15000 "--$mode"; done
+  simulate run 5000 --first 10000
+  simulate run 2500 --first 5000 --extended
+  simulate run 1500 --first 15000 --messages
+  for mode in types hyperloglogs ordered streams; do simulate run 10000 --first 15000 "--$mode"; done
 }
 
 step_compose() {
@@ -325,17 +325,17 @@ step_guide() {
   run_ignored "${tests_of[guide]}"
 }
 
-# Pastes the README ten times, each in a fresh clone, in turn with this machine's Compose and with Compose v2.
+# Pastes the README several times, each in a fresh clone, in turn with this machine's Compose and with Compose v2.
 step_readme() {
-  local run config
+  local runs=${1:-2} run config
   [ -n "${CAUSEWAY_TEST_BINARY:-}" ] || need_static_binary
   need_image "$CAUSEWAY_TEST_BINARY"
   need_jaeger
   need_compose_project
   config=$(tests/compose-v2)
   export CAUSEWAY_TEST_CLONE=$scratch/clone
-  for run in {1..10}; do
-    say "run $run of 10"
+  for run in $(seq "$runs"); do
+    say "run $run of $runs"
     fresh_clone "$CAUSEWAY_TEST_CLONE"
     if ((run % 2)); then
       run_ignored "$pasted_readme"

@@ -1,9 +1,9 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
-soak_steps=(tools build gigabytes models many_schedules hour two_hours)
+soak_steps=(tools build endurance models many_schedules many_readmes hour two_hours)
 
-step_gigabytes() {
+step_endurance() {
   run_capped "$endurance"
 }
 
@@ -17,6 +17,10 @@ step_many_schedules() {
   simulate run 10000 --first 5000 --extended
   simulate run 10000 --first 15000 --messages
   for mode in types hyperloglogs ordered streams; do simulate run 500000 "--$mode"; done
+}
+
+step_many_readmes() {
+  step_readme 10
 }
 
 step_hour() {

@@ -168,7 +168,7 @@ async fn forwarded_commands_and_scripts_get_the_replies_of_redis() {
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]
-async fn long_run_of_forwarded_commands_gets_the_replies_of_redis() {
+async fn endurance_run_of_forwarded_commands_gets_the_replies_of_redis() {
     compare_at_follower(COMMANDS).await;
 }
 

@@ -77,7 +77,7 @@ async fn histories_get_the_replies_of_redis() {
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.0"]
-async fn long_run_of_histories_gets_the_replies_of_redis() {
+async fn endurance_run_of_histories_gets_the_replies_of_redis() {
     compare_histories(super::COMMANDS).await;
 }
 
