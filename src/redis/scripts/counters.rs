@@ -40,7 +40,7 @@ impl IncrementedKeys {
 /// other becomes `?`. So `f("INCR", 'a, b') -- c` becomes `f(incr,?)`.
 fn bare_code(source: &[u8]) -> String {
     let source = with_plain_line_breaks(source);
-    let mut lexer = Lexer::with_backticks(&source);
+    let mut lexer = Lexer::with_luau_strings(&source);
     let mut code = Vec::new();
     loop {
         // The script has compiled, so an error is a token that only Luau has, such as `1_000`.
@@ -101,6 +101,7 @@ mod tests {
             "s = [=[ ]] @ ]=]",
             "s = `@`",
             "s = `it's \\` @`",
+            "s = \"a\\z\n  @\"",
             "n = 1_000",
             "s = '--'",
             "s = '[['",
