@@ -11,10 +11,10 @@ from zipfile import ZipFile
 import pytest
 
 from nodes import Cluster, Node, until
-from support import KITS, Tokens, agreed_primary, ask_port, documented, installed_with, primary_first, running
+from support import KITS, Tokens, agreed_primary, ask_port, documented, installed_with, primary_first, running, scaled
 
 CLIENTS = ("Lettuce", "Jedis", "Spring")
-SWITCHES = 30
+SWITCHES = scaled(30)
 
 
 class JavaClients(NamedTuple):

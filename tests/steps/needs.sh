@@ -81,10 +81,6 @@ need_helm() { # ends the step if Helm can't be installed
   command -v helm >/dev/null || exit 0
 }
 
-need_kubectl() {
-  command -v kubectl >/dev/null || PATH=$PATH:$(tests/debian-next kubectl)/usr/bin
-}
-
 # Sets `binary` to the binary that users get, and makes the tests use it.
 need_static_binary() {
   deploy/binary

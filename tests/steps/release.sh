@@ -4,11 +4,10 @@
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
 # they compute, so the other steps run beside them.
 release_steps=(
-  tools build conformance 'static removals cliffs long openapi upgrades install guide docs client schedules&'
+  tools build conformance 'static removals cliffs openapi upgrades install guide docs client schedules&'
   licences kubernetes images metrics generated console redis pods compose swarm readme benches dockerfile
 )
 
-long_faults='test(/^faults::.*::long_/)'
 long_removals='test(/^redis::removals::.*::long_/)'
 long_cliffs='test(/^redis::cliffs::/)'
 endurance='test(/::endurance_/)'
@@ -20,7 +19,7 @@ step_licences() {
 
 step_kubernetes() {
   need_python kubernetes tests/kubernetes/requirements.txt
-  need_kubectl
+  command -v kubectl >/dev/null || PATH=$PATH:$(tests/debian-next kubectl)/usr/bin
   need_helm
   deploy/helm/generate --check
   helm lint --quiet --strict deploy/helm/causeway
@@ -67,16 +66,15 @@ install_and_check() { # install_and_check OPTION...: options of `cargo install`
   check_conformance "$scratch/installed/bin/causeway"
 }
 
-# The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `long`, `removals` and `cliffs`
-# have the others.
+# The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `removals` and `cliffs` have the others.
 step_static() {
-  local others="test(/^cluster::scenarios::/) | $long_faults | $long_removals | $long_cliffs | $endurance"
+  local others="test(/^cluster::scenarios::/) | $long_removals | $long_cliffs | $endurance"
   need_static_binary
   need_nextest
   need_examples
   CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
     cargo nextest run --locked "${test_programs[@]}" --run-ignored all \
-    --filterset "($process_tests | binary_id(causeway-client::nodes)) - ($own_steps | $others | $(without_shared))"
+    --filterset "($process_tests | binary_id(causeway-client::nodes) | test(/(^|::)long_/)) - ($own_steps | $others | $(without_shared))"
 }
 
 step_conformance() {
@@ -151,10 +149,10 @@ step_generated() {
   timeout --verbose 600 "$directory/run" "${urls[@]}"
 }
 
-# Libraries, web applications and tools for Redis.
+# Libraries, web applications and tools for Redis. The step `many_jobs` has ten times the jobs and faults.
 step_redis() {
   local kits=../shared/redis kit program selected=test_tools.py left_out=
-  export CAUSEWAY_TEST_KITS=$scratch/kits
+  export CAUSEWAY_TEST_KITS=$scratch/kits CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-10}
   need_static_binary
   PATH=$PATH:$(tests/valkey)
   if [ -d "$kits/apps" ] && [ -d "$kits/more-apps" ]; then
@@ -206,12 +204,6 @@ step_console() {
   need_packages libfaketime
   need_static_binary
   run_ignored "${tests_of[console]}" --test-threads 1
-}
-
-step_long() {
-  need_static_binary
-  run_ignored "$long_faults | (test(/(^|::)long_/) - $process_tests)"
-  cargo test --locked --profile simulation --package causeway-checker -- --ignored
 }
 
 step_removals() {

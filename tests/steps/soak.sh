@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
-soak_steps=(tools build endurance models many_schedules many_readmes hour two_hours)
+soak_steps=(tools build endurance models many_schedules many_jobs many_readmes hour two_hours)
 
 step_endurance() {
   run_capped "$endurance"
@@ -9,6 +9,7 @@ step_endurance() {
 
 step_models() {
   cargo test --locked "${simulation[@]}" --test model -- --ignored endurance_
+  cargo test --locked --profile simulation --package causeway-checker -- --ignored
 }
 
 step_many_schedules() {
@@ -17,6 +18,10 @@ step_many_schedules() {
   simulate run 10000 --first 5000 --extended
   simulate run 10000 --first 15000 --messages
   for mode in types hyperloglogs ordered streams; do simulate run 500000 "--$mode"; done
+}
+
+step_many_jobs() {
+  CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-100} step_redis
 }
 
 step_many_readmes() {

@@ -145,7 +145,7 @@ fn ranks_agree_with_a_walk_in_more_histories() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
-fn long_ranks_agree_with_a_walk() {
+#[ignore = "takes minutes"]
+fn endurance_ranks_agree_with_a_walk() {
     run_seeds(6..120, 80);
 }
