@@ -4,8 +4,8 @@
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
 # they compute, so the other steps run beside them.
 release_steps=(
-  tools build conformance 'static removals cliffs openapi upgrades install guide docs client schedules&'
-  licences kubernetes images metrics generated console redis pods compose swarm readme benches dockerfile
+  tools build conformance 'static removals cliffs openapi upgrades install guide docs client benches schedules&'
+  licences kubernetes images metrics generated console redis pods compose swarm readme dockerfile
 )
 
 long_removals='test(/^redis::removals::.*::long_/)'
