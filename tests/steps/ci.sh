@@ -92,8 +92,8 @@ step_simulation() {
   local simulator_seconds=1200
   need_simulator
   timeout --verbose 1200 cargo test --locked "${simulation[@]}" --test model -- --include-ignored --skip endurance_
-  simulate run 10000
-  simulate run 5000 --extended
+  simulate run 4000
+  simulate run 1500 --extended
   simulate run 1500 --first 5000 --messages
   simulate run 15000 --types
   simulate run 2000 --hyperloglogs

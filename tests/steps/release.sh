@@ -223,7 +223,7 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
   run_ignored "$1" --test-threads 1 --success-output final
 }
 
-# The seeds follow those of CI.
+# Other seeds than those of CI.
 step_schedules() {
   need_simulator
   simulate run 5000 --first 10000

@@ -14,8 +14,8 @@ step_models() {
 
 step_many_schedules() {
   need_simulator
-  simulate run 20000 --first 10000
-  simulate run 10000 --first 5000 --extended
+  simulate run 30000
+  simulate run 15000 --extended
   simulate run 10000 --first 15000 --messages
   for mode in types hyperloglogs ordered streams; do simulate run 500000 "--$mode"; done
 }
