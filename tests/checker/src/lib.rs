@@ -6,7 +6,8 @@
 //! another began.
 //!
 //! [`values`] checks expiries and counters, which takes a view into the nodes. [`data_types`] judges what nodes show
-//! of strings, counters, hashes and sets. [`ordered`] judges the writes of ordered databases.
+//! of strings, counters, hashes and sets. [`ordered`] judges the writes of ordered databases in the simulation, and
+//! [`linearizability`] the replies that their real clients get.
 //! [`streams`] judges a stream and its consumer groups.
 
 mod build;
@@ -14,6 +15,7 @@ pub mod data_types;
 mod ghosts;
 pub mod history;
 pub mod hyperloglogs;
+pub mod linearizability;
 mod model;
 mod nodes;
 pub mod ordered;

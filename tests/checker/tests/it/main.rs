@@ -5,6 +5,7 @@
 mod builder;
 mod cluster;
 mod json;
+mod linearizability;
 mod properties;
 mod random;
 mod speed;
