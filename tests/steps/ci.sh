@@ -74,9 +74,9 @@ step_upgrade() {
 upgrade_from() { # upgrade_from VERSION
   local others # the tests that need another release
   case $1 in
-  0.1.0) others='kinds|old_forms|clearings|streams' ;;
-  0.2.0) others='extended|clearings|streams' ;;
-  0.3.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|streams' ;;
+  0.1.0) others='kinds|old_forms|clearings|streams|known_faults' ;;
+  0.2.0) others='extended|clearings|streams|known_faults' ;;
+  0.3.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|streams|known_faults' ;;
   0.4.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|clearings|ordered' ;;
   *) fail "tests/steps/ci.sh does not say which upgrade tests apply to $1" ;;
   esac

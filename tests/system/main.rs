@@ -66,6 +66,7 @@ mod redis {
         mod faults;
         mod starvation;
     }
+    mod histories;
     mod ranks;
     pub(crate) mod removals;
     mod sizes;

@@ -45,15 +45,21 @@ pub struct Group {
     nodes: BTreeMap<u32, Process>,
     links: BTreeMap<(u32, u32), Link>,
     pub doors: Doors,
+    change: Box<dyn Fn(u32, Launch) -> Launch>,
     directory: TempDir,
 }
 
 impl Group {
     /// Starts these nodes; each has all of them in its list.
     pub async fn start(ids: &[u32]) -> Self {
+        Self::start_with(ids, |_, launch| launch).await
+    }
+
+    /// Does the same, with changes to each start of a node.
+    pub async fn start_with(ids: &[u32], change: impl Fn(u32, Launch) -> Launch + 'static) -> Self {
         let directory = TempDir::new().unwrap();
         let (ports, nodes, links, doors) = Default::default();
-        let mut group = Self { ports, nodes, links, doors, directory };
+        let mut group = Self { ports, nodes, links, doors, change: Box::new(change), directory };
         for id in ids {
             group.run(*id, &Config::of(ids)).await;
         }
@@ -73,7 +79,7 @@ impl Group {
         }
         let removed = config.removed.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
         let launch = Launch::by_environment(&self.directory.path().join(id.to_string()), id, self.port(id), &peers);
-        let node = launch.with("CAUSEWAY_REMOVED", &removed).start_ready().await;
+        let node = (self.change)(id, launch.with("CAUSEWAY_REMOVED", &removed)).start_ready().await;
         *api = Some(node.api.clone());
         self.nodes.insert(id, node);
     }

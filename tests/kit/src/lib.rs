@@ -7,7 +7,7 @@
 //! | faults | [`Link`], [`Clocks`], [`Disk`], [`namespace`] |
 //! | inputs | [`Random`], [`corpus`], [`pages`] |
 //! | credentials | [`Authority`], [`tokens`] |
-//! | judges of what nodes answer and export | [`Document`], [`load`], [`history`], [`otlp`] |
+//! | judges of what nodes answer and export | [`Document`], [`load`], [`history`], [`redis::histories`], [`otlp`] |
 //!
 //! A function panics if it fails, and says why. The kit sees a node from outside: of the product's crates it uses only
 //! the protocol, to decode contexts.

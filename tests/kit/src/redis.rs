@@ -7,6 +7,7 @@ pub mod copy;
 mod costs;
 pub mod events;
 mod generator;
+pub mod histories;
 pub mod hyperloglogs;
 mod info;
 pub mod ordered;

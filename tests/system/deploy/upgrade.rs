@@ -7,6 +7,7 @@
 mod clearings;
 mod extended;
 mod kinds;
+mod known_faults;
 mod old_forms;
 mod ordered;
 mod streams;

@@ -24,11 +24,15 @@ pub struct Client<S = TcpStream> {
 
 impl Client {
     pub fn connect(port: u16) -> Self {
-        let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
-        stream.set_write_timeout(Some(HANG_TIMEOUT)).unwrap();
-        stream.set_nodelay(true).unwrap();
-        Self::over(stream)
+        Self::try_connect(port).unwrap()
+    }
+
+    pub fn try_connect(port: u16) -> std::io::Result<Self> {
+        let stream = TcpStream::connect(("127.0.0.1", port))?;
+        stream.set_read_timeout(Some(HANG_TIMEOUT))?;
+        stream.set_write_timeout(Some(HANG_TIMEOUT))?;
+        stream.set_nodelay(true)?;
+        Ok(Self::over(stream))
     }
 }
 
