@@ -143,6 +143,8 @@ async fn checker_finds_the_ids_of_two_nodes_of_five() {
     let id_after_cut = async || {
         group.heal();
         take_ids(&mut histories.client(ports[0]), history, 10).await;
+        // Otherwise, the three could repeat an id from before the cut.
+        group.until_equal(&BTreeSet::new()).await;
         let primary = until_primary_in(&group, &FIVE).await;
         group.cut(&[primary, (primary + 1) % 5]);
         match histories.client(ports[primary as usize]).write(history, Command::TakeId)? {
