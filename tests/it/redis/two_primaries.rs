@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, split, until_primary_among};
 use causeway_testkit::redis::{Client, cluster, cluster_with, encode, with_all};
 use causeway_testkit::{Cluster, Process, ask, until};
 use serde_json::{Value, json};
@@ -109,7 +109,7 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn different_settings_are_reported_until_they_agree() {
-    let settings: [&[_]; 3] = [&[ORDERED], &[ORDERED, ("CAUSEWAY_REDIS_ORDERED_MAJORITY", "1")], &[]];
+    let settings: [&[_]; 3] = [&[ORDERED], &[ORDERED, MAJORITY], &[]];
     let (mut cluster, _) = cluster_with(|id, launch| with_all(launch, settings[id as usize])).await;
     let line = "ordered databases: the nodes DIFFER: 0, 2 (writes need a majority) at node 1; \
                 0, 2 (writes need no majority) at node 0; none at node 2";

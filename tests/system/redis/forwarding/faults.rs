@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply, until_named};
+use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes, first_reply, until_named};
 use causeway_testkit::redis::{Client, SHORT_LOG, SHORT_LOG_BYTES, assert_error, encode, is_error};
 use causeway_testkit::until;
 use rustix::process::Signal;
@@ -109,7 +109,7 @@ async fn node_that_no_peer_can_call_writes_on() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for new primaries"]
 async fn minority_refuses_only_ordered_writes() {
-    let settings = [("CAUSEWAY_REDIS_ORDERED", "0"), ("CAUSEWAY_REDIS_ORDERED_MAJORITY", "1")];
+    let settings = [("CAUSEWAY_REDIS_ORDERED", "0"), MAJORITY];
     let mut nodes = OrderedNodes::linked(&settings).await;
     let lonely = nodes.primary;
     nodes.client(lonely).call("INCR id");

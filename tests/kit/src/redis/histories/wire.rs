@@ -1,4 +1,4 @@
-//! Translates between the checker's commands and those of Redis. A reply of an unexpected form fails the test.
+//! Translates between the checker's commands and those of Redis. An unexpected error fails the test.
 
 use std::collections::BTreeMap;
 
