@@ -22,7 +22,7 @@ fail() {
 }
 
 # The options of cargo that select the program and its crates.
-released_packages=(--workspace --exclude=causeway-{benches,checker,protocol-tests,simulation,testkit})
+released_packages=(--workspace --exclude=causeway-{benches,checker,consensus-simulation,protocol-tests,simulation,testkit})
 
 # The version and the revision that label images and releases.
 version() { sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1; }

@@ -192,7 +192,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
 }
 
-/// Starts the thread that asks for role reports and gives them. If these waited behind clients, a busy node would seem cut off.
+/// Starts the thread for role reports and for the consensus group. If these waited behind clients, a busy node would seem cut off.
 fn start_role_thread() -> Result<ExpressThread, StartError> {
     let workers = Workers::start("roles", 1, || async {}).map_err(system("can't start the thread for role reports"))?;
     Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })
@@ -269,9 +269,12 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     if let Some(redis) = config.redis_advertise.clone() {
         running.handle.roles().advertise(address(redis), config.sentinel_advertise.clone().map(address));
     }
-    if let Some(settings) = config.ordered {
-        running.handle.ordering().enable(settings, getrandom::u64()?);
-    }
+    let seed = [getrandom::u64()?, getrandom::u64()?];
+    let ordering = match config.ordered {
+        Some(settings) => running.handle.enable_ordering(settings, config.own_url.clone(), seed),
+        None => running.handle.disable_ordering(),
+    };
+    ordering.map_err(system("can't use the journal of the ordered databases"))?;
     Ok(running)
 }
 

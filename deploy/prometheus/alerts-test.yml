@@ -31,6 +31,11 @@ tests:
       - {series: 'causeway_horizon_lag_seconds{instance="a"}', values: '1x120'}
       - {series: 'causeway_peer_refusals_total{instance="a",reason="wrong-mac"}', values: '3x120'}
       - {series: 'causeway_peer_refusals_total{instance="a",reason="other-challenge"}', values: '0x100 2x20'}
+      - {series: 'causeway_ordered_standing{instance="a",standing="led"}', values: '1x50 0 1x70'}
+      - {series: 'causeway_ordered_standing{instance="a",standing="searching"}', values: '0x50 1 0x70'}
+      - {series: 'causeway_ordered_standing{instance="a",standing="cut-off"}', values: '0x120'}
+      - {series: 'causeway_ordered_standing{instance="a",standing="unordered"}', values: '0x120'}
+      - {series: 'causeway_ordered_apart_writes_total{instance="a"}', values: '4x120'}
       - {series: 'causeway_secret_file_bad{instance="a"}', values: '0x120'}
       - {series: 'causeway_tokens_file_bad{instance="a"}', values: '0x50 1 0x70'}
       - {series: 'causeway_spans_lost_total{instance="a",reason="collector"}', values: '0x120'}
@@ -473,6 +478,92 @@ tests:
               runbook: docs/operating/alerts.md#causewaylostupdates
       - {alertname: CausewayLostUpdates, eval_time: 25m}
 
+  - name: one node refuses ordered writes, and later another writes apart
+    interval: 1m
+    input_series:
+      - {series: 'causeway_ordered_standing{instance="a",standing="cut-off"}', values: '0 1 0 1 1 0x25'}
+      - {series: 'causeway_ordered_standing{instance="a",standing="apart"}', values: '0x30'}
+      - {series: 'causeway_ordered_standing{instance="b",standing="apart"}', values: '0x5 1 1 0x23'}
+      - {series: 'causeway_ordered_apart_writes_total{instance="b"}', values: '0x5 3x25'}
+    alert_rule_test:
+      - {alertname: CausewayNoMajority, eval_time: 1m}
+      - alertname: CausewayNoMajority
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "a is cut off from the majority of its ordered databases"
+              description: "It refuses their writes, or its side writes apart."
+              runbook: docs/operating/alerts.md#causewaynomajority
+      - alertname: CausewayNoMajority
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b}
+            exp_annotations:
+              summary: "b is cut off from the majority of its ordered databases"
+              description: "It refuses their writes, or its side writes apart."
+              runbook: docs/operating/alerts.md#causewaynomajority
+      - {alertname: CausewayNoMajority, eval_time: 8m}
+      - {alertname: CausewayWritesApart, eval_time: 5m}
+      - alertname: CausewayWritesApart
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations:
+              summary: "b has written to ordered databases without a majority"
+              description: "Ids, locks and jobs may have repeated. Its log lines 'this node has written apart' name the keys."
+              runbook: docs/operating/alerts.md#causewaywritesapart
+      - {alertname: CausewayWritesApart, eval_time: 25m}
+
+  - name: a voter lags across a handover; a learner, a follower's view and the view of a side apart don't count
+    interval: 1m
+    input_series:
+      - {series: 'causeway_build_info{instance="a",cluster="shop"}', values: '1x10'}
+      - {series: 'causeway_build_info{instance="b",cluster="shop"}', values: '1x10'}
+      - {series: 'causeway_build_info{instance="c",cluster="shop"}', values: '1x10'}
+      - {series: 'causeway_primary{instance="a"}', values: '1x2 0x7'}
+      - {series: 'causeway_primary{instance="b"}', values: '0x2 1x7'}
+      - {series: 'causeway_primary{instance="c"}', values: '1x10'}
+      - {series: 'causeway_ordered_standing{instance="a",standing="led"}', values: '1x10'}
+      - {series: 'causeway_ordered_standing{instance="b",standing="led"}', values: '1x10'}
+      - {series: 'causeway_ordered_standing{instance="c",standing="led"}', values: '0x10'}
+      - {series: 'causeway_ordered_voter{instance="a",member="node2"}', values: '1x10'}
+      - {series: 'causeway_ordered_lagging{instance="a",member="node2"}', values: '1x10'}
+      - {series: 'causeway_ordered_voter{instance="b",member="node2"}', values: '1x10'}
+      - {series: 'causeway_ordered_lagging{instance="b",member="node2"}', values: '1x7 0x2'}
+      - {series: 'causeway_ordered_voter{instance="b",member="node3"}', values: '0x10'}
+      - {series: 'causeway_ordered_lagging{instance="b",member="node3"}', values: '1x10'}
+      - {series: 'causeway_ordered_voter{instance="c",member="node0"}', values: '1x10'}
+      - {series: 'causeway_ordered_lagging{instance="c",member="node0"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: CausewayVoterLags, eval_time: 4m}
+      - alertname: CausewayVoterLags
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: shop, member: node2}
+            exp_annotations:
+              summary: "The voter node2 of the cluster shop is away or behind"
+              description: "The ordered databases survive fewer failures of other voters meanwhile."
+              runbook: docs/operating/alerts.md#causewayvoterlags
+      - {alertname: CausewayVoterLags, eval_time: 9m}
+
+  - name: a node stays unordered for longer than a rollout
+    interval: 1m
+    input_series:
+      - {series: 'causeway_ordered_standing{instance="a",standing="unordered"}', values: '1x35 0x5'}
+      - {series: 'causeway_ordered_standing{instance="b",standing="upgrading"}', values: '1x20 0x20'}
+    alert_rule_test:
+      - {alertname: CausewayUnordered, eval_time: 29m}
+      - alertname: CausewayUnordered
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, standing: unordered}
+            exp_annotations:
+              summary: "a is in no group for its ordered databases: unordered"
+              description: "A peer lacks CAUSEWAY_REDIS_ORDERED, or runs release 0.4.0 or older. Ids, locks and jobs can repeat."
+              runbook: docs/operating/alerts.md#causewayunordered
+      - {alertname: CausewayUnordered, eval_time: 37m}
+
   - name: two primaries in a partition, but not in a handover or in two clusters
     interval: 1m
     input_series:
@@ -493,7 +584,7 @@ tests:
               runbook: docs/operating/alerts.md#causewaytwoprimaries
       - {alertname: CausewayTwoPrimaries, eval_time: 12m}
 
-  - name: one late write of an old primary
+  - name: one concurrent write of a second primary
     interval: 1m
     input_series:
       - {series: 'causeway_ordered_concurrent_writes_total{instance="a"}', values: '0x5 1x30'}

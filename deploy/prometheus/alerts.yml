@@ -205,6 +205,47 @@ groups:
           description: "Write each key that the log names at one node, or keep it in an ordered database: docs/redis/ordered.md."
           runbook: docs/operating/alerts.md#causewaylostupdates
 
+      - alert: CausewayNoMajority
+        expr: sum without (standing) (causeway_ordered_standing{standing=~"cut-off|apart"}) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is cut off from the majority of its ordered databases"
+          description: "It refuses their writes, or its side writes apart."
+          runbook: docs/operating/alerts.md#causewaynomajority
+
+      - alert: CausewayWritesApart
+        expr: increase(causeway_ordered_apart_writes_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has written to ordered databases without a majority"
+          description: "Ids, locks and jobs may have repeated. Its log lines 'this node has written apart' name the keys."
+          runbook: docs/operating/alerts.md#causewaywritesapart
+
+      - alert: CausewayVoterLags
+        # Only the primary of a majority counts: to a node that is cut off, all members lag. The alert outlasts a change of the primary.
+        expr: >
+          max by (job, namespace, cluster, member) (
+            (causeway_ordered_lagging == 1 and causeway_ordered_voter == 1
+              and on (job, namespace, instance) causeway_primary == 1
+              and on (job, namespace, instance) causeway_ordered_standing{standing="led"} == 1)
+            * on (job, namespace, instance) group_left (cluster) causeway_build_info)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The voter {{ $labels.member }} of the cluster {{ $labels.cluster }} is away or behind"
+          description: "The ordered databases survive fewer failures of other voters meanwhile."
+          runbook: docs/operating/alerts.md#causewayvoterlags
+
+      - alert: CausewayUnordered
+        expr: causeway_ordered_standing{standing=~"unordered|upgrading"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is in no group for its ordered databases: {{ $labels.standing }}"
+          description: "A peer lacks CAUSEWAY_REDIS_ORDERED, or runs release 0.4.0 or older. Ids, locks and jobs can repeat."
+          runbook: docs/operating/alerts.md#causewayunordered
+
       - alert: CausewayTwoPrimaries
         expr: sum by (job, namespace, cluster) (causeway_build_info and on (job, namespace, instance) causeway_primary == 1) > 1
         for: 30s

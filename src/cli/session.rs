@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use causeway_client::{Lack, Problem, RawRequest, RawResponse};
+use causeway_protocol::causality::NodeId;
 use clap::Args;
 
 use super::client::{TIMEOUT, check_status};
@@ -115,5 +116,10 @@ fn read_or_empty(path: &Path) -> Result<String, CliError> {
 
 fn describe(Lack { origin, wanted, have, obtainable, .. }: &Lack) -> String {
     let outlook = if *obtainable { "the rest can still come" } else { "no node has the rest any more" };
-    format!("the node has {have} of {wanted} ops of origin {origin}, {outlook}")
+    match origin.strip_prefix(&format!("{}.", NodeId::GROUP)) {
+        Some(incarnation) => {
+            format!("the node has {have} of {wanted} ordered ops of incarnation {incarnation}, {outlook}")
+        }
+        None => format!("the node has {have} of {wanted} ops of origin {origin}, {outlook}"),
+    }
 }

@@ -4,11 +4,14 @@
 //! waits for its turn, and any other request is refused at once. While the disk answers every request late, there are
 //! only [`FEW`] permits.
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
-use causeway_util::budget::{Budget, Lease, Waitlist};
+use causeway_util::budget::{Budget, Lease};
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 /// The number of permits while answers are late. This is enough to keep a disk busy.
@@ -42,7 +45,6 @@ pub(super) struct Admission {
     limit: AdmissionLimit,
     requests: AtomicUsize,
     bytes: Arc<Budget>,
-    waitlist: Waitlist,
     /// Counts the requests that had to wait for a permit, too.
     refused: AtomicU64,
     /// The number of permits: `limit.requests` or [`FEW`].
@@ -57,7 +59,6 @@ impl Admission {
             limit,
             requests: 0.into(),
             bytes: Budget::new(limit.bytes),
-            waitlist: Waitlist::default(),
             refused: 0.into(),
             may_wait: limit.requests.into(),
             late_since: Mutex::default(),
@@ -69,13 +70,12 @@ impl Admission {
     }
 
     pub(super) async fn wait_for_permit(self: &Arc<Self>, bytes: usize) -> Permit {
-        if self.waitlist.is_empty()
-            && let Ok(permit) = self.take_permit(bytes)
-        {
+        let mut waiting = pin!(self.bytes.until(|| self.take_permit(bytes).ok()));
+        if let Some(permit) = waiting.as_mut().now_or_never() {
             return permit;
         }
         self.count_refusal();
-        self.waitlist.until(|| self.take_permit(bytes).ok()).await
+        waiting.await
     }
 
     fn count_refusal(&self) {
@@ -87,18 +87,21 @@ impl Admission {
     }
 
     fn take_permit(self: &Arc<Self>, bytes: usize) -> Result<Permit, Overloaded> {
-        let requests = self.requests.fetch_add(1, Relaxed) + 1;
-        // A refusal drops the permit, which undoes both additions.
+        let check = |requests, all_bytes| {
+            let fits = requests == 1 || (requests <= self.may_wait() && all_bytes <= self.limit.bytes);
+            if fits { Ok(()) } else { Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes }) }
+        };
+        // A dropped permit wakes the first waiter, which must not wake itself again and again.
+        check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
+        let requests = self.requests.fetch_add(1, SeqCst) + 1;
+        // If another thread was quicker, dropping the permit undoes both additions.
         let mut permit = Permit { admission: self.clone(), bytes: self.bytes.lease(0), since: Instant::now() };
-        let all_bytes = permit.bytes.grow(self.counted(bytes));
-        if requests > 1 && (requests > self.may_wait() || all_bytes > self.limit.bytes) {
-            return Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes });
-        }
+        check(requests, permit.bytes.grow(self.counted(bytes)))?;
         Ok(permit)
     }
 
     pub(super) fn requests(&self) -> usize {
-        self.requests.load(Relaxed)
+        self.requests.load(SeqCst)
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -147,7 +150,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let before = self.admission.requests.fetch_sub(1, Relaxed);
+        let before = self.admission.requests.fetch_sub(1, SeqCst);
         debug_assert!(before > 0, "each permit was counted");
     }
 }

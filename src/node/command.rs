@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use causeway_consensus::ReplicaTask;
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{
     AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, RequestId, Write, WriteError,
@@ -21,6 +22,8 @@ pub(super) type WriteReply = Result<AcceptedWrite, WriteError>;
 pub(super) enum Command {
     Write(Write, AdmittedRequest<WriteReply>),
     Transaction(Transaction, AdmittedRequest<WriteReply>),
+    /// The primary computes the next entry of its group.
+    Draft(ReplicaTask),
     Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
     /// An input that needs no reply. The owner passes it to the replica unchanged.
     Input(Input),
@@ -38,6 +41,11 @@ pub(super) enum Command {
 impl Command {
     pub(super) fn is_write(&self) -> bool {
         matches!(self, Self::Write(..) | Self::Transaction(..))
+    }
+
+    /// Whether its effect depends on the keys, or changes them.
+    pub(super) fn uses_keys(&self) -> bool {
+        self.is_write() || matches!(self, Self::Draft(_) | Self::Push(..) | Self::Input(Input::Committed { .. }))
     }
 
     /// Whether the command may [wait for others](super::gathering). A digest may not, because it measures the round trip.

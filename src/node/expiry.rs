@@ -1,11 +1,13 @@
 //! The task that removes expired values. The task only finds the records; the replica checks
 //! each again. A removal is a write like any other, so it pauses while the node is drained or overloaded. Like every
-//! delete, it may use the disk reserve.
+//! delete, it may use the disk reserve. In an ordered database, only the primary removes, through its group.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use causeway_consensus::{ConsensusGroup, Proposal};
 use causeway_protocol::replica::{Write, WriteError};
+use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Change, DueGarbage, Horizon, Key, KeyStates, Name, NameRange, Unreadable};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -29,6 +31,8 @@ struct GarbageSearch {
     node: NodeHandle,
     horizon: Horizon,
     keys: VecDeque<Key>,
+    /// Whether more keys may be due.
+    is_full: bool,
     /// What was due when the search of the first key began, and the elements that are not searched yet. A clearing that
     /// arrives later needs a search of its own, from the first element on.
     begun: Option<(DueGarbage, NameRange)>,
@@ -71,23 +75,31 @@ impl GarbageSearch {
 /// Removes expired values whenever they are due. Never returns.
 pub async fn keep_removing_expired(node: NodeHandle) {
     loop {
-        sleep(CHECK_INTERVAL).await;
-        while remove_expired(&node).await {}
+        let mut has_more = remove_expired(&node, None).await;
+        if let Some(proposal) = node.ordering().group().and_then(ConsensusGroup::proposal) {
+            has_more |= remove_expired(&node, Some(&proposal)).await;
+        }
+        if !has_more {
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 }
 
-/// Removes the garbage of one batch of keys. Returns whether more may be due.
-async fn remove_expired(node: &NodeHandle) -> bool {
-    let searching = node.clone();
+/// Removes the garbage of one batch of keys: with a proposal in the ordered databases, and otherwise in the others.
+/// Returns whether more may be due.
+async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool {
+    let (searching, is_ordered) = (node.clone(), proposal.is_some());
     // The store notes a damaged record, and the owner logs it.
-    let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching)).await else { return false };
-    let (is_full, mut has_removed) = (search.keys.len() == MAX_KEYS, false);
+    let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching, is_ordered)).await else {
+        return false;
+    };
+    let (is_full, mut has_removed) = (search.is_full, false);
     while !search.keys.is_empty() {
         let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
         let Ok(Ok((continued, entries))) = found else { return false };
         search = continued;
-        match node.write(Write::new(entries)).await {
-            Ok(_) => has_removed = true,
+        match remove(node, proposal, Write::new(entries)).await {
+            Ok(()) => has_removed = true,
             Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
             // The search can't go on: it would end a clearing before all that it hides is removed.
             Err(error) => {
@@ -99,14 +111,24 @@ async fn remove_expired(node: &NodeHandle) -> bool {
     is_full && has_removed
 }
 
-fn begin_search(node: &NodeHandle) -> Result<Option<GarbageSearch>, Unreadable> {
+async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) -> Result<(), SubmitError> {
+    let Some(proposal) = proposal else { return node.write(write).await.map(drop) };
+    let drafted = proposal.draft(move |draft| (draft.write(write), None)).await;
+    drafted.ok_or(SubmitError::Stopping)?.map(drop).map_err(SubmitError::from)
+}
+
+fn begin_search(node: &NodeHandle, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {
     let view = node.view();
     let Some(horizon) = view.horizon.filter(|_| node.versions().may_hold_expiries()) else {
         return Ok(None);
     };
+    let ordered = node.ordering().removed_by_primary();
     let (snapshot, mut keys) = (node.snapshot()?, VecDeque::new());
-    for through in view.due_removals(node.members().own) {
-        keys.extend(snapshot.removals(through, MAX_KEYS - keys.len())?);
+    for through in if is_ordered { view.all_due_removals() } else { view.due_removals(node.members().own) } {
+        keys.extend(
+            snapshot.removals(through, MAX_KEYS - keys.len(), &|key| ordered.has(database_of(key)) == is_ordered)?,
+        );
     }
-    Ok(Some(GarbageSearch { node: node.clone(), horizon, keys, begun: None }))
+    let is_full = keys.len() == MAX_KEYS;
+    Ok(Some(GarbageSearch { node: node.clone(), horizon, keys, is_full, begun: None }))
 }

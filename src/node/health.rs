@@ -1,6 +1,7 @@
 //! What this node can do for clients at the moment: for writes, health checks, and the choice of the primary.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::roles::Fitness;
@@ -19,7 +20,7 @@ use super::views::Views;
 pub enum ServiceState {
     /// The node accepts writes, and has caught up or can't.
     Serving,
-    /// The node accepts writes, but may lack writes from before its start.
+    /// The node accepts writes, but may lack writes from before its start, or does not vote for its ordered databases yet.
     CatchingUp,
     Draining,
     /// A commit failed, the node's id has no incarnation left, or the disk reserve is reached.
@@ -45,17 +46,30 @@ pub struct NodeHealth {
     pub(super) disk_reserve: Arc<DiskReserve>,
     pub(super) catch_up: watch::Receiver<CatchUpStatus>,
     pub(super) transfers: Arc<Transfers>,
+    /// Set from the start of a node with ordered databases until it [is ready](causeway_consensus::GroupView::is_ready).
+    pub(super) awaits_group: AtomicBool,
 }
 
 impl NodeHealth {
     pub fn state(&self) -> ServiceState {
+        match self.state_of_store() {
+            ServiceState::Serving if self.awaits_group() => ServiceState::CatchingUp,
+            state => state,
+        }
+    }
+
+    pub fn awaits_group(&self) -> bool {
+        self.awaits_group.load(Ordering::Relaxed)
+    }
+
+    /// Returns the state that the node would have without ordered databases.
+    pub(super) fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
-        let CatchUpStatus { state, is_new } = *self.catch_up.borrow();
         if view.read_only || view.out_of_incarnations || self.has_room().is_err() {
             ServiceState::ReadOnly
         } else if self.is_draining() {
             ServiceState::Draining
-        } else if state == CatchUp::UnderWay || (is_new && state.is_behind()) {
+        } else if self.catch_up() == CatchUp::UnderWay || self.is_joining() {
             ServiceState::CatchingUp
         } else {
             ServiceState::Serving
@@ -93,6 +107,11 @@ impl NodeHealth {
         self.disk_reserve.refuses_peers()
     }
 
+    /// Fails if the ops of a write could not come back from another node.
+    pub(super) fn check_takes_ops(&self) -> Result<(), SubmitError> {
+        if self.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
+    }
+
     pub fn is_draining(&self) -> bool {
         self.gate.is_closed()
     }
@@ -104,6 +123,12 @@ impl NodeHealth {
 
     pub fn catch_up(&self) -> CatchUp {
         self.catch_up.borrow().state
+    }
+
+    /// Whether the node has never caught up, and may lack ops of a peer that answers.
+    pub(super) fn is_joining(&self) -> bool {
+        let CatchUpStatus { state, is_new } = *self.catch_up.borrow();
+        is_new && state.is_behind()
     }
 
     pub fn check_join(&self) -> Result<(), StalledJoin> {

@@ -111,6 +111,8 @@ impl Inspector {
             damage: (keys || log).then_some(DamageReport { keys, log }),
             primary: self.node.roles().report().primary,
             ordered: self.node.ordering().settings(),
+            group: self.node.ordering().status(),
+            apart: self.node.ordering().apart_writes(),
             two_primaries: view.two_primaries.as_ref().map(Into::into),
         })
     }

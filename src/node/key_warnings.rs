@@ -1,10 +1,11 @@
-//! Warnings that name the keys of double pops, lost updates and concurrent ordered writes. A program with many keys must not flood
-//! the log.
+//! Warnings that name the keys of double pops, lost updates, writes apart and concurrent ordered writes. A program with many keys
+//! must not flood the log.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use causeway_protocol::causality::{Dot, Origin};
+use causeway_protocol::causality::{Dot, NodeId, Origin};
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::{database_of, name_of};
@@ -47,7 +48,24 @@ impl KeyWarnings {
         }
     }
 
+    pub(super) fn apart_write(&mut self, op: &Op) {
+        self.ordered_write(
+            op,
+            "this node has written apart",
+            format_args!("the write merges when the node has a primary again"),
+        );
+    }
+
     pub(super) fn concurrent_ordered_write(&mut self, op: &Op, concurrent_with: Dot) {
+        let (writer, other) = (writer_of(op.dot), writer_of(concurrent_with));
+        self.ordered_write(
+            op,
+            "two primaries have written",
+            format_args!("{writer} wrote this key without an ordered write of {other}"),
+        );
+    }
+
+    fn ordered_write(&mut self, op: &Op, headline: &str, detail: fmt::Arguments<'_>) {
         if self.period_began.is_none_or(|began| began.elapsed() >= PERIOD) {
             self.period_began = Some(Instant::now());
             self.ordered_keys.clear();
@@ -64,13 +82,22 @@ impl KeyWarnings {
                 database = database_of(&entry.key),
                 written = %humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(op.hlc.wall().0.min(LAST_MS))),
                 dot = %op.dot,
-                "two primaries have written: node {} wrote this key without an ordered write of node {}",
-                op.dot.origin.node,
-                concurrent_with.origin.node,
+                "{headline}: {detail}",
             );
             if self.ordered_keys.len() == MAX_KEYS {
-                tracing::warn!("two primaries have written: the log names no more than {MAX_KEYS} keys a minute");
+                tracing::warn!("{headline}: the log names no more than {MAX_KEYS} keys a minute");
             }
         }
     }
+}
+
+fn writer_of(dot: Dot) -> String {
+    if dot.origin.node == NodeId::GROUP { "the majority".to_owned() } else { format!("node {}", dot.origin.node) }
+}
+
+pub(super) fn warn_of_resets(key: &str) {
+    tracing::warn!(
+        key,
+        "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"
+    );
 }

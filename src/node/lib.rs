@@ -12,6 +12,7 @@
 
 mod accept_times;
 mod admission;
+mod apart;
 mod catch_up;
 mod command;
 mod committer;
@@ -51,6 +52,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use catch_up::{CatchUp, StalledJoin};
+pub use causeway_consensus::{Proposal, RunMode};
 use causeway_protocol::causality::WallMs;
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use causeway_protocol::roles::{Directory, ListedPeer};
@@ -66,7 +68,7 @@ pub use key_counts::KeyCounter;
 pub use keyspace_events::KeyspaceEvents;
 pub use messages::{MessageOutlet, MessageSink};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
-pub use ordering::{BatchRunner, BundleItem, OrderRefusal, OrderedWrite, OrderedWrites};
+pub use ordering::{BatchRunner, BundleItem, OrderRefusal, OrderedWrite, OrderedWrites, TenureWrites};
 pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
 pub use roles::Roles;

@@ -14,12 +14,13 @@ use causeway_storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError}
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::apart::ApartCounter;
 use super::catch_up::CatchUpTracker;
 use super::command::{AdmittedRequest, Command, OpenRequests, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
 use super::history::History;
-use super::key_warnings::KeyWarnings;
+use super::key_warnings::{KeyWarnings, warn_of_resets};
 use super::keyspace_events::KeyspaceEvents;
 use super::messages::MessageOutlet;
 use super::observer::Observer;
@@ -46,6 +47,7 @@ pub(super) struct Owner {
     pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) waiters: Arc<KeyWaiters>,
+    pub(super) apart: ApartCounter,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) state: OwnerState,
 }
@@ -126,11 +128,8 @@ impl Owner {
         match command {
             // If a stopping node took more requests, a busy one would never stop. Dropping the command tells the
             // requester that the node is stopping.
-            Command::Write(..) | Command::Transaction(..) | Command::Push(..) | Command::Install { .. }
-                if self.state.stopping => {}
-            Command::Write(..) | Command::Transaction(..) | Command::Push(..) if self.state.installation.is_some() => {
-                self.state.held_back.push_back(command);
-            }
+            _ if self.state.stopping && (command.uses_keys() || matches!(command, Command::Install { .. })) => {}
+            _ if self.state.installation.is_some() && command.uses_keys() => self.state.held_back.push_back(command),
             Command::Write(write, waiting) => {
                 self.update_writable();
                 self.write(self.now(), write, waiting);
@@ -142,6 +141,11 @@ impl Owner {
                     self.write(now, write, waiting);
                     let _ = staged.send(Instant::now());
                 }
+            }
+            Command::Draft(task) => {
+                self.update_writable();
+                self.replica.set_time(self.now());
+                task(&mut self.replica, &*self.storage);
             }
             Command::Push(push, waiting) => {
                 let request = self.state.pushes.insert(waiting);
@@ -341,7 +345,12 @@ impl Owner {
         // These inputs change the view only if they change the list of duplicate node ids.
         let publish = !matches!(
             input,
-            Input::Write { .. } | Input::Tick | Input::Ask { .. } | Input::Hurry | Input::RoundTrip { .. }
+            Input::Write { .. }
+                | Input::Committed { .. }
+                | Input::Tick
+                | Input::Ask { .. }
+                | Input::Hurry
+                | Input::RoundTrip { .. }
         );
         self.catch_up.note_input(now.mono, &input);
         let effects = self.replica.handle(now, input, &*self.storage);
@@ -404,16 +413,16 @@ impl Owner {
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
             Effect::DoublePop { key } => self.state.warnings.double_pop(&key),
             Effect::LostUpdate { key } => self.state.warnings.lost_update(&key),
-            Effect::ResetsLeftOut { key } => tracing::warn!(
-                key = &*key,
-                "a delete took more incremented elements than one write can name: concurrent increments of the rest may bring back earlier ones"
-            ),
+            Effect::ResetsLeftOut { key } => warn_of_resets(&key),
         }
     }
 
     fn visible(&mut self, visible: &Visible) {
         if let Some(other) = visible.concurrent_with {
             self.state.warnings.concurrent_ordered_write(&visible.op, other);
+        }
+        if self.apart.note(visible) {
+            self.state.warnings.apart_write(&visible.op);
         }
         self.events.deliver(visible.op.dot);
         self.waiters.visible(&visible.op.entries);

@@ -2,35 +2,71 @@
 //!
 //! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
 //! `replication` makes the calls. [`causeway_protocol::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
-//! answers, and the routing of [ordered writes](super::ordering). Nothing is stored.
+//! answers. The reports also carry those of the [consensus group](super::ordering), which then names the primary. Nothing is stored.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use causeway_consensus::{ConsensusGroup, PeerNews};
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::role::{ClientAddress, RoleReport, SentinelDemand};
-use causeway_protocol::replica::LinkId;
-use causeway_protocol::roles::{Directory, Fitness, HeldOps, RoleChoice, Routing};
+use causeway_protocol::format::role::{ClientAddress, OrderedSettings, RoleReport, SentinelDemand};
+use causeway_protocol::replica::{LinkId, View};
+use causeway_protocol::roles::legacy::{HeldOps, Routing};
+use causeway_protocol::roles::{Directory, Fitness, RoleChoice};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::health::NodeHealth;
+use super::versions::lacks_roles;
 use super::views::Views;
 
 pub struct Roles {
+    own: NodeId,
     views: Arc<Views>,
     health: Arc<NodeHealth>,
     choice: Mutex<RoleChoice>,
     directory: watch::Sender<Directory>,
+    ordered: OnceLock<OrderedRole>,
+    pub(super) uses_tenures: Arc<AtomicBool>,
+    /// That of the tenures.
     routing: watch::Sender<Routing>,
     has_resigned: AtomicBool,
 }
 
+/// What a node with ordered databases has.
+pub(super) struct OrderedRole {
+    pub(super) settings: OrderedSettings,
+    pub(super) group: Arc<ConsensusGroup>,
+    /// Random bits of this process.
+    pub(super) boot: u64,
+    /// The newest protocol that each peer spoke before this node's start.
+    pub(super) spoken: Vec<Option<u32>>,
+}
+
 impl Roles {
     pub(super) fn new(own: NodeId, peers: usize, views: Arc<Views>, health: Arc<NodeHealth>) -> Self {
-        let (directory, routing, has_resigned) = Default::default();
-        Self { views, health, choice: Mutex::new(RoleChoice::new(own, peers)), directory, routing, has_resigned }
+        let (directory, ordered, uses_tenures, routing, has_resigned) = Default::default();
+        let choice = Mutex::new(RoleChoice::new(own, peers));
+        Self { own, views, health, choice, directory, ordered, uses_tenures, routing, has_resigned }
+    }
+
+    pub(super) fn own(&self) -> NodeId {
+        self.own
+    }
+
+    pub(super) fn order(&self, ordered: OrderedRole) {
+        self.health.awaits_group.store(!ordered.spoken.is_empty(), Ordering::Relaxed);
+        self.ordered.get_or_init(|| ordered);
+        self.choose(|_| {});
+    }
+
+    pub(super) fn ordered(&self) -> Option<&OrderedRole> {
+        self.ordered.get()
+    }
+
+    pub(super) fn uses_tenures(&self) -> bool {
+        self.uses_tenures.load(Ordering::Relaxed)
     }
 
     /// Sets the addresses by which clients reach this node. The node then takes part in the choice of the primary.
@@ -40,6 +76,19 @@ impl Roles {
 
     /// Passes on a peer's report and how long it took; `None` if the peer does not answer.
     pub fn hear(&self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
+        if let Some(ordered) = self.ordered() {
+            let news = match &answer {
+                Some((RoleReport { node, .. }, _)) if *node == self.own.0 => None,
+                Some((RoleReport { voter: Some(voter), .. }, took)) => {
+                    Some((PeerNews::Voter(voter.clone().into()), *took))
+                }
+                Some((report, took)) => Some((PeerNews::Outsider(NodeId(report.node)), *took)),
+                None => {
+                    lacks_roles(&self.views.latest().links[link.0]).map(|it| (PeerNews::Outsider(it), Duration::ZERO))
+                }
+            };
+            ordered.group.hear(link, news);
+        }
         self.choose(|choice| choice.hear(link, answer));
     }
 
@@ -63,10 +112,6 @@ impl Roles {
         self.report().claims()
     }
 
-    pub fn routing(&self) -> Routing {
-        self.routing.borrow().clone()
-    }
-
     pub(super) fn watch_routing(&self) -> watch::Receiver<Routing> {
         self.routing.subscribe()
     }
@@ -88,9 +133,10 @@ impl Roles {
         change(&mut choice);
         let before = choice.report().primary;
         let now = self.views.mono_time();
-        let has_resigned = self.has_resigned.load(Ordering::Relaxed);
-        choice.decide(now, if has_resigned { Fitness::Unfit } else { self.health.fitness() });
         let view = self.views.latest().clone();
+        let is_unavailable = self.ordered().is_some_and(|ordered| self.follow_group(ordered, &mut choice, &view));
+        let is_unfit = is_unavailable || self.has_resigned.load(Ordering::Relaxed);
+        choice.decide(now, if is_unfit { Fitness::Unfit } else { self.health.fitness() });
         choice.set_lagging(self.health.is_receiving_state() || view.read_only || self.health.refuses_peers());
         choice.hand_over(now, HeldOps { vector: &view.vector, ancestry: &view.ancestry });
         let routing = choice.routing();
@@ -110,6 +156,20 @@ impl Roles {
             is_new
         });
         report.clone()
+    }
+
+    /// Passes the group's decisions on. Returns whether clients of ordered databases should use another node.
+    fn follow_group(&self, ordered: &OrderedRole, choice: &mut RoleChoice, view: &View) -> bool {
+        let group = ordered.group.views().borrow().clone();
+        choice.appoint(ordered.group.report(), &group.status);
+        let spoken = view.links.iter().zip(&ordered.spoken);
+        let spoken: Vec<_> = spoken.map(|(link, before)| link.protocol.map(|it| it.newest).or(*before)).collect();
+        choice.follow_upgrade(ordered.settings, ordered.boot, &spoken);
+        self.uses_tenures.store(choice.uses_tenures(), Ordering::Relaxed);
+        if group.is_ready || (choice.uses_tenures() && !choice.routing().is_retiring) {
+            self.health.awaits_group.store(false, Ordering::Relaxed);
+        }
+        group.is_unavailable
     }
 }
 

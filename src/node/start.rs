@@ -11,6 +11,7 @@ use causeway_storage::Storage;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::admission::{Admission, AdmissionLimit};
+use super::apart::ApartCounter;
 use super::catch_up::CatchUpTracker;
 use super::command::Command;
 use super::committer::Committer;
@@ -103,6 +104,7 @@ pub fn start(
         messages: parts.messages.clone(),
         events: parts.events.clone(),
         waiters: parts.waiters.clone(),
+        apart: ApartCounter { uses_tenures: parts.roles.uses_tenures.clone(), writes: parts.ordering.apart.clone() },
         view,
         state: OwnerState::default(),
     };
@@ -135,13 +137,14 @@ fn parts(
         disk_reserve: disk_reserve.clone(),
         catch_up: catch_up.subscribe(),
         transfers: transfers.clone(),
+        awaits_group: false.into(),
     });
     let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));
     NodeParts {
         versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
         members: ConfiguredMembers { cluster, own, count: peers.len() + 1, addresses, removed: removed.into() },
         started: wall_now(),
-        ordering: OrderedWrites::new(own, views.clone(), health.clone(), roles.clone()),
+        ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
         waiters: Arc::default(),

@@ -1,5 +1,6 @@
 //! Transactions: writes that depend on present values. The owner runs a function that reads keys and returns
 //! changes, and stages these before it takes anything else. So a transaction is atomic on this node, and never retried.
+//! At the primary of an ordered database, the same function runs on a draft of the group's next entry.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::replica::{StagedState, TraceContext, Write, WriteError};
+use causeway_protocol::replica::{EntryDraft, StagedState, TraceContext, Write, WriteError};
 use causeway_protocol::types::{Key, KeyStates, OpSettings};
 use causeway_storage::{CountedKeys, Snapshot, StorageError};
 use tokio::sync::oneshot;
@@ -17,6 +18,7 @@ use super::admission::Permit;
 use super::command::Command;
 use super::disk_reserve::{Growth, SpaceDemand};
 use super::handle::{NodeHandle, SubmitError};
+use super::key_warnings::warn_of_resets;
 
 /// Runs on a writer thread, and returns the write to stage, if any. The owner sends the time at which it has done so.
 pub(super) type Transaction =
@@ -46,7 +48,9 @@ pub struct KeyReader<'a> {
     pub snapshot: Arc<dyn Snapshot>,
     /// In a transaction, the writes that wait for the disk.
     staged: Option<StagedState<'a>>,
-    /// Their keys. A script may begin thousands of walks.
+    /// In a draft, its earlier writes.
+    drafted: Option<StagedState<'a>>,
+    /// The keys of both. A script may begin thousands of walks.
     staged_keys: OnceCell<BTreeSet<Key>>,
     /// Cluster time.
     pub now: WallMs,
@@ -56,25 +60,26 @@ pub struct KeyReader<'a> {
 
 impl KeyReader<'_> {
     fn new(snapshot: Arc<dyn Snapshot>, now: WallMs) -> Self {
-        Self { snapshot, staged: None, staged_keys: OnceCell::new(), now, counted: None }
+        Self { snapshot, staged: None, drafted: None, staged_keys: OnceCell::new(), now, counted: None }
     }
 
     /// Calls `read` with all records.
     pub fn with_records<T>(&self, read: impl FnOnce(&dyn KeyStates) -> T) -> T {
-        match self.staged {
-            Some(staged) => read(&staged.over(self.snapshot.records())),
-            None => read(self.snapshot.records()),
+        match (self.staged, self.drafted) {
+            (Some(staged), Some(drafted)) => read(&drafted.over(&staged.over(self.snapshot.records()))),
+            (Some(staged), None) => read(&staged.over(self.snapshot.records())),
+            (None, _) => read(self.snapshot.records()),
         }
     }
 
     /// Returns the settings of a transaction's op. Other readers make no op.
     pub fn op(&self) -> Option<OpSettings> {
-        self.staged.map(StagedState::op)
+        self.drafted.or(self.staged).map(StagedState::op)
     }
 
     /// Iterates over the keys that may differ from the snapshot, in order.
     pub fn staged_keys(&self, from: Bound<&str>) -> impl Iterator<Item = &Key> {
-        let sort = || self.staged.into_iter().flat_map(StagedState::keys).cloned().collect();
+        let sort = || self.staged.into_iter().chain(self.drafted).flat_map(StagedState::keys).cloned().collect();
         self.staged_keys.get_or_init(sort).range::<str, _>((from, Bound::Unbounded))
     }
 }
@@ -138,6 +143,32 @@ impl NodeHandle {
         let accepted = written.map_err(|_| SubmitError::Stopping)?.map_err(SubmitError::from)?;
         let staged = staged.await.map_err(|_| SubmitError::Stopping)?;
         Ok((result, Some(TransactionOp { dot: accepted.dot, staged })))
+    }
+
+    /// Like [`transact`](Self::transact), as one op of a draft. It needs no permit, because only one entry is under way.
+    pub fn transact_on<T, W, E>(
+        &self,
+        draft: &mut EntryDraft<'_>,
+        trace: Option<TraceContext>,
+        decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, W), E>,
+    ) -> Result<(T, Option<TransactionOp>), E>
+    where
+        W: Into<TransactionWrite>,
+        E: From<SubmitError> + From<StorageError>,
+    {
+        let [staged, drafted] = draft.layers();
+        let reader = KeyReader::new(self.snapshot()?, staged.cluster_time);
+        let (result, decided) = decide(&KeyReader { staged: Some(staged), drafted: Some(drafted), ..reader })?;
+        let TransactionWrite { write, growth } = decided.into();
+        if write.is_empty() {
+            return Ok((result, None));
+        }
+        self.versions().check_peers_can_read(&write).map_err(SubmitError::from)?;
+        let demand = SpaceDemand::of_write(&write, growth, write.size());
+        self.shared.disk_reserve.take_for(demand).map_err(SubmitError::from)?;
+        let op = draft.write(Write { trace, ..write }).map_err(SubmitError::from)?;
+        op.keys_without_resets.iter().for_each(|key| warn_of_resets(key));
+        Ok((result, Some(TransactionOp { dot: op.dot, staged: Instant::now() })))
     }
 
     /// Checks a write whose permit was given for `expected` bytes. A short command may rewrite a large value.

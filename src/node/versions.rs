@@ -83,6 +83,12 @@ impl VersionCheck {
         check(needed, stored, &self.addresses, &view.links)
     }
 
+    /// Returns the newest protocol that each peer is known to have spoken, by the data directory.
+    pub(super) fn spoken_before_start(&self) -> Vec<Option<u32>> {
+        let known = known_at_start(self.storage.disk().versions(), &self.addresses);
+        self.addresses.iter().map(|address| known.get(address).copied()).collect()
+    }
+
     /// Whether the store has ever held a value that can expire.
     pub(super) fn may_hold_expiries(&self) -> bool {
         self.storage.disk().versions().held > MinProtocol::V1
@@ -100,12 +106,10 @@ impl VersionCheck {
     }
 }
 
-/// Returns a peer that answers, but whose release has no role reports.
-pub(super) fn peer_without_roles(view: &View) -> Option<NodeId> {
-    let is_older = |link: &&LinkView| {
-        link.away_since.is_none() && link.protocol.is_some_and(|spoken| spoken.newest < MinProtocol::V5 as u32)
-    };
-    view.links.iter().filter(is_older).find_map(|link| link.node)
+/// Returns the id of a peer that answers, but whose release may have no role reports.
+pub(super) fn lacks_roles(link: &LinkView) -> Option<NodeId> {
+    let is_older = link.protocol.is_some_and(|spoken| spoken.newest < MinProtocol::V5 as u32);
+    link.node.filter(|_| is_older && link.away_since.is_none())
 }
 
 fn check(

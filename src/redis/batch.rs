@@ -5,16 +5,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use causeway_node::{Growth, KeyReader, OrderedSettings, TransactionWrite};
+use causeway_node::{Growth, KeyReader, OrderedSettings, TransactionOp, TransactionWrite};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{KeyStates, Keyspace};
 
 use super::ServerState;
-use super::call::{Call, ClientSession, UnfinishedCommand};
+use super::call::{Call, ClientSession};
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Need, Result, refusal};
+use super::executor::OrderedTerms;
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
 use super::reply::{Reply, ReplyBuffer};
@@ -23,7 +24,7 @@ use super::stats::BatchStats;
 use super::turn::{SHORT_STEPS, Turn, TurnPermits};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
-const TIME_SLICE: Duration = Duration::from_millis(10);
+pub(super) const TIME_SLICE: Duration = Duration::from_millis(10);
 
 pub(super) struct CommandBatch {
     pub(super) server: Arc<ServerState>,
@@ -34,10 +35,12 @@ pub(super) struct CommandBatch {
     pub(super) permits: TurnPermits,
     /// See [`Turn::write_refusal`].
     pub(super) write_refusal: Option<CommandError>,
-    /// Whether it runs at the primary, as an ordered write.
-    pub(super) is_ordered: bool,
+    /// Set if it runs at the primary, as an ordered write.
+    pub(super) order: Option<OrderedTerms>,
     /// Whether it may leave a step half done. The batches of other clients must not wait for the rest.
     pub(super) may_take_parts: bool,
+    /// The transaction that has run for too long in an earlier attempt.
+    pub(super) overdue: Option<usize>,
 }
 
 pub(super) struct BatchResult {
@@ -58,10 +61,7 @@ impl BatchResult {
     pub(super) fn refusal(steps: &[Step], error: &CommandError, session: ClientSession) -> Self {
         let mut result = Self { finished: steps.len(), ..Self::empty(ClientSession { unfinished: None, ..session }) };
         for step in steps {
-            result.replies.push_error(&match step.commands().first() {
-                Some(command) => command.blame(error.clone()),
-                None => error.clone(),
-            });
+            result.replies.push_error(&blame(step.commands(), error.clone()));
             result.session.watched.take_if(|_| matches!(step, Step::Exec(_)));
         }
         result
@@ -84,33 +84,28 @@ pub(super) struct BatchRun {
     pub(super) last_step: StepTime,
 }
 
+impl BatchRun {
+    pub(super) fn with_op(mut self, op: Option<TransactionOp>) -> Self {
+        if let Some(op) = op {
+            self.result.dot = Some(op.dot);
+            self.last_step.ended = op.staged;
+        }
+        self
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct StepTime {
-    /// Within the batch.
     pub(super) index: usize,
     pub(super) began: Instant,
     pub(super) ended: Instant,
 }
 
-/// Why a batch has no result.
-pub(super) enum BatchError {
-    /// Nothing is written. The need arose after so many steps had finished.
-    Retry {
-        need: Need,
-        finished: usize,
-    },
-    Refusal(CommandError),
-}
-
-impl BatchError {
-    fn after(finished: usize, error: CommandError) -> Self {
-        if let ErrorScope::Retry(need) = error.scope { Self::Retry { need, finished } } else { Self::Refusal(error) }
-    }
-}
-
-impl<E: Into<CommandError>> From<E> for BatchError {
-    fn from(error: E) -> Self {
-        Self::after(0, error.into())
+/// Names the first command of a step in its refusal.
+fn blame(commands: &[Invocation], error: CommandError) -> CommandError {
+    match commands.first() {
+        Some(command) => command.blame(error),
+        None => error,
     }
 }
 
@@ -121,25 +116,21 @@ pub(super) fn length(steps: &[Step]) -> usize {
 
 impl CommandBatch {
     /// Runs the batch on a snapshot.
-    pub(super) fn read(self, counts_keys: bool) -> Result<BatchRun, BatchError> {
+    pub(super) fn read(self, counts_keys: bool) -> Result<BatchRun> {
         let node = &self.server.node;
         let reader = if counts_keys { node.counted_reader()? } else { node.reader()? };
         let (result, TransactionWrite { write, .. }) = self.run(&reader)?;
         // Nothing would make this write, so it must not be acknowledged.
-        if write.is_empty() { Ok(result) } else { Err(bug().into()) }
+        if write.is_empty() { Ok(result) } else { Err(bug()) }
     }
 
-    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchRun, TransactionWrite), BatchError> {
+    pub(super) fn run(self, reader: &KeyReader<'_>) -> Result<(BatchRun, TransactionWrite)> {
         reader.with_records(|records| self.run_on(reader, records))
     }
 
-    fn run_on(
-        self,
-        reader: &KeyReader<'_>,
-        records: &dyn KeyStates,
-    ) -> Result<(BatchRun, TransactionWrite), BatchError> {
-        let Self { server, steps, range, session, reply_memory, permits, write_refusal, is_ordered, may_take_parts } =
-            self;
+    fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchRun, TransactionWrite)> {
+        let Self { server, steps, range, session, reply_memory, permits, write_refusal, order, .. } = self;
+        let is_ordered = order.is_some();
         let limits = &server.options.limits;
         let mut turn = Turn::new(&server.turns, limits, &permits);
         turn.write_refusal = write_refusal;
@@ -155,24 +146,29 @@ impl CommandBatch {
             stats: BatchStats::new(&server.stats),
             turn: &turn,
             guards_order: !is_ordered && server.forwarding.is_on(),
-            finished: 0,
+            next: range.start,
+            overdue: self.overdue,
         };
+        let began = runner.stats.clock();
         // On a writer thread, a panic would end the node.
-        let result = catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[range]))).unwrap_or_else(|_| Err(bug()));
-        let StepRunner { session, mut keys, replies, reply_memory, stats, finished, .. } = runner;
-        let last_step = result.map_err(|error| BatchError::after(finished, error))?;
-        if !may_take_parts
-            && matches!(
-                session.unfinished,
-                Some(UnfinishedCommand::Flush(_) | UnfinishedCommand::Removal(..) | UnfinishedCommand::Part(_))
-            )
-        {
-            return Err(BatchError::Retry { need: Need::LargeTurn, finished });
-        }
+        let result =
+            catch_unwind(AssertUnwindSafe(|| runner.steps(&steps[..range.end]))).unwrap_or_else(|_| Err(bug()));
+        let StepRunner { session, mut keys, replies, reply_memory, stats, next, .. } = runner;
+        permits.note_run(began);
+        let finished = next - range.start;
+        let is_stuck = !self.may_take_parts && session.is_half_done();
+        let result = result.and_then(|last_step| if is_stuck { Err(Need::LargeTurn.into()) } else { Ok(last_step) });
+        let last_step = result.map_err(|error| match error.scope {
+            ErrorScope::Retry(Need::LongTurn | Need::LargeTurn | Need::Primary) if finished > 0 => {
+                Need::EndBefore(next).into()
+            }
+            ErrorScope::Deadline => Need::Discard(next).into(),
+            _ => error,
+        })?;
         stats.finish();
         let mut write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
-        write.is_ordered =
-            is_ordered && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
+        write.is_ordered = order.is_some_and(|terms| terms.is_marked)
+            && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
         let write = TransactionWrite { write, growth: turn.growth.get() };
         let result = BatchResult { finished, replies, reply_memory, session, dot: None };
         Ok((BatchRun { result, permits, last_step }, write))
@@ -195,8 +191,9 @@ struct StepRunner<'a> {
     turn: &'a Turn<'a>,
     /// Whether steps that write must stay out of the ordered databases.
     guards_order: bool,
-    /// How many steps have their reply.
-    finished: usize,
+    /// The first step without a reply.
+    next: usize,
+    overdue: Option<usize>,
 }
 
 impl StepRunner<'_> {
@@ -204,18 +201,18 @@ impl StepRunner<'_> {
     fn steps(&mut self, steps: &[Step]) -> Result<StepTime> {
         let slice_end = self.stats.clock() + TIME_SLICE;
         loop {
-            let index = self.finished;
+            let index = self.next;
             let began = self.stats.clock();
             let result = self.step(&steps[index]);
             let ended = self.stats.clock();
             match &result {
                 Ok(()) if self.session.unfinished.is_some() => return Ok(StepTime { index, began, ended }),
-                Ok(()) => self.finished += 1,
+                Ok(()) => self.next += 1,
                 Err(error @ CommandError { scope: ErrorScope::Retry(_), .. }) => return Err(error.clone()),
                 Err(_) => {}
             }
             let is_large = ended > slice_end || self.keys.is_full() || self.replies.bytes.len() > ALLOWANCE_BYTES;
-            if result.is_ok() && (is_large || self.finished == steps.len()) {
+            if result.is_ok() && (is_large || self.next == steps.len()) {
                 return Ok(StepTime { index, began, ended });
             }
             SlowLog::note(self.server, &self.session, &steps[index], ended - began);
@@ -248,13 +245,15 @@ impl StepRunner<'_> {
     fn timed_transaction(&mut self, commands: &[Invocation]) -> Result<()> {
         let began = self.stats.clock();
         let limit = self.server.options.limits.transaction_time();
+        if self.overdue == Some(self.next) {
+            let message = format!("Transaction discarded because it ran for {limit:?}: split it");
+            self.replies.push_error(&blame(commands, refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS")));
+            self.session.watched = None;
+            return Ok(());
+        }
         self.turn.deadline.set(Some(began + limit));
         let result = self.transaction(commands, began);
         self.turn.deadline.set(None);
-        if result.as_ref().is_err_and(|error| error.scope == ErrorScope::Deadline) {
-            let message = format!("Transaction discarded because it ran for {limit:?}: split it");
-            return Err(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
-        }
         result
     }
 
@@ -297,7 +296,7 @@ impl StepRunner<'_> {
             if session.unfinished.is_none() {
                 // A reply needs its room before its values are copied.
                 let bytes = reply.estimated_bytes();
-                reply_memory.grow_to(replies.bytes.len() + bytes, server)?;
+                reply_memory.grow_to(replies.bytes.len() + bytes, &server.options.answers)?;
                 replies.bytes.reserve(bytes);
                 replies.push(&reply, session.resp);
             }

@@ -96,6 +96,12 @@ impl ClientSession {
         if let UnfinishedCommand::Pop(blocked) = self.unfinished.take()? { Some(blocked) } else { None }
     }
 
+    /// Whether a command has written some of its ops, and has more to write.
+    pub(super) fn is_half_done(&self) -> bool {
+        use UnfinishedCommand::{Flush, Part, Removal};
+        matches!(self.unfinished, Some(Flush(_) | Removal(..) | Part(_)))
+    }
+
     pub(super) fn skips_reply(&self) -> bool {
         self.reply_mode == ReplyMode::SkipOne
     }

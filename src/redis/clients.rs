@@ -65,6 +65,8 @@ pub(super) struct ClientBuffers {
     pub(super) running: usize,
     pub(super) queued: usize,
     pub(super) output: usize,
+    /// The part of the output that others could use.
+    pub(super) charged_output: usize,
     /// The number of pieces of the output.
     pub(super) output_chunks: usize,
 }

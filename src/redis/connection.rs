@@ -14,16 +14,14 @@ use super::batch::BatchResult;
 use super::call::{ClientSession, UnfinishedCommand};
 use super::clients::{ClientEntry, Unblocking};
 use super::commands::{BlockedPop, Flag, wait_for_peers, wait_for_primary};
-use super::error::{CommandError, coded, error};
-use super::executor::{Executor, Outcome, Submission};
-use super::forwarding::{self, BatchPart};
-use super::memory::{ALLOWANCE_BYTES, CommandMemory};
+use super::error::{CommandError, ErrorScope, coded, error};
+use super::executor::{Executor, Submission};
+use super::memory::{ALLOWANCE_BYTES, CommandMemory, has_room_for_pipelines};
 use super::pipeline::{Invocation, Pipeline, Step};
 use super::pubsub::Subscriber;
 use super::repeats::PipelineWrites;
 use super::reply::{Reply, ReplyBuffer};
 use super::socket::Socket;
-use super::telemetry::BatchTelemetry;
 use super::{RedisOptions, ServerState};
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
@@ -56,7 +54,7 @@ pub(super) struct RedisConnection<'a, S> {
     /// While the session has subscriptions.
     subscriber: Option<Subscriber<'a>>,
     /// Counts the pipeline and its steps.
-    memory: CommandMemory<'a>,
+    memory: CommandMemory,
     deadline: Option<Instant>,
 }
 
@@ -71,12 +69,12 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             writes: PipelineWrites::None,
             session: ClientSession::new(client.id, server),
             subscriber: None,
-            memory: CommandMemory::new(&server.options),
+            memory: CommandMemory::new(&server.options.bodies),
             deadline: None,
         }
     }
 
-    pub(super) async fn serve(mut self, closing: impl Future<Output = ()>) -> io::Result<()> {
+    pub(super) async fn serve(mut self, closing: impl Future<Output = ()> + Send) -> io::Result<()> {
         let mut closing = pin!(maybe_done(closing));
         self.server.node.health().wait_for_catch_up().await;
         while !self.pipeline.has_ended {
@@ -109,7 +107,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             // Libraries authenticate only when they connect.
             return Ok(vec![self.pipeline.end(coded("NOAUTH", LOST_TOKEN))]);
         }
-        let mut steps = self.pipeline.steps(&mut self.socket.input, is_authenticated, bodies.is_half_free());
+        let mut steps = self.pipeline.steps(&mut self.socket.input, is_authenticated, has_room_for_pipelines(bodies));
         if has_lost_token {
             steps.fill_with(|| Step::Fail(coded("NOPERM", LOST_TOKEN)));
         }
@@ -153,14 +151,18 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         if !self.socket.input.is_empty() && !self.memory.admit(bytes) {
             self.server.options.metrics.shared.refused_bodies.inc();
             let began = Instant::now();
-            self.socket.beside(self.memory.wait_for(bytes, &self.server.waitlists)).await?;
+            Box::pin(self.socket.beside(self.memory.wait_for(bytes))).await?;
             // This wait is not the client's fault.
             self.deadline = self.deadline.map(|deadline| deadline + began.elapsed());
         }
         Ok(())
     }
 
-    async fn run(&mut self, steps: Vec<Step>, mut closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<()> {
+    async fn run(
+        &mut self,
+        steps: Vec<Step>,
+        mut closing: Pin<&mut (impl Future<Output = ()> + Send)>,
+    ) -> io::Result<()> {
         let mut executor = Executor::new(self.server, steps);
         let mut next = 0;
         while let Some(step) = executor.steps.get(next..=next) {
@@ -264,57 +266,20 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
         self.session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant))
     }
 
-    /// Runs the batch that begins with a step, here or at the primary.
-    async fn execute(
-        &mut self,
-        executor: &mut Executor<'_>,
-        first: usize,
-        closing: Pin<&mut impl Future<Output = ()>>,
-    ) -> io::Result<Outcome> {
-        let Self { server, socket, session, writes, .. } = self;
-        let part = forwarding::split(server, &executor.steps, executor.batch_at(first, session), session);
-        let (BatchPart::Local(range) | BatchPart::Ordered(range)) = &part;
-        let telemetry = BatchTelemetry::begin(&server.options, &executor.steps[range.clone()], session.database);
-        let mut submission =
-            Submission { socket, session, standing_refusal: writes.standing_refusal(), trace: telemetry.trace() };
-        let ordered = match part {
-            BatchPart::Ordered(range) => range,
-            BatchPart::Local(range) => match executor.execute(range, &mut submission).await? {
-                Outcome::Lacks(_) => first..first + 1,
-                outcome => {
-                    telemetry.end(&outcome);
-                    return Ok(outcome);
-                }
-            },
-        };
-        let steps = executor.window.of(&executor.steps[ordered]);
-        let outcome = Box::pin(forwarding::execute(server, steps, &mut submission, closing)).await?;
-        executor.window.adapt(steps.len(), &outcome);
-        telemetry.end(&outcome);
-        Ok(outcome)
-    }
-
     /// This method and the following ones return how many steps are finished.
     async fn run_batch(
         &mut self,
         executor: &mut Executor<'_>,
         first: usize,
-        closing: Pin<&mut impl Future<Output = ()>>,
+        closing: Pin<&mut (impl Future<Output = ()> + Send)>,
     ) -> io::Result<usize> {
-        let outcome = self.execute(executor, first, closing).await?;
-        let BatchResult { finished, mut replies, reply_memory, session, dot } = match outcome {
-            Outcome::Done(result) => result,
-            Outcome::Refused { steps, error } => return Ok(self.refuse(&executor.steps[first..][..steps], error)),
-            // After a lost connection, libraries would repeat the earlier writes of the pipeline.
-            Outcome::Abandoned if self.writes == PipelineWrites::Ran && !self.socket.has_ended => {
-                return Ok(self.refuse(&executor.steps[first..=first], CLOSING));
-            }
-            Outcome::Abandoned | Outcome::InDoubt | Outcome::Lacks(_) => {
-                self.session.is_killed = true;
-                self.session.unfinished = None;
-                return Ok(self.send(&[], ReplyBuffer::new()));
-            }
-        };
+        let standing_refusal = self.writes.standing_refusal();
+        let submission = Submission { socket: &mut self.socket, session: &self.session, standing_refusal, closing };
+        let BatchResult { finished, mut replies, mut reply_memory, session, dot } =
+            match executor.execute(first, submission).await? {
+                Ok(result) => result,
+                Err(error) => return Ok(self.refuse(executor.refused_steps(&error), error)),
+            };
         let steps = &executor.steps[first..][..finished];
         self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
         if dot.is_some() {
@@ -333,7 +298,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
             subscriber.end().await;
         }
         self.pipeline.only_listens = self.session.only_listens();
-        self.socket.output.large_lease = reply_memory.into_large_lease();
+        self.socket.output.large_lease = reply_memory.take_large_lease();
         Ok(self.send(steps, replies))
     }
 
@@ -345,7 +310,15 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
     }
 
     fn refuse(&mut self, steps: &[Step], error: CommandError) -> usize {
-        let error = self.writes.refuse(error);
+        let error = match error.scope {
+            // After a lost connection, libraries would repeat the earlier writes of the pipeline.
+            ErrorScope::Abandoned if self.writes == PipelineWrites::Ran && !self.socket.has_ended => CLOSING,
+            ErrorScope::Abandoned | ErrorScope::InDoubt => {
+                (self.session.is_killed, self.session.unfinished) = (true, None);
+                return self.send(&[], ReplyBuffer::new());
+            }
+            _ => self.writes.refuse(error),
+        };
         let BatchResult { replies, session, .. } = BatchResult::refusal(steps, &error, self.session.clone());
         self.session = session;
         self.send(steps, replies)

@@ -33,9 +33,13 @@ pub(super) enum ErrorScope {
     Retry(Need),
     /// The time of the script or the transaction is over. That turns the error into its own.
     Deadline,
+    /// Nothing has run, because the connection ends.
+    Abandoned,
+    /// The steps may have run at a primary that has not answered. The connection ends without a reply.
+    InDoubt,
 }
 
-/// What a batch lacks.
+/// What an attempt to run a batch lacks. Steps are named by their index among those that were parsed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
     /// Room for so many bytes among the writes that wait for the disk.
@@ -44,8 +48,16 @@ pub(super) enum Need {
     Replies(usize),
     LongTurn,
     LargeTurn,
-    /// It may write to an ordered database.
+    /// This step needs a turn or the primary, and the earlier ones don't.
+    EndBefore(usize),
+    /// The batch was refused. Single steps show which of them the refusal is about.
+    SingleSteps,
+    /// This transaction has run for too long. The earlier steps must run again, but it must not.
+    Discard(usize),
+    /// It may write to an ordered database, or the primary has not taken it yet.
     Primary,
+    /// It would delay the other batches of its bundle.
+    OwnBundle,
 }
 
 /// What the log says about a refusal by a limit.
@@ -77,6 +89,14 @@ pub(super) const NOT_AN_INTEGER: CommandError = error("value is not an integer o
 pub(super) const NOT_A_FLOAT: CommandError = error("value is not a valid float");
 pub(super) const NO_SUCH_KEY: CommandError = error("no such key");
 pub(super) const OVERFLOW: CommandError = error("increment or decrement would overflow");
+
+/// No client sees these two. Their codes are for spans.
+pub(super) const ABANDONED: CommandError = unanswered("abandoned", ErrorScope::Abandoned);
+pub(super) const IN_DOUBT: CommandError = unanswered("in-doubt", ErrorScope::InDoubt);
+
+const fn unanswered(code: &'static str, scope: ErrorScope) -> CommandError {
+    CommandError { code, message: Cow::Borrowed(""), scope, limit: None }
+}
 
 pub(super) const fn error(message: &'static str) -> CommandError {
     coded("ERR", message)
@@ -158,7 +178,7 @@ impl From<OrderRefusal> for CommandError {
     fn from(error: OrderRefusal) -> Self {
         match error {
             OrderRefusal::Unwritable(error) => error.into(),
-            OrderRefusal::NoMajority => refusal("NOREPLICAS", error.to_string()),
+            OrderRefusal::NoMajority | OrderRefusal::CutOff => refusal("NOREPLICAS", error.to_string()),
             OrderRefusal::OlderPeer(_) | OrderRefusal::NotJoined(_) => refusal("ERR", error.to_string()),
         }
     }

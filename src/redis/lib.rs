@@ -13,7 +13,7 @@
 //! - A command writes only to its keyspace and to a copy of its session, so a batch can be refused or run again. The few others
 //!   (`SCRIPT`, `CLIENT KILL`, …) do no harm if they run twice.
 //! - No long read runs on a thread that serves connections, nor on a writer unless its transaction writes.
-//! - Memory is bounded ([`memory`]). Load makes a connection wait.
+//! - Memory is bounded ([`memory`]). Load makes a connection wait, but not for long behind [`slow_readers`].
 //! - If a reply makes a library send a pipeline again, no write of that pipeline has run ([`repeats`]).
 //! - This crate does not decide anything about causality.
 
@@ -34,12 +34,14 @@ mod memory;
 mod missing;
 mod numbers;
 mod pipeline;
+mod plan;
 mod pubsub;
 mod repeats;
 mod reply;
 pub mod scripts;
 mod sentinel;
 mod slow_log;
+mod slow_readers;
 mod socket;
 mod stats;
 mod telemetry;
@@ -67,11 +69,12 @@ use self::clients::ClientRegistry;
 use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::forwarding::Forwarding;
-use self::memory::{ALLOWANCE_BYTES, Waitlists};
+use self::memory::ALLOWANCE_BYTES;
 use self::missing::MissingNames;
 use self::pubsub::Broker;
 use self::scripts::Scripts;
 use self::slow_log::SlowLog;
+use self::slow_readers::SlowReaders;
 use self::stats::ServerStats;
 use self::turn::Turns;
 
@@ -108,7 +111,7 @@ struct ServerState {
     slow_log: SlowLog,
     missing: Arc<MissingNames>,
     scripts: Scripts,
-    waitlists: Waitlists,
+    slow_readers: SlowReaders,
     broker: Arc<Broker>,
     clients: ClientRegistry,
     stats: ServerStats,
@@ -145,7 +148,7 @@ impl RedisServer {
         let state = Arc::new(ServerState {
             forwarding: Forwarding::new(&node, &options.metrics.ordered_batches),
             node,
-            waitlists: Waitlists::new(&options),
+            slow_readers: SlowReaders::new(options.answers.clone()),
             options,
             cursors: ScanCursors::new(),
             turns: Turns::new(),

@@ -1,18 +1,36 @@
 //! How commands and replies use their [budgets](causeway_util::budget).
 //!
 //! Each buffer has an allowance that does not count, so ordinary clients go on whatever others hold. Long pipelines may
-//! use half of a budget; the rest stays for single large commands and replies. Without room, a connection waits.
+//! use three quarters of a budget; the rest stays for single commands and replies. Without room, a connection waits.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use causeway_util::budget::{Budget, Lease, Waitlist};
-use tokio::sync::{Mutex, MutexGuard};
+use causeway_util::budget::{Budget, Lease};
+use tokio::time::timeout;
 
+use super::ServerState;
 use super::error::{Need, Result};
 use super::turn::ORDINARY_BYTES;
-use super::{RedisOptions, ServerState};
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
+
+/// If a reply has no room for so long, other clients are slow to read theirs.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Returns the bytes of a budget that pipelines may fill.
+pub(super) fn pipeline_bytes(budget: &Budget) -> usize {
+    budget.capacity() / 4 * 3
+}
+
+pub(super) fn has_room_for_pipelines(budget: &Budget) -> bool {
+    budget.used() < pipeline_bytes(budget)
+}
+
+pub(super) async fn until_room_for_pipelines(budget: &Budget) {
+    budget.until(|| has_room_for_pipelines(budget).then_some(())).await;
+}
 
 /// Drops the spare capacity of a buffer that is counted by its length. `shrink_to_fit` may keep the whole allocation.
 pub(super) fn compact(bytes: Vec<u8>) -> Vec<u8> {
@@ -20,36 +38,16 @@ pub(super) fn compact(bytes: Vec<u8>) -> Vec<u8> {
     if bytes.capacity() - bytes.len() > TOLERATED_BYTES + bytes.len() / 16 { bytes.clone() } else { bytes }
 }
 
-/// The connections that wait for memory.
-pub(super) struct Waitlists {
-    commands: Waitlist,
-    /// Unfinished commands can fill their budget, and each would wait for the others. So the connection that holds this
-    /// lock may finish one command or transaction beyond the budget.
-    overdraft: Mutex<()>,
-    replies: Waitlist,
-    large_replies: Waitlist,
-    /// Large replies have a budget of their own, so that they keep out only each other.
-    large_answers: Arc<Budget>,
-}
-
-impl Waitlists {
-    pub(super) fn new(options: &RedisOptions) -> Self {
-        let (commands, overdraft, replies, large_replies) = Default::default();
-        Self { commands, overdraft, replies, large_replies, large_answers: Budget::new(options.limits.result_bytes) }
-    }
-}
-
 /// The memory of a connection's commands, from their first byte until they have run.
-pub(super) struct CommandMemory<'a> {
+pub(super) struct CommandMemory {
     lease: Lease,
     /// The size for which the budget had room. The commands may have grown since, because they are counted afterwards.
     admitted_bytes: usize,
-    overdraft: Option<MutexGuard<'a, ()>>,
 }
 
-impl<'a> CommandMemory<'a> {
-    pub(super) fn new(options: &RedisOptions) -> Self {
-        Self { lease: options.bodies.lease(ALLOWANCE_BYTES), admitted_bytes: 0, overdraft: None }
+impl CommandMemory {
+    pub(super) fn new(bodies: &Arc<Budget>) -> Self {
+        Self { lease: bodies.lease(ALLOWANCE_BYTES), admitted_bytes: 0 }
     }
 
     pub(super) fn is_within_allowance(&self) -> bool {
@@ -60,29 +58,21 @@ impl<'a> CommandMemory<'a> {
     pub(super) fn resize(&mut self, bytes: usize) {
         self.lease.resize(bytes);
         self.admitted_bytes = self.admitted_bytes.min(bytes);
-        self.overdraft.take_if(|_| bytes <= ALLOWANCE_BYTES);
     }
 
     /// Returns whether the commands may grow to this size and be parsed further, and counts it if so.
     pub(super) fn admit(&mut self, bytes: usize) -> bool {
-        if self.overdraft.is_some() {
-            self.lease.resize(bytes);
-        } else if bytes > self.admitted_bytes && !self.lease.try_resize(bytes) {
-            return false;
+        let has_room = bytes <= self.admitted_bytes || self.lease.try_take(bytes);
+        if has_room {
+            self.admitted_bytes = bytes;
         }
-        self.admitted_bytes = bytes;
-        true
+        has_room
     }
 
-    /// Waits until [`admit`](Self::admit) succeeds.
-    pub(super) async fn wait_for(&mut self, bytes: usize, waitlists: &'a Waitlists) {
-        let take_room = || {
-            if !self.admit(bytes) {
-                self.overdraft = waitlists.overdraft.try_lock().ok();
-            }
-            self.admit(bytes).then_some(())
-        };
-        waitlists.commands.until(take_room).await;
+    /// Like [`admit`](Self::admit), but waits for the room.
+    pub(super) async fn wait_for(&mut self, bytes: usize) {
+        self.lease.take(bytes).await;
+        self.admitted_bytes = bytes;
     }
 }
 
@@ -100,36 +90,33 @@ impl ReplyMemory {
         Self { lease: None, bytes, is_prepaid: true }
     }
 
-    /// Returns the budget for replies of this size, and the connections that wait for it.
-    fn budget_for(bytes: usize, ServerState { options, waitlists, .. }: &ServerState) -> (&Arc<Budget>, &Waitlist) {
-        if bytes > ORDINARY_BYTES {
-            (&waitlists.large_answers, &waitlists.large_replies)
-        } else {
-            (&options.answers, &waitlists.replies)
-        }
-    }
-
     /// Waits until replies of this size have room.
     pub(super) async fn wait_for(bytes: usize, server: &ServerState) -> Self {
         server.options.metrics.shared.refused_answers.inc();
-        let (budget, waitlist) = Self::budget_for(bytes, server);
-        let mut lease = budget.lease(ALLOWANCE_BYTES);
-        waitlist.until(|| lease.try_resize(bytes).then_some(())).await;
-        Self { lease: Some(lease), bytes, is_prepaid: false }
+        let taking = async {
+            let mut lease = server.options.answers.lease(ALLOWANCE_BYTES);
+            lease.take(bytes).await;
+            Self { lease: Some(lease), bytes, is_prepaid: false }
+        };
+        let mut taking = pin!(taking);
+        loop {
+            match timeout(PATIENCE, &mut taking).await {
+                Ok(memory) => return memory,
+                Err(_) => _ = server.slow_readers.close_one_for(bytes, &server.clients),
+            }
+        }
     }
 
-    /// Makes room for replies of this size, unless other connections wait for room.
-    pub(super) fn grow_to(&mut self, bytes: usize, server: &ServerState) -> Result<()> {
+    /// Makes room for replies of this size, if that needs no wait.
+    pub(super) fn grow_to(&mut self, bytes: usize, answers: &Arc<Budget>) -> Result<()> {
         if bytes <= self.bytes.max(2 * ALLOWANCE_BYTES) {
             return Ok(());
         }
         if self.is_prepaid {
             return Err(Need::Replies(bytes).into());
         }
-        let (budget, waitlist) = Self::budget_for(bytes, server);
-        self.lease.take_if(|lease| !Arc::ptr_eq(&lease.budget, budget));
-        let lease = self.lease.get_or_insert_with(|| budget.lease(ALLOWANCE_BYTES));
-        if !waitlist.is_empty() || !lease.try_resize(bytes) {
+        let lease = self.lease.get_or_insert_with(|| answers.lease(ALLOWANCE_BYTES));
+        if !lease.try_take(bytes) && !lease.try_overdraw(bytes) {
             // The batch runs again. If it had some room already, twice as much spares it many such rounds.
             return Err(Need::Replies(bytes.max(2 * self.bytes)).into());
         }
@@ -137,8 +124,8 @@ impl ReplyMemory {
         Ok(())
     }
 
-    /// Returns the lease of a large reply, which must last until the reply is sent. The socket counts all others itself.
-    pub(super) fn into_large_lease(self) -> Option<Lease> {
-        self.lease.filter(|_| self.bytes > ORDINARY_BYTES)
+    /// Takes a lease that must last until the replies are sent. The socket counts all others itself.
+    pub(super) fn take_large_lease(&mut self) -> Option<Lease> {
+        self.lease.take_if(|lease| lease.is_overdraft() || self.bytes > ORDINARY_BYTES)
     }
 }

@@ -13,22 +13,23 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use causeway_util::budget::{Budget, Lease};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::ServerState;
 use super::clients::ClientEntry;
-use super::memory::{ALLOWANCE_BYTES, compact};
-use super::stats::ServerStats;
+use super::memory::{ALLOWANCE_BYTES, compact, has_room_for_pipelines, until_room_for_pipelines};
 
 const READ_BYTES: usize = 64 << 10;
 /// After so many bytes of a large reply, the other connections of the thread get their turn.
 const WRITE_BYTES: usize = 128 << 10;
 /// Shorter chunks are joined, which saves system calls and bounds their number.
 const MIN_CHUNK_BYTES: usize = 4 << 10;
-/// How long a connection that lacks memory waits until it looks at the budgets again.
-const BUDGET_INTERVAL: Duration = Duration::from_millis(100);
+/// A client that reads nothing for so long, while the node reads nothing from it, may wait for the node.
+const STANDSTILL: Duration = Duration::from_secs(5);
 
 thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
@@ -36,7 +37,7 @@ thread_local! {
 
 pub(super) struct Socket<'a, S> {
     stream: S,
-    stats: &'a ServerStats,
+    server: &'a ServerState,
     client: &'a ClientEntry,
     pub(super) input: ByteQueue,
     pub(super) output: ByteQueue,
@@ -52,23 +53,30 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
     pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: S) -> Self {
         let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
         let (input, output) = (queue(&server.options.bodies), queue(&server.options.answers));
-        Self {
-            stream,
-            stats: &server.stats,
-            client,
-            input,
-            output,
-            is_flushed: true,
-            has_ended: false,
-            is_trusted: false,
-        }
+        Self { stream, server, client, input, output, is_flushed: true, has_ended: false, is_trusted: false }
     }
 
     /// Waits until the client has read enough replies, or other connections have freed memory.
     pub(super) async fn until_room_for_replies(&mut self) -> io::Result<()> {
         self.until(|_| true).await?;
         while !self.has_room_for_replies() {
-            timeout(BUDGET_INTERVAL, self.until(Self::has_room_for_replies)).await.unwrap_or(Ok(()))?;
+            Box::pin(self.wait_for_reader()).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_reader(&mut self) -> io::Result<()> {
+        let ServerState { options, slow_readers, clients, .. } = self.server;
+        let (unread, may_run_ahead) = (self.output.len(), self.is_trusted && self.output.large_lease.is_none());
+        tokio::select! {
+            biased;
+            moved = self.until(Self::has_room_for_replies) => moved?,
+            () = until_room_for_pipelines(&options.answers), if may_run_ahead => {}
+            () = sleep(STANDSTILL) => {
+                if may_run_ahead && self.output.len() == unread && !self.input.is_empty() && !self.may_read_ahead() {
+                    slow_readers.relieve_pipeline(self.output.charged(), clients);
+                }
+            }
         }
         Ok(())
     }
@@ -80,15 +88,14 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
             tokio::select! {
                 biased;
                 result = &mut other => return Ok(result),
-                // The pause lets a socket that has stopped reading look at its budget again.
-                moved = timeout(BUDGET_INTERVAL, self.until(|_| false)) => moved.unwrap_or(Ok(()))?,
+                moved = self.until(|_| false) => moved?,
             }
         }
     }
 
     /// Returns whether the client has sent bytes that are not parsed yet. Neither waits nor writes.
     pub(super) async fn has_input(&mut self) -> io::Result<bool> {
-        if self.input.is_empty() {
+        if self.input.is_empty() && !self.has_ended {
             let _ = poll_fn(|context| Poll::Ready(self.poll_read(context))).await?;
         }
         Ok(!self.input.is_empty())
@@ -96,24 +103,44 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
 
     fn has_room_for_replies(&self) -> bool {
         let ByteQueue { lease, large_lease, .. } = &self.output;
-        large_lease.is_none() && (lease.is_within_allowance() || (self.is_trusted && lease.budget.is_half_free()))
+        large_lease.is_none()
+            && (lease.is_within_allowance() || (self.is_trusted && has_room_for_pipelines(&lease.budget)))
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        self.is_trusted && has_room_for_pipelines(&self.input.lease.budget)
     }
 
     /// Writes and reads until a condition holds. Can be cancelled without loss.
     pub(super) async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> io::Result<()> {
+        let mut room = None;
         poll_fn(|context| {
-            let poll = self.poll_until(context, &condition);
+            let poll = self.poll_until(context, &condition, &mut room);
             let buffers = &mut self.client.activity().buffers;
-            buffers.input = self.input.bytes - self.input.offset;
+            (buffers.input, buffers.charged_output) = (self.input.len(), self.output.charged());
             (buffers.output, buffers.output_chunks) = (self.output.bytes, self.output.chunks.len());
             poll
         })
         .await
     }
 
-    fn poll_until(&mut self, context: &mut Context<'_>, condition: impl Fn(&Self) -> bool) -> Poll<io::Result<()>> {
+    /// `room` is the wait for memory to read ahead.
+    fn poll_until(
+        &mut self,
+        context: &mut Context<'_>,
+        condition: impl Fn(&Self) -> bool,
+        room: &mut Option<BoxFuture<'a, ()>>,
+    ) -> Poll<io::Result<()>> {
         let _ = self.poll_write(context)?;
         while !condition(self) {
+            if self.has_ended || !(self.is_trusted || self.input.is_empty()) {
+                return Poll::Pending;
+            }
+            if !self.input.is_empty() && !self.may_read_ahead() {
+                let bodies = &self.server.options.bodies;
+                ready!(room.get_or_insert_with(|| until_room_for_pipelines(bodies).boxed()).poll_unpin(context));
+            }
+            *room = None;
             ready!(self.poll_read(context))?;
         }
         Poll::Ready(Ok(()))
@@ -136,7 +163,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
             match ready!(Pin::new(&mut self.stream).poll_write(context, &next[..next.len().min(left)]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => {
-                    self.stats.sent_bytes.add(written as u64);
+                    self.server.stats.sent_bytes.add(written as u64);
                     self.output.advance(written);
                     left -= written;
                 }
@@ -150,14 +177,11 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
     }
 
     fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let has_room = self.is_trusted && self.input.lease.budget.is_half_free();
-        if self.has_ended || !(has_room || self.input.is_empty()) {
-            return Poll::Pending;
-        }
+        let most = if self.may_read_ahead() { READ_BYTES } else { ALLOWANCE_BYTES };
         READ_BUFFER.with_borrow_mut(|buffer| {
-            let mut read = ReadBuf::new(&mut buffer[..if has_room { READ_BYTES } else { ALLOWANCE_BYTES }]);
+            let mut read = ReadBuf::new(&mut buffer[..most]);
             ready!(Pin::new(&mut self.stream).poll_read(context, &mut read))?;
-            self.stats.received_bytes.add(read.filled().len() as u64);
+            self.server.stats.received_bytes.add(read.filled().len() as u64);
             self.has_ended = read.filled().is_empty();
             self.input.push(read.filled().to_vec());
             Poll::Ready(Ok(()))
@@ -172,7 +196,7 @@ pub(super) struct ByteQueue {
     offset: usize,
     bytes: usize,
     lease: Lease,
-    /// Counts a part of the bytes in another budget, until the queue is empty.
+    /// Counts a part of the bytes in place of `lease`, until the queue is empty.
     pub(super) large_lease: Option<Lease>,
 }
 
@@ -184,6 +208,14 @@ impl ByteQueue {
     fn count(&mut self) {
         self.large_lease.take_if(|_| self.bytes == 0);
         self.lease.resize(self.bytes.saturating_sub(self.large_lease.as_ref().map_or(0, Lease::counted)));
+    }
+
+    fn charged(&self) -> usize {
+        self.lease.charged() + self.large_lease.as_ref().map_or(0, Lease::charged)
+    }
+
+    fn len(&self) -> usize {
+        self.bytes - self.offset
     }
 
     pub(super) fn is_empty(&self) -> bool {

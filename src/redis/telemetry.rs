@@ -19,7 +19,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use super::RedisOptions;
 use super::commands::{Access, COMMANDS, CommandSpec};
-use super::executor::Outcome;
+use super::error::CommandError;
 use super::limits::{RefusalLog, SETTINGS};
 use super::pipeline::Step;
 use super::reply::ReplyBuffer;
@@ -148,16 +148,9 @@ impl<'a> BatchTelemetry<'a> {
         Some(context.span().span_context()).filter(|span| span.is_valid()).map(trace_context)
     }
 
-    pub(super) fn end(self, outcome: &Outcome) {
-        match outcome {
-            Outcome::Done(result) => self.end_with(result.dot, None),
-            Outcome::Refused { error, .. } => self.end_with(None, Some(error.code)),
-            Outcome::InDoubt => self.end_with(None, Some("in-doubt")),
-            Outcome::Lacks(_) | Outcome::Abandoned => self.end_with(None, Some("abandoned")),
-        }
-    }
-
-    pub(super) fn end_with(self, dot: Option<Dot>, error: Option<&str>) {
+    /// `outcome` has the dot of the batch's write, or its refusal.
+    pub(super) fn end(self, outcome: Result<Option<Dot>, &CommandError>) {
+        let dot = outcome.ok().flatten();
         if let Some(duration) = self.duration {
             let seconds = self.began.elapsed().as_secs_f64();
             duration.observe(seconds);
@@ -167,8 +160,41 @@ impl<'a> BatchTelemetry<'a> {
         }
         let Some(span) = self.span else { return };
         span.record("causeway.dot", dot.map(display));
-        if let Some(error) = error {
-            span.record("error.type", error).record("otel.status_code", "ERROR");
+        if let Err(error) = outcome {
+            span.record("error.type", error.code).record("otel.status_code", "ERROR");
+        }
+    }
+}
+
+/// The span from a batch's draft until the primary has applied its entry. If it is dropped before that, the term has ended.
+pub(super) struct CommitSpan {
+    span: Span,
+    is_applied: bool,
+}
+
+impl CommitSpan {
+    pub(super) fn begin(parent: TraceContext, dot: Option<Dot>) -> Self {
+        let span = info_span!(
+            parent: None,
+            "commit",
+            otel.status_code = Empty,
+            error.type = Empty,
+            causeway.dot = dot.map(display),
+        );
+        // This fails if there are no traces.
+        let _ = span.set_parent(Context::new().with_remote_span_context(span_context(&parent)));
+        Self { span, is_applied: false }
+    }
+
+    pub(super) fn end(mut self) {
+        self.is_applied = true;
+    }
+}
+
+impl Drop for CommitSpan {
+    fn drop(&mut self) {
+        if !self.is_applied {
+            self.span.record("error.type", "term-ended").record("otel.status_code", "ERROR");
         }
     }
 }

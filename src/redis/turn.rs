@@ -6,7 +6,7 @@
 //! | turn | allows | at a time |
 //! |---|---|---|
 //! | long, for a read | any number of steps, on a snapshot and a thread of its own | 4 |
-//! | long, for a script | the whole time limit | 1 |
+//! | long, for a script | the whole time limit | 1, and 1 for the group's drafts |
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
 //! A turn can be both long and large. It becomes large on the spot if no other is.
@@ -38,7 +38,7 @@ const ELEMENT_OVERHEAD_BYTES: usize = 128;
 
 /// How many long reads run at once, and how many scans in short turns.
 const READERS: usize = 4;
-/// After a script's long turn, the next one waits for as long as that one took beyond this. So a peer's push, which needs the
+/// After a script's long turn, the next one waits for as long as that one ran beyond this. So a peer's push, which needs the
 /// owner before and after its commit, meets only one very long turn.
 const WITHOUT_PAUSE: Duration = Duration::from_millis(100);
 /// A script waits for its long turn at most so many times the time limit.
@@ -50,6 +50,8 @@ pub(super) struct Turns {
     long_reads: Arc<Semaphore>,
     /// Holds the time at which the next one may begin.
     long_script: Arc<Mutex<Option<Instant>>>,
+    /// A draft waits for as long as its primary is cut off. Scripts in local databases must not wait with it.
+    long_drafted_script: Arc<Mutex<Option<Instant>>>,
     large: Arc<Mutex<()>>,
 }
 
@@ -64,23 +66,39 @@ pub(super) struct TurnPermits {
 
 struct LongScriptPermit {
     next: OwnedMutexGuard<Option<Instant>>,
-    began: Instant,
+    limit: Duration,
+    ran_for: Cell<Duration>,
+}
+
+impl TurnPermits {
+    /// A wait for the disk or for a majority does not count, and a freeze of the process only up to the time limit.
+    pub(super) fn note_run(&self, began: Instant) {
+        if let Some(script) = &self.script {
+            script.ran_for.set(began.elapsed().min(script.limit));
+        }
+    }
 }
 
 impl Drop for LongScriptPermit {
     fn drop(&mut self) {
-        *self.next = self.began.elapsed().checked_sub(WITHOUT_PAUSE).map(|pause| Instant::now() + pause);
+        *self.next = self.ran_for.get().checked_sub(WITHOUT_PAUSE).map(|pause| Instant::now() + pause);
     }
 }
 
 impl Turns {
     pub(super) fn new() -> Self {
         let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
-        Self { scans, long_reads, long_script: Arc::default(), large: Arc::default() }
+        Self {
+            scans,
+            long_reads,
+            long_script: Arc::default(),
+            long_drafted_script: Arc::default(),
+            large: Arc::default(),
+        }
     }
 
     pub(super) fn runs_long_script(&self) -> bool {
-        self.long_script.try_lock().is_err()
+        self.long_script.try_lock().is_err() || self.long_drafted_script.try_lock().is_err()
     }
 
     /// Call before the other waits. Their permits' holders never wait for this one, so there is no deadlock.
@@ -93,15 +111,21 @@ impl Turns {
         permits.reader = readers.clone().acquire_owned().await.ok();
     }
 
-    pub(super) async fn wait_for_long_script(&self, permits: &mut TurnPermits, limit: Duration) -> Result<()> {
-        let Ok(next) = timeout(WAIT_FACTOR * limit, self.long_script.clone().lock_owned()).await else {
+    pub(super) async fn wait_for_long_script(
+        &self,
+        permits: &mut TurnPermits,
+        limit: Duration,
+        is_drafted: bool,
+    ) -> Result<()> {
+        let queue = if is_drafted { &self.long_drafted_script } else { &self.long_script };
+        let Ok(next) = timeout(WAIT_FACTOR * limit, queue.clone().lock_owned()).await else {
             let busy = refusal("BUSY", "too many slow scripts wait for their turn; this one wrote nothing");
             return Err(busy.by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
         };
         if let Some(next) = *next {
             sleep_until(next.into()).await;
         }
-        permits.script = Some(LongScriptPermit { next, began: Instant::now() });
+        permits.script = Some(LongScriptPermit { next, limit, ran_for: Cell::default() });
         Ok(())
     }
 }
@@ -213,5 +237,26 @@ impl Supervisor for Turn<'_> {
         } else {
             Err(KeyspaceError::Interrupted(Interruption::Memory))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(1);
+
+    #[tokio::test]
+    async fn only_the_run_of_a_script_makes_a_pause_and_only_up_to_the_limit() {
+        let turns = Turns::new();
+        let [mut waiting, mut frozen] = [(); 2].map(|()| TurnPermits::default());
+        turns.wait_for_long_script(&mut waiting, LIMIT, true).await.unwrap();
+        turns.wait_for_long_script(&mut frozen, LIMIT, false).await.unwrap();
+        frozen.note_run(Instant::now().checked_sub(5 * LIMIT).unwrap());
+        drop((waiting, frozen));
+        assert_eq!(*turns.long_drafted_script.lock().await, None);
+        assert!(turns.long_script.lock().await.unwrap() < Instant::now() + LIMIT);
     }
 }

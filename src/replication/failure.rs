@@ -105,6 +105,15 @@ impl PushFailure {
         }
     }
 
+    /// A proxy may answer with any status after it has passed a request on. So only the node's refusal of a connection counts.
+    pub(super) fn has_not_arrived(&self) -> bool {
+        match self {
+            Self::Lookup(_) | Self::Connect(_) | Self::ConnectTimeout(_) => true,
+            Self::Unavailable(body) => body.contains("/problems/overloaded"),
+            _ => false,
+        }
+    }
+
     /// The peer's own reason, if it gave one.
     pub(super) fn rejection(&self) -> Option<Rejection> {
         match self {

@@ -3,7 +3,8 @@
 //! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
 //! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer,
 //! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report,
-//! `POST /replication/v1/commands` ([`COMMANDS_CALL`]) takes the writes of ordered databases, and
+//! `POST /replication/v1/group` ([`GROUP_CALL`]) takes the calls of the consensus group,
+//! `POST /replication/v1/commands` ([`COMMANDS_CALL`]) takes ordered writes as release 0.4.0 sends them, and
 //! `POST /replication/v1/role` ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are
 //! signed ([`causeway_net::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
 //! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, several at once on a long
@@ -17,7 +18,8 @@
 mod calls;
 mod connection;
 mod failure;
-mod forwarding;
+mod group;
+mod legacy;
 mod receiver;
 mod reports;
 mod resolver;
@@ -39,6 +41,7 @@ use causeway_node::{Observer, RunningNode};
 use causeway_protocol::replica::LinkId;
 use causeway_storage::BatchLimit;
 use causeway_util::background::watched;
+use group::GroupCalls;
 pub use receiver::router;
 use sender::Sender;
 use tokio::runtime::Handle;
@@ -57,10 +60,14 @@ pub const REPORT_CALL: &str = "/replication/v1/facts";
 /// The path of the call that asks for a role report.
 pub const ROLE_CALL: &str = "/replication/v1/role";
 
-/// The first packet of a connection for role reports has this text, so that the peer can serve it apart from its clients.
+/// The first packet of a connection for role reports or for the group has this text, so that the peer can serve it apart from its
+/// clients.
 pub const ROLE_MARK: &str = "causeway-roles";
 
-/// The path of the call that carries a bundle of commands to the primary.
+/// The path of the calls between the members of the consensus group.
+pub const GROUP_CALL: &str = "/replication/v1/group";
+
+/// The path of the call that carries a bundle of commands to the primary of a tenure.
 pub const COMMANDS_CALL: &str = "/replication/v1/commands";
 
 /// How pushes and state transfers are sent.
@@ -82,7 +89,7 @@ pub struct SenderOptions {
     pub keys: SharedKeyring,
     /// The certificates for `https://`: those to trust, and the one to show.
     pub tls: ActiveTls,
-    /// Where the node asks for role reports; by default, beside the senders.
+    /// Where the node asks for role reports, and runs its group; by default, beside the senders.
     pub role_runtime: Option<Handle>,
 }
 
@@ -118,16 +125,22 @@ pub fn spawn(
         let asking = reports::ask(report_requests, transport(url));
         senders.spawn(watched(format!("the task for node reports of {url}"), asking));
     }
-    let ordering = handle.ordering();
-    for (url, items) in urls.iter().zip(ordering.bundle_items()).filter(|_| ordering.settings().is_some()) {
-        let sending = forwarding::keep_sending(items, transport(url), handle.clone());
-        senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
+    let role_runtime = options.role_runtime.clone().unwrap_or_else(Handle::current);
+    if handle.ordering().settings().is_some() {
+        let (node, calls) =
+            (handle.clone(), GroupCalls::new(handle.members().own, options.clone(), role_runtime.clone()));
+        let ordering = async move { node.ordering().keep_ordering(Arc::new(calls)).await };
+        senders.spawn_on(watched("the group of the ordered databases", ordering), &role_runtime);
+        for (url, items) in urls.iter().zip(handle.ordering().tenures().bundle_items()) {
+            let sending = legacy::keep_sending(items, transport(url), handle.clone());
+            senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
+        }
     }
     for (index, (url, orders)) in urls.iter().zip(node.orders.drain(..)).enumerate() {
         if handle.roles().report().takes_part() {
             let asking = roles::keep_asking(LinkId(index), transport(url).marking(ROLE_MARK), handle.clone());
             let asking = watched(format!("the task for role reports of {url}"), asking);
-            senders.spawn_on(asking, &options.role_runtime.clone().unwrap_or_else(Handle::current));
+            senders.spawn_on(asking, &role_runtime);
         }
         let sender = Sender::new(LinkId(index), transport(url), handle.clone(), observer.clone());
         senders.spawn(watched(format!("the sender to {url}"), sender.run(orders)));

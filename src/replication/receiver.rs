@@ -1,4 +1,4 @@
-//! The replication endpoint: takes pushes, chunks of state transfers and bundles of commands.
+//! The replication endpoint: takes pushes, chunks of state transfers, calls of the group and bundles of commands.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use causeway_net::security::guard::{self, PeerGuard};
 use causeway_node::{NodeHandle, PushError};
+use causeway_protocol::format::group::calls;
 use causeway_protocol::format::{FormatError, forwarding, message, state_transfer};
 use causeway_protocol::replica::Rejection;
 use futures_util::StreamExt;
@@ -23,10 +24,13 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::reports::{self, ReportEndpoint};
-use super::{CALL, COMMANDS_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
+use super::{CALL, COMMANDS_CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
 
 /// What a push may have besides its largest op.
 const ENVELOPE_BYTES: usize = 1 << 20;
+
+/// What a call of the group may have besides its largest op: earlier entries, and earlier ops and replies of that entry.
+const ENTRY_ENVELOPE_BYTES: usize = 64 << 20;
 
 /// Every node has so much [room](Endpoint::room), whatever its settings.
 const MIN_ROOM_BYTES: usize = 128 << 20;
@@ -67,7 +71,8 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
     let endpoint = Endpoint { node, max_push_bytes, room, room_bytes, logged: Arc::default() };
     // Commands wait for pushes, so they must not take their room.
     let room = Arc::new(Semaphore::new(room_bytes / ROOM_UNIT_BYTES));
-    let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).with_state(Endpoint { room, ..endpoint.clone() });
+    let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).route(GROUP_CALL, post(group_call));
+    let bundles = bundles.with_state(Endpoint { room, ..endpoint.clone() });
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(bundles);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
@@ -92,13 +97,28 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
 async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.room_bytes)?;
     let Ok(_room) = endpoint.room.try_acquire_many(endpoint.units(length)) else {
-        // The sender takes a request that breaks off for one that may have run.
-        let mut chunks = request.into_body().into_data_stream();
-        while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
+        skip(request.into_body()).await;
         return Ok(respond(forwarding::encode_answer(&forwarding::BundleAnswer::Declined)));
     };
     let bundle = decode(read(request.into_body(), length).await?, forwarding::decode_bundle).await??;
-    Ok(respond(forwarding::encode_answer(&endpoint.node.ordering().answer_bundle(bundle).await)))
+    Ok(respond(forwarding::encode_answer(&endpoint.node.ordering().tenures().answer_bundle(bundle).await)))
+}
+
+async fn group_call(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
+    let length = check(request.headers(), endpoint.room_bytes + ENTRY_ENVELOPE_BYTES)?;
+    // Heartbeats and votes must pass large entries. The limit of connections bounds their memory.
+    let units = if length <= MAX_DECODED_INLINE_BYTES { 0 } else { endpoint.units(length) };
+    let (Some(group), Ok(_room)) = (endpoint.node.ordering().group(), endpoint.room.try_acquire_many(units)) else {
+        skip(request.into_body()).await;
+        return Ok(respond(calls::encode_answer(&calls::GroupAnswer::Declined)));
+    };
+    Ok(respond(group.answer(read(request.into_body(), length).await?).await?))
+}
+
+/// Reads a body to its end, because the sender takes a request that breaks off for one that may have run.
+async fn skip(body: Body) {
+    let mut chunks = body.into_data_stream();
+    while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
 }
 
 impl Endpoint {

@@ -186,7 +186,7 @@ async fn version_mismatch_is_reported() {
     newer.receiver.protocol = Protocol { oldest: 8, newest: 9 };
     let answer = response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&newer));
     let failure = fails(&peer(vec![answer]).await).await;
-    let expected = "its answer can't be read: node 1 speaks versions 8 to 9 of the protocol, this node versions 1 to 5";
+    let expected = "its answer can't be read: node 1 speaks versions 8 to 9 of the protocol, this node versions 1 to 6";
     assert!(failure.to_string().starts_with(expected), "{failure}");
 }
 

@@ -1,4 +1,4 @@
-//! Sends pushes, chunks of states, bundles of commands or requests for reports to one peer, and returns the answer or why there is none.
+//! Sends pushes, chunks of states, calls of the group or requests for reports to one peer, and returns the answer or why there is none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use reqwest::{Client, ClientBuilder};
 use rustls::ClientConfig;
 
 use super::calls::PeerCalls;
-use super::connection::{CallBody, LastProgress, PeerConnection, connect_timeout};
+use super::connection::{CallBody, LastProgress, PeerConnection, PeerReply, connect_timeout};
 use super::failure::PushFailure;
 use super::resolver::SystemResolver;
-use super::{CALL, COMMANDS_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
+use super::{CALL, COMMANDS_CALL, GROUP_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
 
 /// How long the peer's *network* may leave sent data unacknowledged. This is shorter than the progress timeout, so a cut is
 /// noticed soon. A peer with a slow disk still acknowledges data and gets the longer time.
@@ -80,6 +80,10 @@ impl Transport {
         self.exchange(ROLE_CALL, request.into(), stall_timeout, role::decode).await
     }
 
+    pub(super) async fn group(&self, request: Bytes, stall_timeout: Duration) -> Result<Vec<u8>, PushFailure> {
+        self.exchange_bytes(GROUP_CALL, request.into(), stall_timeout).await
+    }
+
     /// Each request uses a new connection, because another node may have the address by then.
     pub(super) async fn report(&self, request: &ReportRequest, timeout: Duration) -> Option<NodeReport> {
         let client = self.builder(&self.options.tls.calls()).timeout(timeout).build().ok()?;
@@ -105,11 +109,20 @@ impl Transport {
         stall_timeout: Duration,
         decode: fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<T, PushFailure> {
+        let answer = decode(&self.exchange_bytes(path, body, stall_timeout).await?);
+        Ok(answer.inspect_err(|_| *self.client.lock() = None)?)
+    }
+
+    async fn exchange_bytes(
+        &self,
+        path: &str,
+        body: CallBody,
+        stall_timeout: Duration,
+    ) -> Result<Vec<u8>, PushFailure> {
         let client = self.client()?;
         let wire = PeerConnection { client: &client, url: &self.url, progress: LastProgress::new() };
         let reply = wire.progress.or_stalled(stall_timeout, self.calls.call(&wire, path, body)).await;
-        let answer = reply.and_then(|reply| Ok(decode(&reply.accepted()?)?));
-        answer.inspect_err(|_| *self.client.lock() = None)
+        reply.and_then(PeerReply::accepted).inspect_err(|_| *self.client.lock() = None)
     }
 
     fn client(&self) -> Result<Client, PushFailure> {

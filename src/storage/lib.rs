@@ -28,7 +28,7 @@ pub use causeway_protocol::replica::PeerState;
 use causeway_protocol::replica::{Append, Checkpoint, KeyStates, KeyUpdate};
 use causeway_protocol::types::{Address, Key, Number, Removal, Siblings};
 pub use damage::Damage;
-pub use disk::{CountedKeys, DiskOptions, DiskStorage, StateBuilder, StoredVersions};
+pub use disk::{CountedKeys, DiskOptions, DiskStorage, JournalFile, StateBuilder, StoredVersions};
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;
 pub use redis_files::{REDIS_FILE_REMEDY, has_redis_name};
@@ -144,7 +144,12 @@ pub trait Snapshot: Send + Sync {
 
     /// Returns at most `limit` keys whose [removal](causeway_protocol::types::KeySummary) has the writer and the horizon of `through`, and is not
     /// later, the earliest first. Other keys don't slow it down.
-    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError>;
+    fn removals(
+        &self,
+        through: Removal,
+        limit: usize,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<Key>, StorageError>;
 
     /// Like [`walk`](Self::walk), but only over keys with more than one value. Other keys don't slow it down.
     fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_>;

@@ -27,6 +27,7 @@ mod removals;
 mod repeats;
 mod scripts;
 mod sentinel;
+mod slow_readers;
 mod stalls;
 mod streams;
 mod telemetry;

@@ -1,4 +1,4 @@
-"""Ids and locks of an ordered database, while one node after the other is drained, restarted, killed or cut off."""
+"""Ids, locks and jobs of an ordered database, while one node after the other fails or restarts."""
 
 import os
 import socket
@@ -15,6 +15,7 @@ from typing import TextIO
 import pytest
 
 from nodes import POLL_SECONDS, WAIT_LIMIT_SECONDS, Cluster, Node, until
+from queues import QUEUES, JobQueue, Site, until_all_ran
 from support import ask, ask_port, ordered_cluster, scaled, sole_primary
 
 FAULTS = scaled(100)
@@ -22,7 +23,9 @@ CLIENTS_PER_NODE = 3
 IDS_PER_STEP = 3
 # No lock expires during the test, and no client releases one.
 LOCK_MS = 24 * 3600 * 1000
-CONCURRENT_WRITES = "causeway_ordered_concurrent_writes_total"
+JOB_FAULTS = ["freeze", "cut", "kill", "restart"]
+JOB_ROUNDS = max(scaled(32), len(JOB_FAULTS))
+JOBS_PER_ROUND = 320
 
 
 def connect(node: Node) -> socket.socket:
@@ -152,6 +155,9 @@ def suffering(cluster: Cluster, victim: int, fault: str) -> Iterator[None]:
             cluster.break_links(victim)
         yield
         node.start()
+    elif fault == "freeze":
+        with node.frozen():
+            yield
     else:
         with cluster.without(victim):
             until(lambda: ask_port(node.redis_port, "DEL", "nothing").startswith("NOREPLICAS") or None)
@@ -183,11 +189,8 @@ def test_no_id_or_lock_is_given_twice(tmp_path: Path, majority: bool) -> None:
     seed = int(os.environ.get("CAUSEWAY_TEST_SEED", randrange(1 << 32)))
     print(f"CAUSEWAY_TEST_SEED={seed}")
     random = Random(seed)
-    # The failures that each fault may cause at the other nodes.
-    allowed = {"drain": set(), "restart": set(), "kill": {"closed"}}
-    if majority:
-        allowed |= dict.fromkeys(["kill", "cut"], {"closed", "NOREPLICAS"})
-    faults = (list(allowed) * FAULTS)[:FAULTS]
+    # Without the majority setting, a node that is cut off writes apart.
+    faults = ((["drain", "restart", "kill", "freeze"] + ["cut"] * majority) * FAULTS)[:FAULTS]
     random.shuffle(faults)
     with ordered_cluster(tmp_path, CAUSEWAY_REDIS_ORDERED_MAJORITY=str(int(majority))) as cluster:
         with ExitStack() as stack:
@@ -196,7 +199,7 @@ def test_no_id_or_lock_is_given_twice(tmp_path: Path, majority: bool) -> None:
             for fault in faults:
                 failures = play(cluster, load, fault, random)
                 load.check()
-                assert failures <= allowed[fault], fault
+                assert not failures, fault
         load.check()
         cluster.until_equal()
         ids = load.ids()
@@ -206,27 +209,31 @@ def test_no_id_or_lock_is_given_twice(tmp_path: Path, majority: bool) -> None:
         assert max(ids) <= count <= len(ids) + in_doubt
 
 
-def test_late_write_in_doubt_is_reported(tmp_path: Path) -> None:
-    with ordered_cluster(tmp_path) as cluster:
-        victim = sole_primary(cluster)
-        others = cluster.nodes.copy()
-        old = others.pop(victim)
-        assert [ask(node, "INCR", "invoice") for node in cluster.nodes] == ["1", "2", "3"]
-        cluster.until_equal()
-        with cluster.without(victim), connect(old) as connection:
-            connection.sendall(b"INCR invoice\r\n")
-            until(lambda: ask_port(old.redis_port, "GET", "invoice") == "4" or None)
-            old.kill()
-            until(lambda: any(node.metric("causeway_primary") for node in others) or None)
-            assert [ask_port(node.redis_port, "INCR", "invoice") for node in others] == ["4", "5"]
-            assert [node.metric(CONCURRENT_WRITES) for node in others] == [0, 0]
-        old.start()
-        cluster.until_equal()
-        assert [ask_port(node.redis_port, "GET", "invoice") for node in cluster.nodes] == ["6"] * 3
-        until(lambda: [node.metric(CONCURRENT_WRITES) for node in others] == [1, 1] or None)
+def run_jobs_through(cluster: Cluster, queue: JobQueue, fault: str, names: list[str]) -> list[str]:
+    """Sends and runs jobs at the followers while the primary suffers a fault. Returns the name of each run."""
+    victim = sole_primary(cluster)
+    with ExitStack() as stack:
+        sites = [Site(stack, queue, node) for node in cluster.nodes if node is not cluster.nodes[victim]]
+        producers = [
+            site.start([queue.interpreter, queue.file, *names[first :: len(sites)]]) for first, site in enumerate(sites)
+        ]
+        until(lambda: any(site.runs() for site in sites) or None)
+        assert any(producer.poll() is None for producer in producers), "the fault comes too late"
+        with suffering(cluster, victim, fault):
+            until_all_ran(sites, len(names))
+        workers = [worker for site in sites for worker in site.workers]
+        for worker in workers:
+            worker.terminate()
+        assert {program.wait(WAIT_LIMIT_SECONDS) for program in producers + workers} == {0}
+        return [name for site in sites for name in site.runs()]
 
-        def logs_the_key(node: Node) -> bool:
-            lines = node.data.with_suffix(".log").read_text().splitlines()
-            return any("two primaries have written" in line and "invoice" in line for line in lines)
 
-        until(lambda: all(map(logs_the_key, others)) or None)
+@pytest.mark.parametrize("queue", [QUEUES["bullmq"], QUEUES["sidekiq"]], ids=["bullmq", "sidekiq"])
+def test_each_job_runs_once_while_primaries_fail(tmp_path: Path, queue: JobQueue) -> None:
+    with ordered_cluster(tmp_path, CAUSEWAY_REDIS_ORDERED_MAJORITY="1", CAUSEWAY_REDIS_ADVERTISE="") as cluster:
+        for number in range(JOB_ROUNDS):
+            fault = JOB_FAULTS[number % len(JOB_FAULTS)]
+            names = [f"job{number}-{job}" for job in range(JOBS_PER_ROUND)]
+            assert Counter(run_jobs_through(cluster, queue, fault, names)) == Counter(names), fault
+            until(lambda: all(ask_port(node.redis_port, "DEL", "nothing") == "0" for node in cluster.nodes) or None)
+        assert [ask(node, "EXISTS", *queue.keys) for node in cluster.nodes] == ["0"] * 3

@@ -26,7 +26,7 @@ run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that ma
 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
-  need_packages bindfs build-essential curl iproute2 iptables jq libfaketime mergerfs python3-venv shellcheck strace xz-utils
+  need_packages bindfs build-essential curl e2fsprogs iproute2 iptables jq libfaketime mergerfs python3-venv shellcheck strace xz-utils
   need_nextest
   need_redis_server
   need_haproxy
@@ -74,9 +74,9 @@ step_upgrade() {
 upgrade_from() { # upgrade_from VERSION
   local others # the tests that need another release
   case $1 in
-  0.1.0) others='kinds|old_forms|clearings|streams|known_faults' ;;
-  0.2.0) others='extended|clearings|streams|known_faults' ;;
-  0.3.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|streams|known_faults' ;;
+  0.1.0) others='kinds|old_forms|clearings|streams|tenures|known_faults' ;;
+  0.2.0) others='extended|clearings|streams|tenures|known_faults' ;;
+  0.3.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|streams|tenures|known_faults' ;;
   0.4.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|clearings|ordered' ;;
   *) fail "tests/steps/ci.sh does not say which upgrade tests apply to $1" ;;
   esac
@@ -85,7 +85,7 @@ upgrade_from() { # upgrade_from VERSION
 }
 
 step_planted() {
-  timeout --verbose 1200 cargo test --locked --test planted -- --include-ignored
+  timeout --verbose 1200 cargo test --locked --test planted -- --include-ignored --skip long_
 }
 
 step_simulation() {
@@ -97,7 +97,6 @@ step_simulation() {
   simulate run 1500 --first 5000 --messages
   simulate run 15000 --types
   simulate run 2000 --hyperloglogs
-  simulate run 5000 --ordered
   simulate run 5000 --streams
 }
 

@@ -100,6 +100,13 @@ simulate() { # simulate ARGUMENT...: a run counts as hung after `simulator_secon
   timeout --verbose "${simulator_seconds:-3600}" "$target/simulation/simulate" "$@"
 }
 
+# Only the flag lets a seed decide tokio's random choices. It would change every crate, so the build has a directory of its own.
+simulate_consensus() { # simulate_consensus PROFILE ARGUMENT...
+  RUSTFLAGS='--cfg tokio_unstable' CARGO_TARGET_DIR=$target/consensus-simulation \
+    cargo build --locked --quiet --profile "$1" --package causeway-consensus-simulation
+  timeout --verbose "${simulator_seconds:-3600}" "$target/consensus-simulation/$1/simulate-consensus" "${@:2}"
+}
+
 # need_release VERSION: builds a release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.
 need_release() {
   local commit source=$scratch/release-$1

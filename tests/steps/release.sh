@@ -4,7 +4,7 @@
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
 # they compute, so the other steps run beside them.
 release_steps=(
-  tools build conformance 'static removals cliffs openapi upgrades install guide docs client benches schedules&'
+  tools build conformance 'static removals cliffs openapi upgrades install guide docs client benches schedules consensus&'
   licences kubernetes images metrics generated console redis pods compose swarm readme dockerfile
 )
 
@@ -229,7 +229,12 @@ step_schedules() {
   simulate run 5000 --first 10000
   simulate run 2500 --first 5000 --extended
   simulate run 1500 --first 15000 --messages
-  for mode in types hyperloglogs ordered streams; do simulate run 10000 --first 15000 "--$mode"; done
+  for mode in types hyperloglogs streams; do simulate run 10000 --first 15000 "--$mode"; done
+}
+
+step_consensus() {
+  simulate_consensus consensus run 2000
+  timeout --verbose 3600 cargo test --locked --test planted -- --ignored long_
 }
 
 step_compose() {

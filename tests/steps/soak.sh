@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
-soak_steps=(tools build endurance models many_schedules many_jobs many_readmes hour two_hours)
+soak_steps=(tools build endurance models many_schedules many_groups many_jobs many_readmes hour two_hours)
 
 step_endurance() {
   run_capped "$endurance"
@@ -17,7 +17,11 @@ step_many_schedules() {
   simulate run 30000
   simulate run 15000 --extended
   simulate run 10000 --first 15000 --messages
-  for mode in types hyperloglogs ordered streams; do simulate run 500000 "--$mode"; done
+  for mode in types hyperloglogs streams; do simulate run 500000 "--$mode"; done
+}
+
+step_many_groups() {
+  simulator_seconds=86400 simulate_consensus many-groups run 100000 --threads "$(nproc)"
 }
 
 step_many_jobs() {

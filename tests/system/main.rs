@@ -61,15 +61,18 @@ mod redis {
     }
     mod copy;
     mod differential;
+    mod exact;
     mod floods;
     mod forwarding {
         mod faults;
+        mod many_writes;
         mod starvation;
     }
     mod histories;
     mod ranks;
     pub(crate) mod removals;
     mod sizes;
+    mod usage;
 }
 
 mod repo {

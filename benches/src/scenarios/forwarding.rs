@@ -1,16 +1,17 @@
-//! Ordered databases: their round trips beside Valkey at one of three sites, and their throughput beside local databases.
+//! Ordered databases: their round trips beside Valkey at one of three sites, and their throughput beside local databases and etcd.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+use super::replicas::{self, ReplicatedSystem};
 use crate::bench::Bench;
 use crate::delay::{DelayedPort, round_trip_ms};
 use crate::load::{Amount, Pace, Protocol, Request, Workload};
 use crate::report::Row;
 use crate::resp_client::encode;
 use crate::systems::cluster::{Cluster, NODES};
-use crate::systems::{Shape, redis};
+use crate::systems::{Shape, etcd, redis};
 
 const DELAY: Duration = Duration::from_millis(20);
 const PIPELINE: usize = 16;
@@ -100,8 +101,20 @@ fn without_delay(bench: &Bench) -> Result<()> {
     for load in [SiteLoad::Writes, SiteLoad::Pipelines, SiteLoad::Reads] {
         comparison.run(bench, load, 64)?;
     }
+    beside_etcd(bench, &ordered)?;
     ensure!(ordered.primary()? == primary, "the primary has changed");
     Ok(())
+}
+
+/// The clients are spread over all three servers, so it does not matter which one leads.
+fn beside_etcd(bench: &Bench, ordered: &Cluster) -> Result<()> {
+    let Some(etcd) = etcd::start(&bench.directory()?, NODES)? else { return Ok(()) };
+    let shape = Shape::of(KEYS);
+    let loads = [
+        (ReplicatedSystem::Nodes(ordered), ordered.resp(NODES, redis::write(shape, 1, shape.uniform()))),
+        (ReplicatedSystem::Etcd(&etcd), etcd.load([etcd::write(shape, 1, shape.uniform())])),
+    ];
+    replicas::compare(bench, "SET by 64 clients beside etcd", 64, &loads)
 }
 
 impl SiteComparison {

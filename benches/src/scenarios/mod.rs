@@ -56,7 +56,11 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("catch-up", "a node that was away gets what it missed", catch_up::by_ops),
     scenario("transfer", "the same, when it missed more than logs go back", catch_up::by_transfer),
     scenario("failover", "a killed server and a partition, beside Valkey with Sentinel", failover::run_all),
-    scenario("forwarding", "ordered databases: 20 ms apart beside Valkey, and beside local ones", forwarding::run_all),
+    scenario(
+        "forwarding",
+        "ordered databases: 20 ms apart beside Valkey; beside local ones and etcd",
+        forwarding::run_all,
+    ),
     scenario("copy", "a million keys from Valkey to a node, and back", copy::run_all),
     scenario("fan-out", "what an op costs with 3 to 50 nodes, and idle nodes", fan_out::run_all),
     scenario("keys", "ten thousand to ten million keys: reads, memory, start, disk", keys::run_all),

@@ -1,4 +1,4 @@
-//! etcd through its HTTP gateway. It is linearizable, which Causeway is not, so the numbers also show what that costs.
+//! etcd through its HTTP gateway. It is linearizable, as only the ordered databases of Causeway are.
 
 use std::path::Path;
 use std::process::Command;

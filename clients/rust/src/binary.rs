@@ -15,7 +15,7 @@ pub struct BinarySibling {
     pub value: Vec<u8>,
     /// The dot of the write: its unique name.
     pub dot: String,
-    /// The id of the node that accepted the write.
+    /// The id of the node that accepted the write, or `u32::MAX` for a write that a majority has ordered.
     pub node: u32,
     /// The time of the write, by that node's clock.
     #[serde(deserialize_with = "decode::time")]

@@ -18,7 +18,7 @@ pub struct Sibling {
     pub value: String,
     /// The dot of the write: its unique name.
     pub dot: String,
-    /// The id of the node that accepted the write.
+    /// The id of the node that accepted the write, or `u32::MAX` for a write that a majority has ordered.
     pub node: u32,
     /// The time of the write, by that node's clock.
     #[serde(deserialize_with = "decode::time")]
@@ -385,7 +385,7 @@ pub struct Change {
     pub cursor: String,
     /// The dot of the write.
     pub dot: String,
-    /// The id of the node that accepted the write.
+    /// The id of the node that accepted the write, or `u32::MAX` for a write that a majority has ordered.
     pub node: u32,
     /// The time of the write, by that node's clock.
     #[serde(deserialize_with = "decode::time")]

@@ -64,7 +64,8 @@ redis:
   enabled: true
   # The ordered databases (docs/redis/ordered.md): `all`, or a list such as [0, 2]. The same at all sites.
   ordered: none
-  # Refuses their writes unless a majority follows the primary. Choose it for ids, locks and queues. It needs three nodes or more, of all sites.
+  # Choose true for ids, locks and queues: a node without a majority then refuses their writes. With false, it goes on writing, and ids can
+  # repeat. It needs three nodes or more, of all sites.
   orderedMajority: false
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""

@@ -7,6 +7,7 @@ mod hyperloglog;
 mod replica;
 
 use causeway_protocol::causality::{Incarnation, NodeId, Origin};
+use causeway_protocol::format::group::calls;
 use causeway_protocol::format::{
     FormatError, ancestry, backup, base, checkpoint, context, forwarding, frame, identity, message, op, report, role,
     siblings, state_transfer,
@@ -73,6 +74,8 @@ pub fn push(input: &[u8]) {
     match kind {
         0 => same(&sealed(rest), message::decode_answer, message::encode_answer),
         1 => same(&sealed(rest), message::decode_rejection, message::encode_rejection),
+        247 => same(&sealed(rest), calls::decode_request, calls::encode_request),
+        248 => same(&sealed(rest), calls::decode_answer, calls::encode_answer),
         249 => same(&sealed(rest), forwarding::decode_bundle, forwarding::encode_bundle),
         250 => same(&sealed(rest), forwarding::decode_answer, forwarding::encode_answer),
         251 => same(&sealed(rest), role::decode, role::encode),

@@ -41,6 +41,8 @@ pub struct Config {
     pub cluster: String,
     /// The other configured nodes, in the list's order.
     pub peers: Vec<PeerAddress>,
+    /// This node's own URL in that list.
+    pub own_url: String,
     /// Nodes that were removed from the cluster for good.
     pub removed: BTreeSet<NodeId>,
     /// The address at which this node serves clients.
@@ -215,7 +217,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
         redis_advertise,
-        ordered: redis::take_ordered(values, redis_listen.is_some(), peers.as_deref()),
+        ordered: redis::take_ordered(values, node, redis_listen.is_some(), peers.as_deref()),
         sentinel_listen,
         sentinel_advertise,
         sentinel_aliases: redis::take_aliases(values).unwrap_or_default(),
@@ -233,6 +235,7 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
         min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
         max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
         cache_bytes: values.limit("cache_bytes", 1 << 20..=1 << 40),
+        own_url: peers::own_url(values, node, own_port, tls.as_ref()).unwrap_or_default(),
         warnings: std::mem::take(&mut values.warnings),
         // Read every setting before the first `?`, so that the user sees all problems at once.
         node: node?,

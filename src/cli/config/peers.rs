@@ -35,9 +35,7 @@ pub(super) fn take(
     own_port: Option<u16>,
     tls: Option<&TlsSettings>,
 ) -> Option<Vec<PeerAddress>> {
-    // `PEER_PORTS` has no schemes. If this node uses TLS, the other nodes on this machine are expected to use it, too.
-    let scheme = if tls.is_some_and(|(files, _)| files.identity.is_some()) { "https" } else { "http" };
-    let peers = if values.has_arguments { take_ports(values, own_port, scheme)? } else { take_urls(values, own)? };
+    let peers = if values.has_arguments { take_ports(values, own_port, tls)? } else { take_urls(values, own)? };
     if tls.is_some_and(|(files, _)| files.authorities.is_none())
         && peers.iter().any(|peer| peer.url.starts_with("https:"))
     {
@@ -141,7 +139,7 @@ fn address(url: &str) -> Option<&str> {
 }
 
 /// Returns the nodes at `PEER_PORTS` on this machine, without this node itself.
-fn take_ports(values: &mut MergedValues, own_port: Option<u16>, scheme: &str) -> Option<Vec<PeerAddress>> {
+fn take_ports(values: &mut MergedValues, own_port: Option<u16>, tls: Option<&TlsSettings>) -> Option<Vec<PeerAddress>> {
     let mut ports = BTreeSet::new();
     let parts = values.list("peers", "ports, such as 8000,8001")?;
     values.check_each("peers", &parts, |part| {
@@ -152,7 +150,25 @@ fn take_ports(values: &mut MergedValues, own_port: Option<u16>, scheme: &str) ->
     if !ports.remove(&own_port) {
         values.warnings.push(format!("PEER_PORTS lacks this node's own port {own_port}; the node adds it"));
     }
-    Some(ports.into_iter().map(|port| PeerAddress { id: None, url: format!("{scheme}://127.0.0.1:{port}") }).collect())
+    Some(ports.into_iter().map(|port| PeerAddress { id: None, url: local_url(port, tls) }).collect())
+}
+
+/// `PEER_PORTS` has no schemes. If this node uses TLS, the other nodes on this machine are expected to use it, too.
+fn local_url(port: u16, tls: Option<&TlsSettings>) -> String {
+    let scheme = if tls.is_some_and(|(files, _)| files.identity.is_some()) { "https" } else { "http" };
+    format!("{scheme}://127.0.0.1:{port}")
+}
+
+pub(super) fn own_url(
+    values: &mut MergedValues,
+    own: Option<NodeId>,
+    own_port: Option<u16>,
+    tls: Option<&TlsSettings>,
+) -> Option<String> {
+    if values.has_arguments {
+        return Some(local_url(own_port?, tls));
+    }
+    Some(url_of(values, own?)?.to_string().trim_end_matches('/').to_owned())
 }
 
 /// Returns the configured host names, and the node's own names in `CAUSEWAY_PEER_LISTEN` and `CAUSEWAY_PEERS`. Returns

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::types::key_name::DATABASES;
 
@@ -48,6 +49,7 @@ pub(super) fn take_sentinel_addresses(
 /// Returns `None` if no database is ordered.
 pub(super) fn take_ordered(
     values: &mut MergedValues,
+    own: Option<NodeId>,
     has_port: bool,
     peers: Option<&[PeerAddress]>,
 ) -> Option<OrderedSettings> {
@@ -58,6 +60,13 @@ pub(super) fn take_ordered(
     }
     if needs_majority && peers.is_some_and(|peers| peers.len() < 2) {
         return values.invalid(MAJORITY_KEY, "0 in a cluster of fewer than three nodes");
+    }
+    if databases != 0
+        && peers.into_iter().flatten().map(|peer| peer.id).chain([own]).any(|id| id == Some(NodeId::GROUP))
+    {
+        let expected =
+            format!("none while a node has the id {}, which the writes of ordered databases use", NodeId::GROUP);
+        return values.invalid(DATABASES_KEY, &expected);
     }
     if databases != 0 && !has_port {
         values.warnings.push("CAUSEWAY_REDIS_ORDERED has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());

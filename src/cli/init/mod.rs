@@ -33,6 +33,9 @@ const CLIENT_ENV: &str = "client.env";
 /// With fewer members, a majority needs every node.
 const MIN_MAJORITY_HOSTS: usize = 3;
 
+const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to the ordered databases, and ids can repeat.\n\
+     For ids, locks and queues, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
+
 #[derive(Clone, Debug, Args)]
 pub struct InitArgs {
     /// The names or IP addresses by which nodes and clients reach the hosts, without ports
@@ -51,10 +54,11 @@ pub struct InitArgs {
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
     // The next two options apply to a new cluster. An added host gets the settings of the others.
-    /// The Redis databases whose writes run at one primary: all, or a list such as 0,2
+    /// The Redis databases whose writes run at one primary: all, or a list such as 0,2. For ids, locks and queues,
+    /// add --ordered-majority
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
     ordered: String,
-    /// Refuses these writes unless a majority follows the primary; choose it for ids, locks and queues
+    /// Refuses these writes at a node without a majority. Otherwise that node goes on writing, and ids can repeat
     #[arg(long, conflicts_with = "action")]
     ordered_majority: bool,
     /// For Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
@@ -120,10 +124,11 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
         folder.create(&mut plan, &shared, authority.issue(&folder, &shared.ca, init.days)?);
     }
     plan.write()?;
+    let advice = if init.ordered != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" };
     output::line(format!(
         "Copy each folder to its host, and start the node in it with one of:\n  docker compose up -d\n  \
          CAUSEWAY_CONFIG={CONFIG} causeway\nThen, on this machine:\n  . {}\n  causeway status\n\
-         Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.",
+         Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{advice}",
         shell_word(&dir.join(CLIENT_ENV))?,
         dir.display(),
         init.days

@@ -6,7 +6,7 @@
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
-use causeway_node::{Draining, ServiceState};
+use causeway_node::{CatchUp, Draining, ServiceState};
 use causeway_protocol::causality::MAX_INCARNATIONS;
 use prometheus::TextEncoder;
 
@@ -76,7 +76,9 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
 /// Check whether the node is ready and has caught up
 ///
 /// Fails like `/readyz`, and also until the node has caught up, since its start, with the peers that it reaches. A node
-/// that is cut off passes. A node that has never caught up also fails while a peer answers but sends nothing. A query is ignored.
+/// that is cut off passes. A node that has never caught up also fails while a peer answers but sends nothing.
+/// A node with ordered databases also fails after its start until it votes and has caught up with their primary, or has found
+/// that no primary admits it. A query is ignored.
 #[utoipa::path(
     get, path = "/readyz/strict", operation_id = "readyz_strict", tag = "node",
     responses(
@@ -87,9 +89,16 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
 pub(super) async fn strictly_ready(state: SharedAdminState) -> Result<Healthy, Problem> {
     let node = state.node.clone();
     let healthy = ready(state).await?;
-    node.health().check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
-    if node.health().state() == ServiceState::CatchingUp {
-        return Err(Problem::new(Kind::CatchingUp, "this node may still lack writes from before its start"));
+    let health = node.health();
+    health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
+    // Both waits can end at any moment. So the reason is read first, and the state decides.
+    let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {
+        "this node waits for the group of its ordered databases: it has no primary yet, does not vote yet, or lags"
+    } else {
+        "this node may still lack writes from before its start"
+    };
+    if health.state() == ServiceState::CatchingUp {
+        return Err(Problem::new(Kind::CatchingUp, detail));
     }
     Ok(healthy)
 }

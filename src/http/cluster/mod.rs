@@ -2,6 +2,7 @@
 
 pub(super) mod draining;
 pub(super) mod latency;
+mod ordered;
 pub(super) mod overview;
 pub(super) mod pending;
 pub(super) mod status;

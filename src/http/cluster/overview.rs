@@ -17,7 +17,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use super::status::{DamageView, OrderedDatabasesView, ReachabilityView, TransferView, UnknownMemberView};
+use super::ordered::OrderedDatabasesView;
+use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
 use super::{ClusterState, SharedClusterState};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;

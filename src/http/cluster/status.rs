@@ -6,15 +6,14 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use causeway_node::NodeHandle;
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::format::report::{
-    DamageReport, LinkReport, NodeReport, TransferReport, TwoPrimariesReport, UnknownMember,
-};
+use causeway_protocol::format::report::{DamageReport, LinkReport, TransferReport, UnknownMember};
 use causeway_protocol::replica::{LinkId, Protocol, View};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedClusterState;
 use super::draining::DrainView;
+use super::ordered::OrderedDatabasesView;
 use crate::common::problem::{self, Problem};
 use crate::common::refusals::refusals;
 use crate::common::view::{self, time, vector};
@@ -49,7 +48,8 @@ struct StatusView {
     clocks_agreed: bool,
     /// For each origin, the last of its ops that is visible on this node.
     vector: BTreeMap<String, u64>,
-    /// For each node, the number of its incarnations: starts that were followed by a write.
+    /// For each node, the number of its incarnations: starts that were followed by a write. The id 4294967295 stands for
+    /// ordered writes, which have an incarnation for each term, without a limit.
     incarnations: BTreeMap<String, usize>,
     /// For each origin, the last ops of earlier incarnations of its node. A node that has the origin's first op also
     /// has these. Shows the newest 256 incarnations of each node.
@@ -112,60 +112,6 @@ pub(super) struct DamageView {
 impl From<DamageReport> for DamageView {
     fn from(DamageReport { keys, log }: DamageReport) -> Self {
         Self { keys, log }
-    }
-}
-
-/// The ordered databases of a node. Their Redis writes run at the primary.
-#[derive(Serialize, PartialEq, ToSchema)]
-#[schema(as = OrderedDatabases)]
-pub(super) struct OrderedDatabasesView {
-    /// The numbers of the databases; empty if all are local.
-    databases: Vec<u32>,
-    /// Whether their writes are refused unless a majority follows the primary.
-    majority: bool,
-    /// `null` if the node has not noticed since its start that two primaries have written.
-    #[schema(required)]
-    two_primaries: Option<TwoPrimariesView>,
-}
-
-/// Ordered writes whose primary lacked an ordered write that this node had. All fields but `writes` describe the latest
-/// incident, which ends after a minute without such a write.
-#[derive(Serialize, PartialEq, ToSchema)]
-#[schema(as = TwoPrimaries)]
-struct TwoPrimariesView {
-    /// The number of these writes since the node started.
-    writes: u64,
-    /// The primaries of all sides.
-    nodes: Vec<u32>,
-    #[schema(format = DateTime)]
-    first_written: String,
-    #[schema(format = DateTime)]
-    last_written: String,
-    /// When the last of these writes arrived.
-    #[schema(format = DateTime)]
-    noticed: String,
-}
-
-impl From<&NodeReport> for OrderedDatabasesView {
-    fn from(report: &NodeReport) -> Self {
-        let settings = report.ordered.unwrap_or_default();
-        Self {
-            databases: settings.numbers().collect(),
-            majority: settings.needs_majority,
-            two_primaries: report.two_primaries.as_ref().map(TwoPrimariesView::from),
-        }
-    }
-}
-
-impl From<&TwoPrimariesReport> for TwoPrimariesView {
-    fn from(report: &TwoPrimariesReport) -> Self {
-        Self {
-            writes: report.writes,
-            nodes: report.nodes.clone(),
-            first_written: time(WallMs(report.first_written_ms)),
-            last_written: time(WallMs(report.last_written_ms)),
-            noticed: time(WallMs(report.noticed_ms)),
-        }
     }
 }
 

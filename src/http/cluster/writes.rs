@@ -29,7 +29,7 @@ const MAX_KEYS: usize = 100;
 #[schema(as = Receipt)]
 struct WriteView {
     dot: String,
-    /// The node that accepted the write.
+    /// The node that accepted the write, or 4294967295 for a write that the consensus group has ordered.
     node: u32,
     /// This, `trace_id`, `keys` and `messages` are known only while this node's log contains the write.
     #[schema(required, format = DateTime)]

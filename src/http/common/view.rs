@@ -119,7 +119,7 @@ struct SiblingView {
     hyperloglog: bool,
     /// The name of the write.
     dot: String,
-    /// The node that accepted the write.
+    /// The node that accepted the write, or 4294967295 for a write that the consensus group has ordered.
     node: u32,
     #[schema(format = DateTime)]
     written_at: String,

@@ -1,30 +1,34 @@
-//! The writes of ordered databases. [`causeway_protocol::roles`] decides where they run and when they are answered; this module waits.
+//! The writes of ordered databases. [`causeway_consensus`] decides where they run and when they are answered; [`host`] gives it the
+//! parts of this node. While a peer may run release 0.4.0, they take the way of [`legacy`] instead.
 //!
-//! The Redis port [opens](OrderedWrites::open) a write and passes it a batch. At the primary, the [`BatchRunner`]
-//! runs the batch. At another node, it becomes a [`BundleItem`]; `replication` takes items to the peer in [`bundles`].
+//! The Redis port [opens](OrderedWrites::open) a write and passes it a batch. The [`BatchRunner`] of the primary runs the batch.
 //!
 //! Promise: a batch runs at most once for each call. If the node can't tell whether it has, the outcome says so.
 
-mod bundles;
+mod host;
+mod legacy;
 
-use std::pin::{Pin, pin};
+use std::io;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-pub use bundles::BundleItem;
-use bundles::{BundleItemKind, QueuedBatch};
-use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_consensus::{ConsensusGroup, GroupNetwork, GroupOptions, RunMode, WriteRoute};
+use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
+use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus, Standing};
 use causeway_protocol::format::role::OrderedSettings;
-use causeway_protocol::replica::{LinkId, View};
-use causeway_protocol::roles::{ReplyVerdict, Route, WriteTicket};
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
-use tokio::sync::{RwLock, RwLockReadGuard, mpsc, oneshot};
+use causeway_protocol::replica::View;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use host::NodeHost;
+use legacy::TenureWrite;
+pub use legacy::{BundleItem, TenureWrites};
+use parking_lot::Mutex;
+use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::versions::peer_without_roles;
-use super::{NodeHealth, Roles, StalledJoin, SubmitError, Views};
+use super::roles::OrderedRole;
+use super::{NodeHandle, NodeHealth, Roles, StalledJoin, SubmitError, Views};
 
 /// The pause before a node asks a peer again that has declined.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -32,15 +36,23 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// then stays under Docker's ten seconds.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
-/// A node that lacks more of the primary's ops forwards no write. It applies so many in about a second.
-const MAX_LACKED_OPS: u64 = 100_000;
-/// How many items wait for one peer. More clients wait for a place.
-const MAX_QUEUED_ITEMS: usize = 1_024;
 
 /// Runs batches at the primary.
 pub trait BatchRunner: Send + Sync {
-    /// Returns when all that the batch has read or written is durable.
-    fn run(self: Arc<Self>, batch: ForwardedBatch) -> Pin<Box<dyn Future<Output = BatchOutcome> + Send>>;
+    /// See [`GroupHost::run`](causeway_consensus::GroupHost::run).
+    fn run(self: Arc<Self>, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome>;
+}
+
+#[derive(Default)]
+struct RunnerSlot(OnceLock<Weak<dyn BatchRunner>>);
+
+impl RunnerSlot {
+    fn run(&self, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {
+        match self.0.get().and_then(Weak::upgrade) {
+            Some(runner) => runner.run(batch, mode),
+            None => async { BatchOutcome::Declined }.boxed(),
+        }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +61,10 @@ pub enum OrderRefusal {
     Unwritable(#[from] SubmitError),
     #[error("no majority of the nodes follows a primary (CAUSEWAY_REDIS_ORDERED_MAJORITY)")]
     NoMajority,
+    #[error(
+        "this node is cut off from the primary, and may not write apart: it reaches a node that has a primary, or has never caught up"
+    )]
+    CutOff,
     #[error("ordered databases need the new release on every node, but node {0} has an older one: upgrade it")]
     OlderPeer(u32),
     #[error(transparent)]
@@ -56,120 +72,205 @@ pub enum OrderRefusal {
 }
 
 pub struct OrderedWrites {
-    own: NodeId,
     views: Arc<Views>,
     health: Arc<NodeHealth>,
     roles: Arc<Roles>,
-    settings: OnceLock<OrderedSettings>,
-    runner: OnceLock<Weak<dyn BatchRunner>>,
-    /// For each link.
-    items: OnceLock<Vec<mpsc::Sender<BundleItem>>>,
+    runner: Arc<RunnerSlot>,
+    tenures: TenureWrites,
+    /// The owner counts them.
+    pub(super) apart: Arc<Mutex<Option<ApartWrites>>>,
     /// Each write of this node's clients shares it. A node that stops takes it for good.
     gate: RwLock<()>,
 }
 
-/// A write that delays a change of the primary until it is dropped.
+/// A write of a client that has found its way.
 pub struct OrderedWrite<'a> {
-    writes: &'a OrderedWrites,
-    ticket: WriteTicket,
-    /// `None` if this node is the primary.
-    primary: Option<LinkId>,
-    _gate: Option<RwLockReadGuard<'a, ()>>,
+    way: WriteWay<'a>,
+    is_forwarded: bool,
+    _gate: RwLockReadGuard<'a, ()>,
+}
+
+enum WriteWay<'a> {
+    Group(&'a ConsensusGroup, WriteRoute),
+    Tenure(TenureWrite<'a>),
+}
+
+impl NodeHandle {
+    /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` are random
+    /// bits of this process. Reads the journal.
+    pub fn enable_ordering(&self, settings: OrderedSettings, address: String, seed: [u64; 2]) -> io::Result<()> {
+        let members = self.members();
+        let ids = self.view().links.iter().map(|link| link.node).collect::<Vec<_>>();
+        let options = GroupOptions {
+            address,
+            peers: ids.into_iter().zip(members.addresses.iter().cloned()).collect(),
+            removed: (*members.removed).clone(),
+            needs_majority: settings.needs_majority,
+            ..GroupOptions::new(members.own, seed[0])
+        };
+        let journal = self.disk().journal();
+        let stored = journal.read()?;
+        let group = ConsensusGroup::new(options, Arc::new(NodeHost::new(&self.shared, journal)), stored.as_deref());
+        let spoken = self.versions().spoken_before_start();
+        self.roles().order(OrderedRole { settings, boot: seed[1], spoken, group: group.into() });
+        Ok(())
+    }
+
+    /// Call this at a start without ordered databases. The node's peers will take its voter for dead, so that must never return.
+    pub fn disable_ordering(&self) -> io::Result<()> {
+        if self.disk().journal().remove()? {
+            tracing::info!("this node has no ordered databases any more, and has left their group");
+        }
+        Ok(())
+    }
 }
 
 impl OrderedWrites {
-    pub(super) fn new(own: NodeId, views: Arc<Views>, health: Arc<NodeHealth>, roles: Arc<Roles>) -> Self {
-        let (settings, runner, items, gate) = Default::default();
-        Self { own, views, health, roles, settings, runner, items, gate }
-    }
-
-    /// Turns ordered databases on. `boot` are random bits of this process.
-    pub fn enable(&self, settings: OrderedSettings, boot: u64) {
-        self.settings.get_or_init(|| settings);
-        self.roles.choose(|choice| choice.order(settings, boot));
+    pub(super) fn new(views: Arc<Views>, health: Arc<NodeHealth>, roles: Arc<Roles>) -> Self {
+        let (runner, apart, gate): (Arc<RunnerSlot>, _, _) = Default::default();
+        let tenures = TenureWrites::new(views.clone(), health.clone(), roles.clone(), runner.clone());
+        Self { views, health, roles, runner, tenures, apart, gate }
     }
 
     pub fn settings(&self) -> Option<OrderedSettings> {
-        self.settings.get().copied()
+        self.roles.ordered().map(|ordered| ordered.settings)
+    }
+
+    pub fn group(&self) -> Option<&ConsensusGroup> {
+        self.roles.ordered().map(|ordered| &*ordered.group)
+    }
+
+    /// Returns `None` without ordered databases.
+    pub fn status(&self) -> Option<GroupStatus> {
+        Some(self.group()?.views().borrow().status.clone())
+    }
+
+    /// Returns `None` if this node has not written apart since its start.
+    pub fn apart_writes(&self) -> Option<ApartWrites> {
+        self.apart.lock().clone()
+    }
+
+    /// Whether writes need more than the order that one node gives them by itself.
+    pub fn is_shared(&self) -> bool {
+        self.group().is_some_and(|group| !self.views.latest().links.is_empty() || group.report().group.is_some())
+    }
+
+    /// Whether clients should use another node, because this one is cut off or far behind.
+    pub fn is_unavailable(&self) -> bool {
+        self.group().is_some_and(|group| group.views().borrow().is_unavailable)
+    }
+
+    /// Whether the disk is full, and a peer with room will be the primary in a moment.
+    pub fn gives_way_for_room(&self) -> bool {
+        self.health.has_room().is_err() && self.group().is_some_and(ConsensusGroup::has_fit_peer)
+    }
+
+    pub fn tenures(&self) -> &TenureWrites {
+        &self.tenures
     }
 
     pub fn set_runner(&self, runner: Weak<dyn BatchRunner>) {
-        self.runner.get_or_init(|| runner);
+        self.runner.0.get_or_init(|| runner);
     }
 
-    /// Returns the items for each peer, in the configured order. Only the first caller gets any.
-    pub fn bundle_items(&self) -> Vec<mpsc::Receiver<BundleItem>> {
-        let (senders, receivers) = self.views.latest().links.iter().map(|_| mpsc::channel(MAX_QUEUED_ITEMS)).unzip();
-        self.items.get_or_init(|| senders);
-        receivers
+    /// Takes part in the group. Never returns.
+    pub async fn keep_ordering(&self, network: Arc<dyn GroupNetwork>) {
+        let Some(group) = self.group() else { return std::future::pending().await };
+        let mut changes = group.views();
+        let announcing = async {
+            while changes.changed().await.is_ok() {
+                self.roles.choose(|_| {});
+            }
+        };
+        tokio::join!(group.run(network), announcing);
     }
 
-    /// Waits until there is a primary for a client's write.
+    /// Waits until there is a way for a client's write. The node must have ordered databases.
     pub async fn open(&self) -> Result<OrderedWrite<'_>, OrderRefusal> {
-        /// Not each reason for a refusal changes the routing.
+        /// Not each reason for a refusal changes the route.
         const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-        let mut routing = self.roles.watch_routing();
+        let OrderedRole { group, settings, .. } = self.roles.ordered().expect("only an ordered database forwards");
+        let mut changes = None;
         loop {
             let gate = self.gate.read().await;
-            self.check_takes_part()?;
-            match self.try_open(Some(gate)) {
-                Ok(write) if !write.primary.is_some_and(|link| self.is_far_behind(link)) => return Ok(write),
-                Err(Route::NoMajority) => return Err(OrderRefusal::NoMajority),
-                Err(Route::OlderPeer(node)) => return Err(OrderRefusal::OlderPeer(node)),
-                Ok(_) | Err(_) => {}
+            self.health.check_writable()?;
+            if let Some((way, is_forwarded)) = self.find_way(group, settings.needs_majority)? {
+                return Ok(OrderedWrite { way, is_forwarded, _gate: gate });
             }
-            let _ = timeout(CHECK_INTERVAL, routing.changed()).await;
+            drop(gate);
+            let Some((views, routing)) = &mut changes else {
+                // Most writes find a way at once, and need no receivers.
+                changes = Some((group.views(), self.roles.watch_routing()));
+                continue;
+            };
+            tokio::select! {
+                _ = views.changed() => {}
+                _ = routing.changed() => {}
+                () = sleep(CHECK_INTERVAL) => {}
+            }
         }
     }
 
-    /// Whether a reply would have to wait long for the primary's ops. Its client could time out meanwhile, and lose a job
-    /// that the primary has taken for it.
-    fn is_far_behind(&self, primary: LinkId) -> bool {
-        let view = self.views.latest();
-        let theirs = view.links[primary.0].vector.iter().flat_map(VersionVector::entries);
-        let lacked =
-            theirs.map(|last| last.counter.saturating_sub(view.ancestry.covered_up_to(&view.vector, last.origin)));
-        lacked.fold(0, u64::saturating_add) > if self.health.is_receiving_state() { 0 } else { MAX_LACKED_OPS }
+    /// Also returns whether the way leads to another node.
+    fn find_way<'a>(
+        &'a self,
+        group: &'a ConsensusGroup,
+        needs_majority: bool,
+    ) -> Result<Option<(WriteWay<'a>, bool)>, OrderRefusal> {
+        if self.roles.uses_tenures() {
+            self.health.check_join()?;
+            let Some(write) = self.tenures.open()? else { return Ok(None) };
+            let is_forwarded = write.is_forwarded();
+            return Ok(Some((WriteWay::Tenure(write), is_forwarded)));
+        }
+        let route = group.route();
+        let runs_at = match route {
+            WriteRoute::Primary(primacy) => primacy.voter.node,
+            WriteRoute::Apart(voter) => voter.node,
+            WriteRoute::Local => self.roles.own(),
+            WriteRoute::Wait | WriteRoute::Refuse => {
+                self.health.check_join()?;
+                self.health.check_takes_ops()?;
+                return match route {
+                    WriteRoute::Refuse if needs_majority => Err(OrderRefusal::NoMajority),
+                    WriteRoute::Refuse => Err(OrderRefusal::CutOff),
+                    _ => Ok(None),
+                };
+            }
+        };
+        let is_forwarded = runs_at != self.roles.own();
+        if is_forwarded {
+            self.health.check_takes_ops()?;
+        }
+        Ok(Some((WriteWay::Group(group, route), is_forwarded)))
     }
 
-    fn check_takes_part(&self) -> Result<(), OrderRefusal> {
-        self.health.check_writable()?;
-        self.health.check_join()?;
-        if self.health.refuses_peers() && self.roles.routing().route != Route::Here {
-            // The write could not come back from the primary.
-            self.health.has_room().map_err(SubmitError::from)?;
-        }
-        peer_without_roles(&self.views.latest()).map_or(Ok(()), |node| Err(OrderRefusal::OlderPeer(node.0)))
-    }
-
-    fn try_open<'a>(&'a self, gate: Option<RwLockReadGuard<'a, ()>>) -> Result<OrderedWrite<'a>, Route> {
-        let mut choice = self.roles.lock();
-        if choice.is_stale(self.views.mono_time()) {
-            return Err(Route::Wait);
-        }
-        let route = choice.routing().route;
-        let primary = if let Route::Peer(link) = route { Some(link) } else { None };
-        Ok(OrderedWrite { writes: self, ticket: choice.open_write().ok_or(route)?, primary, _gate: gate })
+    /// Returns the databases whose expired values only the primary removes.
+    pub(super) fn removed_by_primary(&self) -> OrderedSettings {
+        let has_group = |status: GroupStatus| {
+            matches!(status.standing, Standing::Searching | Standing::Led | Standing::CutOff | Standing::Apart)
+        };
+        self.settings().filter(|_| self.status().is_some_and(has_group)).unwrap_or_default()
     }
 
     /// Prepares a stop that leaves no ordered write in doubt. Peers must still reach this node. Afterwards, its clients'
     /// ordered writes wait for ever.
     pub async fn resign(&self) {
-        if self.settings().is_none() || self.views.latest().links.is_empty() {
-            return;
-        }
+        let Some(group) = self.group().filter(|_| !self.views.latest().links.is_empty()) else { return };
+        group.resign();
         self.roles.resign();
         let deadline = Instant::now() + STOP_TIMEOUT;
-        let _ = timeout(RESIGN_TIMEOUT, self.until_replaced()).await;
+        let _ = timeout(RESIGN_TIMEOUT, self.until_replaced(group)).await;
         std::mem::forget(timeout_at(deadline, self.gate.write()).await);
     }
 
-    /// Waits until no node follows this one, and the peers have its ops.
-    async fn until_replaced(&self) {
-        while self.roles.lock().is_followed() {
+    /// Waits until no node needs this one, and the peers have its ops.
+    async fn until_replaced(&self, group: &ConsensusGroup) {
+        let has_successor = || self.views.latest().links.iter().any(|link| link.away_since.is_none());
+        while (group.is_needed() && has_successor()) || self.roles.lock().is_followed() {
             sleep(RETRY_PAUSE).await;
         }
-        let own: VersionVector = self.views.latest().vector.entries_of(self.own).collect();
+        let own: VersionVector = self.views.latest().vector.entries_of(self.roles.own()).collect();
         let all_have = |view: &View| view.links.iter().all(|link| link.away_since.is_some() || view.has(link, &own));
         self.views.until(RESIGN_TIMEOUT, all_have).await;
     }
@@ -177,88 +278,21 @@ impl OrderedWrites {
 
 impl OrderedWrite<'_> {
     pub fn is_forwarded(&self) -> bool {
-        self.primary.is_some()
+        self.is_forwarded
     }
 
     /// Runs a batch at the primary, and waits until the client may have the replies.
     /// If `unwanted` is ready while the batch still waits for a bundle, it counts as declined.
     pub async fn run(self, batch: ForwardedBatch, unwanted: impl Future<Output = ()>) -> BatchOutcome {
-        let outcome = match self.primary {
-            Some(link) => self.forward(link, batch, unwanted).await,
-            None => {
-                let outcome = self.run_here(batch).await;
-                if outcome.has_replies() && !self.until_witnessed().await { BatchOutcome::InDoubt } else { outcome }
-            }
+        let Self { way, _gate: gate, .. } = self;
+        let outcome = match way {
+            WriteWay::Group(group, route) => group.submit(route, batch, unwanted).await,
+            WriteWay::Tenure(write) => Box::pin(write.run(batch, unwanted)).await,
         };
-        drop(self);
+        drop(gate);
         if outcome == BatchOutcome::Declined {
             sleep(RETRY_PAUSE).await;
         }
         outcome
-    }
-
-    async fn forward(&self, link: LinkId, batch: ForwardedBatch, unwanted: impl Future<Output = ()>) -> BatchOutcome {
-        let queued = Arc::new(QueuedBatch::new(batch));
-        let mut outcome = pin!(async {
-            let (reply, outcome) = oneshot::channel();
-            self.send(link, BundleItemKind::Batch(queued.clone(), reply)).await;
-            outcome.await.unwrap_or(BatchOutcome::InDoubt)
-        });
-        tokio::select! {
-            biased;
-            () = unwanted => if queued.take().is_some() { BatchOutcome::Declined } else { outcome.await },
-            outcome = &mut outcome => outcome,
-        }
-    }
-
-    async fn run_here(&self, batch: ForwardedBatch) -> BatchOutcome {
-        match self.writes.runner.get().and_then(Weak::upgrade) {
-            Some(runner) => runner.run(batch).await,
-            None => BatchOutcome::Declined,
-        }
-    }
-
-    /// If nobody takes items, this one is dropped, and so is its sender.
-    async fn send(&self, link: LinkId, kind: BundleItemKind) {
-        if let Some(items) = self.writes.items.get() {
-            let _ = items[link.0].send(BundleItem { ticket: self.ticket, kind }).await;
-        }
-    }
-
-    /// Returns whether the primary may reply.
-    async fn until_witnessed(&self) -> bool {
-        let mut changes = self.writes.roles.watch_routing();
-        loop {
-            let routing = changes.borrow_and_update().clone();
-            match routing.without_witness(self.ticket) {
-                ReplyVerdict::Send => return true,
-                ReplyVerdict::GiveUp => return false,
-                ReplyVerdict::Wait => {}
-            }
-            let mut requests: FuturesUnordered<_> =
-                routing.witnesses.into_iter().map(|link| self.until_confirmed_by(link)).collect();
-            tokio::select! {
-                biased;
-                Some(()) = requests.next() => return true,
-                _ = changes.changed() => {}
-            }
-        }
-    }
-
-    async fn until_confirmed_by(&self, witness: LinkId) {
-        loop {
-            let (reply, confirmation) = oneshot::channel();
-            self.send(witness, BundleItemKind::Witness(reply)).await;
-            if confirmation.await.is_ok() {
-                return;
-            }
-            sleep(RETRY_PAUSE).await;
-        }
-    }
-}
-
-impl Drop for OrderedWrite<'_> {
-    fn drop(&mut self) {
-        self.writes.roles.lock().close_write(self.ticket);
     }
 }

@@ -2,10 +2,13 @@
 //!
 //! A scrape costs about as much as `GET /status`. If the node can't read a value, the scrape omits that metric.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
 use causeway_node::{NodeHandle, NodeOptions, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::replica::{LinkView, OpRange, View};
 use causeway_storage::Damage;
 
@@ -23,6 +26,7 @@ impl NodeCollector {
     pub(super) fn collect(&self, scrape: &mut Scrape) {
         let status = self.node.inspector().status();
         self.add_node(&status.view, scrape);
+        self.add_group(scrape);
         self.add_storage(&status.view, scrape);
         self.add_expiry(&status.view, scrape);
         self.add_queues(&status, scrape);
@@ -53,7 +57,9 @@ impl NodeCollector {
             let (labels, value) = ([("state", state.name())], (state == present).into());
             scrape.gauge("causeway_service_state", "1 for the state that the node is in.", &labels, value);
         }
-        let incarnations = view.incarnations().into_values().max().unwrap_or(0) as f64;
+        // The group's incarnations have no limit.
+        let of_nodes = view.incarnations().into_iter().filter(|(node, _)| *node != NodeId::GROUP);
+        let incarnations = of_nodes.map(|(_, count)| count).max().unwrap_or(0) as f64;
         let ahead = seconds_since(wall_now(), self.metrics.newest_timestamp());
         let started = self.metrics.started.0 as f64 / 1e3;
         let unknown = view.unknown_members.len() as f64;
@@ -66,6 +72,27 @@ impl NodeCollector {
         gauge("causeway_ordered_differing_peers", "Peers with other settings for ordered databases.", differing);
         gauge("causeway_clock_ahead_seconds", "How far the newest op is ahead of this node's clock.", ahead);
         gauge("causeway_unknown_members", "Nodes that pushed to this node and are not in CAUSEWAY_PEERS.", unknown);
+    }
+
+    /// Without ordered databases, all values are 0.
+    fn add_group(&self, scrape: &mut Scrape) {
+        let status = self.node.ordering().status();
+        let present = status.as_ref().map(|status| status.standing);
+        for standing in Standing::ALL {
+            let (labels, value) = ([("standing", standing.name())], (Some(standing) == present).into());
+            scrape.gauge("causeway_ordered_standing", "1 for this node's standing in its group.", &labels, value);
+        }
+        let status = status.unwrap_or_default();
+        scrape.gauge("causeway_ordered_term", "The term of the last applied entry.", &[], status.term as f64);
+        let own = self.node.members().own;
+        for member in status.voters.iter().chain(&status.learners).chain([&own]).collect::<BTreeSet<_>>() {
+            let name = format!("node{member}");
+            let mut gauge = |metric, help, is_so: bool| scrape.gauge(metric, help, &[("member", &name)], is_so.into());
+            gauge("causeway_ordered_voter", "1 while the member votes.", status.voters.contains(member));
+            gauge("causeway_ordered_lagging", "1 while the member is away or behind.", status.lagging.contains(member));
+        }
+        let apart = self.node.ordering().apart_writes().map_or(0, |apart| apart.writes);
+        scrape.counter("causeway_ordered_apart_writes_total", "Ordered writes run without a majority.", &[], apart);
     }
 
     fn add_storage(&self, view: &View, scrape: &mut Scrape) {

@@ -123,7 +123,8 @@ impl Observer for NodeMetrics {
         if self.newest_timestamp.load(Ordering::Relaxed) < timestamp.0 {
             self.newest_timestamp.fetch_max(timestamp.0, Ordering::Relaxed);
         }
-        if visible.from.is_some() {
+        // The primary gets its ordered writes from itself.
+        if visible.from.is_some_and(|from| from != self.options.replica.node) {
             self.apply_seconds.observe(seconds_since(timestamp, wall_now()));
         }
     }

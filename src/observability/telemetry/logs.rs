@@ -46,7 +46,9 @@ where
         }
     };
     // Lines name their span by its ids, at every log level.
-    let lines = lines.with_filter(filter.and(filter_fn(|metadata| !is_own_span(metadata))));
+    let is_no_own_span = filter_fn(|metadata| !is_own_span(metadata));
+    // Without a hint from both filters, each debug line of each library would ask them.
+    let lines = lines.with_filter(filter.and(is_no_own_span.with_max_level_hint(LevelFilter::TRACE)));
     // Log lines are not added to spans: they may name keys, and traces have other readers than the store.
     let spans = tracer.map(|tracer| {
         let layer = tracing_opentelemetry::layer().with_location(false).with_threads(false).with_target(false);
@@ -63,7 +65,9 @@ fn is_own_span(metadata: &Metadata<'_>) -> bool {
 
 /// Parses a filter and describes its invalid parts. If there are any, `info` applies where no other part does.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
-    let (mut targets, mut default, mut warnings) = (Targets::new(), None, Vec::new());
+    // The library for Raft logs each lost call as an error. The node says what matters in its own words.
+    let (mut targets, mut default, mut warnings) =
+        (Targets::new().with_target("openraft", LevelFilter::OFF), None, Vec::new());
     for part in filter.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         if let Ok(level) = part.parse::<LevelFilter>() {
             default = Some(level);
@@ -130,6 +134,12 @@ mod tests {
         let levels = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];
         let level = |target| levels.into_iter().rev().find(|level| targets.would_enable(target, level));
         (level("causeway_http"), level("lsm_tree"), unusable.len())
+    }
+
+    #[test]
+    fn lines_below_the_level_ask_no_filter() {
+        let hint = |filter| subscriber(filter, LogFormat::Json, std::io::sink, None).0.max_level_hint();
+        assert_eq!([hint("info"), hint("info,h2=debug")], [Some(LevelFilter::INFO), Some(LevelFilter::DEBUG)]);
     }
 
     #[test]

@@ -22,7 +22,8 @@ pub(super) struct Spans {
 }
 
 impl Spans {
-    /// Makes the span of an op that became visible here; `is_late`: without its messages.
+    /// Makes the span of an op that became visible here; `is_late`: without its messages. At the primary, an op of the group
+    /// comes `from` this node.
     pub(super) fn apply(&self, op: &SampledOp, from: NodeId, received: WallMs, is_late: bool, at: SystemTime) {
         let mut attributes = self.attributes(op);
         attributes.push(KeyValue::new("causeway.from", i64::from(from.0)));

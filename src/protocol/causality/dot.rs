@@ -33,6 +33,11 @@ pub struct Dot {
     pub counter: u64,
 }
 
+impl NodeId {
+    /// Stands for the consensus group, which makes the ops of ordered databases. No member of a group has this id.
+    pub const GROUP: Self = Self(u32::MAX);
+}
+
 impl Origin {
     pub fn new(node: NodeId, incarnation: Incarnation) -> Self {
         Self { node, incarnation }

@@ -151,6 +151,12 @@ pub enum BatchOutcome {
 }
 
 impl BatchOutcome {
+    /// Returns the bytes of its replies, and of the keys that it waits for.
+    pub fn size(&self) -> usize {
+        let Self::Ran(replies) = self else { return 0 };
+        replies.bytes.len() + replies.awaited.iter().flat_map(|awaited| &awaited.keys).map(String::len).sum::<usize>()
+    }
+
     pub fn has_replies(&self) -> bool {
         matches!(self, Self::Ran(replies) if replies.finished > 0)
     }

@@ -19,6 +19,7 @@ pub mod file_usage;
 mod fingerprint;
 pub mod forwarding;
 pub mod frame;
+pub mod group;
 pub mod identity;
 pub mod message;
 pub mod op;

@@ -3,6 +3,7 @@
 
 use minicbor::{Decode, Encode};
 
+use super::group::reports::{ApartWrites, GroupStatus};
 use super::role::OrderedSettings;
 use super::{FormatError, dto};
 use crate::causality::Dot;
@@ -99,6 +100,12 @@ pub struct NodeReport {
     pub ordered: Option<OrderedSettings>,
     #[n(21)]
     pub two_primaries: Option<TwoPrimariesReport>,
+    /// `None` if it has no ordered databases, or an older release than 0.5.0.
+    #[n(22)]
+    pub group: Option<GroupStatus>,
+    /// `None` if it has not written apart since its start.
+    #[n(23)]
+    pub apart: Option<ApartWrites>,
 }
 
 /// The encoding of [`TwoPrimaries`].

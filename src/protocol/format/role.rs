@@ -1,8 +1,9 @@
-//! Role reports, with which nodes choose the primary for Sentinel clients. Their request is a
+//! Role reports, with which nodes choose the primary for Sentinel clients, and find the members of their group. Their request is a
 //! [`ReportRequest`](super::report::ReportRequest). Replication does not depend on them.
 
 use minicbor::{Decode, Encode};
 
+use super::group::reports::VoterReport;
 use super::{FormatError, dto};
 use crate::causality::VersionVector;
 
@@ -44,15 +45,22 @@ pub struct RoleReport {
     /// The address of its Sentinel port.
     #[n(10)]
     pub sentinel: Option<ClientAddress>,
-    /// `None` if it has no ordered databases.
+    /// Set while it orders writes as release 0.4.0 does.
     #[n(11)]
     pub order: Option<OrderReport>,
+    /// `None` if it has no ordered databases, or an older release than 0.5.0.
+    #[n(12)]
+    pub voter: Option<VoterReport>,
 }
 
 impl RoleReport {
     /// Whether the node takes part in the choice of the primary.
     pub fn takes_part(&self) -> bool {
-        self.address.is_some() || self.order.is_some()
+        self.address.is_some() || self.has_ordered_databases()
+    }
+
+    pub(crate) fn has_ordered_databases(&self) -> bool {
+        self.order.is_some() || self.voter.is_some()
     }
 
     /// Returns the tenure of its claim.
@@ -79,7 +87,7 @@ impl RoleReport {
     }
 }
 
-/// What a node says about its ordered writes.
+/// What a node says about its ordered writes while it uses [tenures](Tenure).
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct OrderReport {
     #[n(0)]
@@ -96,6 +104,9 @@ pub struct OrderReport {
     /// Whether it can't store new ops soon, and so is no witness.
     #[n(4)]
     pub is_lagging: bool,
+    /// Whether its own clients have finished their last write under a tenure. Release 0.4.0 leaves it out.
+    #[n(5)]
+    pub is_retired: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]

@@ -15,7 +15,7 @@ use super::delivery::ReceivedOp;
 use super::effect::{KeyUpdate, RequestId, Write};
 use super::removal_scan::RemovalScan;
 use super::{KeyStates, ReplicaOptions};
-use crate::causality::{Ancestry, Dot};
+use crate::causality::{Ancestry, Dot, NodeId};
 use crate::types::Entry;
 
 #[derive(Debug)]
@@ -95,16 +95,34 @@ pub(super) fn scans_for(entries: &[Entry], mut earlier: Scans, ancestry: &Arc<An
     scans
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct ScanLimits {
+    slice_records: usize,
+    pub(super) kept_bytes: usize,
+}
+
+impl ReplicaOptions {
+    pub(super) fn scan_limits(&self) -> ScanLimits {
+        ScanLimits { slice_records: self.scan_slice_records, kept_bytes: self.max_kept_bytes }
+    }
+
+    /// An op of the group may keep any amount, because no node has a state with it until it has applied the op.
+    pub(super) fn scan_limits_of(&self, op: Dot) -> ScanLimits {
+        let limits = self.scan_limits();
+        if op.origin.node == NodeId::GROUP { ScanLimits { kept_bytes: usize::MAX, ..limits } } else { limits }
+    }
+}
+
 /// Reads one slice. Returns whether all scans are done.
 pub(super) fn advance_scans(
     scans: &mut Scans,
     records: &dyn KeyStates,
-    options: &ReplicaOptions,
+    limits: ScanLimits,
 ) -> Result<bool, ApplyError> {
-    let mut budget = options.scan_slice_records;
+    let mut budget = limits.slice_records;
     for scan in scans {
         scan.advance(records, &mut budget)?;
-        KeptBytes::at_most(options.max_kept_bytes).check(scan)?;
+        KeptBytes::at_most(limits.kept_bytes).check(scan)?;
         if !scan.is_done() {
             return Ok(false);
         }

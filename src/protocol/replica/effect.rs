@@ -51,6 +51,9 @@ pub enum Input {
     Write { request: RequestId, write: Write },
     /// A peer sent a push to this node.
     Push { request: RequestId, push: Push },
+    /// The consensus group has committed these ops of a [draft](super::EntryDraft). There is no answer: the shell feeds
+    /// them again until the view includes them.
+    Committed { primary: NodeId, ops: Vec<Arc<Op>> },
     /// A peer answered a push that [`Effect::Send`] requested.
     Answered {
         link: LinkId,
@@ -433,7 +436,8 @@ pub struct SendOrder {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Visible {
     pub op: Arc<Op>,
-    /// The peer that sent the op; `None` for a client's write on this node.
+    /// The peer that sent the op, or the primary that proposed it, which may be this node. `None` for a client's write on
+    /// this node.
     pub from: Option<NodeId>,
     /// When this node first received the op.
     pub received: WallMs,
@@ -521,6 +525,11 @@ pub struct View {
 }
 
 impl View {
+    /// Whether all ops of `vector` are visible.
+    pub fn includes(&self, vector: &VersionVector) -> bool {
+        self.ancestry.includes(&self.vector, vector)
+    }
+
     /// Returns how many incarnations each node has had.
     pub fn incarnations(&self) -> BTreeMap<NodeId, usize> {
         let nodes: BTreeSet<NodeId> = self.vector.entries().map(|last| last.origin.node).collect();

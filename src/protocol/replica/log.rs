@@ -48,7 +48,8 @@ pub(super) struct StagedOp {
 pub(super) enum OpSource {
     /// A client of this node, which waits for an answer. `Replaces` decides the causal context in the answer.
     Client(RequestId, Replaces, Option<Arc<WriteResults>>),
-    /// A peer. Its push is answered once the log is durable up to some position (`PendingAnswer`).
+    /// A peer, or the primary that proposed an op of the group. A push is answered once the log is durable up to some
+    /// position (`PendingAnswer`).
     Peer(NodeId),
 }
 
@@ -58,6 +59,19 @@ impl LogState {
         let applied = LogPrefix { vector, position, totals };
         let (pending, ancestry) = (VecDeque::new(), Arc::new(ancestry));
         Self { staged: applied.clone(), applied, pending, kept_bytes: 0, ancestry, floor, read_only: false }
+    }
+
+    /// Returns a log that begins with the staged ops of this one.
+    pub(super) fn fork(&self) -> Self {
+        Self {
+            staged: self.staged.clone(),
+            applied: self.staged.clone(),
+            pending: VecDeque::new(),
+            kept_bytes: 0,
+            ancestry: self.ancestry.clone(),
+            floor: self.floor.clone(),
+            read_only: self.read_only,
+        }
     }
 
     pub(super) fn staged(&self) -> &LogPrefix {

@@ -67,6 +67,11 @@
 //! A write may carry an idempotency key. The op keeps the key, so every node that has the op recognizes a repeated
 //! request, for a limited time ([`idempotency`]).
 //!
+//! # Ops of the consensus group
+//!
+//! The primary of the ordered databases computes ops in a [`draft`], and stages nothing. Once the group has committed them,
+//! each replica takes them as [`Input::Committed`], or from a peer like the ops of any third node.
+//!
 //! # Versions
 //!
 //! Nodes of different versions work together. A statement names the protocol versions that its node speaks, and a node
@@ -90,6 +95,7 @@ mod deferred;
 mod delivery;
 mod dot_cache;
 mod double_pops;
+mod draft;
 mod duplicate_ids;
 mod effect;
 mod idempotency;
@@ -101,6 +107,7 @@ mod op;
 mod overlay;
 mod own_ops;
 mod peer_progress;
+mod preparation;
 mod protocol;
 mod receive;
 mod removal;
@@ -122,6 +129,7 @@ use cluster_clock::ClusterClock;
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 use deferred::{DeferredWork, Scans};
 use delivery::DeliveryBuffer;
+pub use draft::{DraftedOp, EntryDraft, TermWriter};
 use duplicate_ids::DuplicateIds;
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
@@ -294,6 +302,7 @@ impl Replica {
         match input {
             Input::Write { request, write } => self.write(request, write, Scans::new(), states, &mut effects),
             Input::Push { request, push } => self.receive(request, push, states, &mut effects),
+            Input::Committed { primary, ops } => self.take_committed(primary, ops, states, &mut effects),
             Input::Answered { link, carried, answer } => self.answered(link, &carried, answer, &mut effects),
             Input::SendFailed { link, rejection } => {
                 self.links.send_failed(now, link, rejection, self.random.next(), &mut effects)

@@ -30,6 +30,11 @@ impl OwnOps {
         }
     }
 
+    /// Lets the next op name the whole version vector, and not only the entries that have changed.
+    pub(super) fn depend_on_all(&mut self, log: &LogState) {
+        log.staged().vector.entries().for_each(|last| self.note_dependency(last));
+    }
+
     /// Describes the next op, and changes nothing.
     pub(super) fn next_op(&self, log: &LogState, wall: WallMs, cluster_time: WallMs) -> NextOp {
         let last = self.last(log);

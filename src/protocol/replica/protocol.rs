@@ -28,8 +28,8 @@ pub struct Protocol {
 }
 
 impl Protocol {
-    /// The versions that this program speaks.
-    pub const OWN: Self = Self { oldest: 1, newest: 5 };
+    /// The versions that this program speaks. Version 6 has no new forms; it adds the calls of the consensus group.
+    pub const OWN: Self = Self { oldest: 1, newest: 6 };
 
     /// The versions of a node whose statements name none: a build before release 0.1.0.
     pub const UNVERSIONED: Self = Self { oldest: 1, newest: 1 };

@@ -1,10 +1,13 @@
 //! A peer's push: checks the address, delivers the ops, and answers once they are durable.
 
+use std::sync::Arc;
+
 use super::delivery::ReceivedOp;
 use super::effect::{Effect, RequestId};
 use super::message::{Push, PushAnswer, Rejection};
+use super::op::Op;
 use super::{KeyStates, Replica, Unreadable};
-use crate::causality::{Dot, Origin, VersionVector};
+use crate::causality::{Dot, NodeId, Origin, VersionVector};
 
 /// How many missing ops an answer names. The sender pushes again, and the next answer names others.
 const MAX_NAMED_MISSING: usize = 16;
@@ -96,7 +99,7 @@ impl Replica {
     ) -> Result<(), Unreadable> {
         self.statistics.received_ops += 1;
         let dot = received.op.dot;
-        if self.log.has_staged(dot) || self.buffer.contains(dot) || self.deferred.contains(dot) {
+        if self.has_received(dot) {
             self.statistics.redundant_ops += 1;
             outcome.redundant += 1;
             return Ok(());
@@ -111,6 +114,33 @@ impl Replica {
                     }
                 }
                 Ok(())
+            }
+        }
+    }
+
+    fn has_received(&self, dot: Dot) -> bool {
+        self.log.has_staged(dot) || self.buffer.contains(dot) || self.deferred.contains(dot)
+    }
+
+    /// Takes committed ops of the group like those of a push. An op that is dropped here comes again.
+    pub(super) fn take_committed(
+        &mut self,
+        primary: NodeId,
+        ops: Vec<Arc<Op>>,
+        states: &dyn KeyStates,
+        effects: &mut Vec<Effect>,
+    ) {
+        for op in ops {
+            if self.log.is_read_only() || self.has_received(op.dot) {
+                continue;
+            }
+            let received = ReceivedOp { op, from: primary, at: self.now };
+            let is_taken = match self.log.first_missing(&received.op) {
+                None => self.deliver(received, states, effects).is_ok(),
+                Some(missing) => self.buffer.insert(received, missing).is_ok(),
+            };
+            if !is_taken {
+                return;
             }
         }
     }

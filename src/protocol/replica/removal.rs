@@ -11,6 +11,7 @@
 //!
 //! The node that wrote a value removes it. The other members follow in the order of their ids, a minute apart. The
 //! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
+//! In an ordered database, only the primary removes, because another node's removal could overtake a committed renewal.
 
 use super::cluster_clock::{ClusterTime, majority};
 use super::effect::{MonoMs, Now, View};
@@ -90,12 +91,23 @@ pub(super) fn horizon<'a>(
 impl View {
     /// Returns, for each node that ever wrote, the latest removals that are the turn of this node, `own`.
     pub fn due_removals(&self, own: NodeId) -> Vec<Removal> {
+        self.removals_by_turn(|writer| {
+            let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);
+            if writer == own { 0 } else { 1 + lower.count() as u64 }
+        })
+    }
+
+    /// Like [`due_removals`](Self::due_removals), for keys that only this node may remove.
+    pub fn all_due_removals(&self) -> Vec<Removal> {
+        self.removals_by_turn(|_| 0)
+    }
+
+    fn removals_by_turn(&self, turn_for: impl Fn(NodeId) -> u64) -> Vec<Removal> {
         let Some(horizon) = self.horizon else { return Vec::new() };
         let mut writers: Vec<NodeId> = self.vector.entries().map(|last| last.origin.node).collect();
         writers.dedup();
         let due = |writer: NodeId| {
-            let lower = self.links.iter().filter_map(|link| link.node).filter(|node| *node < own && *node != writer);
-            let turn = if writer == own { 0 } else { 1 + lower.count() as u64 };
+            let turn = turn_for(writer);
             [false, true].map(|waits_for_all| {
                 let at = WallMs(horizon.of(waits_for_all).0.saturating_sub(turn * TURN_MS));
                 Removal { waits_for_all, writer, at }

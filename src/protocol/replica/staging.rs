@@ -23,6 +23,10 @@ impl Replica {
     /// Returns the state for a write that depends on present values. It must be the next input, with the same `now`.
     pub fn staged_state(&mut self, now: Now) -> StagedState<'_> {
         self.set_time(now);
+        self.staged()
+    }
+
+    pub(super) fn staged(&self) -> StagedState<'_> {
         StagedState {
             overlay: self.keys.overlay(),
             node: self.options.node,
@@ -35,10 +39,11 @@ impl Replica {
 
     /// Reads what a peer's op needs. Returns `None` if the op must wait, with the scans that it has then.
     fn before_op(&self, op: &Op, scans: &mut Scans, states: &dyn KeyStates) -> Result<Option<OpBefore>, ApplyError> {
-        if self.keeps_too_much() || !advance_scans(scans, &self.keys.over(states), &self.options)? {
+        let limits = self.options.scan_limits_of(op.dot);
+        if self.keeps_too_much() || !advance_scans(scans, &self.keys.over(states), limits)? {
             return Ok(None);
         }
-        let mut before = OpBefore::new(op.entries.len(), self.options.max_kept_bytes);
+        let mut before = OpBefore::new(op.entries.len(), limits.kept_bytes);
         self.keys.prefetch(op.entries.iter().map(|entry| &entry.key));
         for entry in &op.entries {
             before.keys.push(self.keys.before_entry(entry, states, &mut before.kept)?);
@@ -154,7 +159,7 @@ impl Replica {
                 drop(self.deliver_scanned(received, scans, self.options.scan_slice_records, states, effects))
             }
             DeferredTask::Write(request, write) => {
-                match advance_scans(&mut scans, &self.keys.over(states), &self.options) {
+                match advance_scans(&mut scans, &self.keys.over(states), self.options.scan_limits()) {
                     Ok(true) => self.write(request, write, scans, states, effects),
                     Ok(false) => self.deferred.push(DeferredTask::Write(request, write), scans),
                     Err(error) => effects.push(Effect::Written { request, outcome: Err(error.into()) }),

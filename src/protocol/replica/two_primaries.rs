@@ -4,8 +4,8 @@
 //! node counts each ordered op whose writer lacked one that is already visible here:
 //!
 //! ```text
-//! a1 <- a2             a2 is from the other side of a partition, or the primary a crashed before it sent a2
-//!   ^-- b1 <- b2       node b counts a2, and node a counts b1 and b2
+//! a1 <- a2             node b was cut off, and wrote apart
+//!   ^-- b1 <- b2       node b counts a2, and the other side counts b1 and b2
 //! ```
 //!
 //! An ordered op names its writer's whole version vector, so the count has no false alarms. But a node compares only ops
@@ -25,7 +25,7 @@ const INCIDENT_GAP_MS: u64 = 60_000;
 pub struct TwoPrimaries {
     /// The count since the start.
     pub writes: u64,
-    /// The primaries of all sides.
+    /// The nodes that wrote on any side, without the consensus group.
     pub nodes: BTreeSet<NodeId>,
     /// The times of the counted ops, by their writers' clocks.
     pub first_written: WallMs,
@@ -62,7 +62,7 @@ impl OrderedOps {
     }
 
     fn count(&mut self, now: Now, written: WallMs) {
-        let nodes = self.frontier.iter().map(|dot| dot.origin.node).collect();
+        let nodes = self.frontier.iter().map(|dot| dot.origin.node).filter(|node| *node != NodeId::GROUP).collect();
         let mut new =
             TwoPrimaries { writes: 1, nodes, first_written: written, last_written: written, noticed: now.wall };
         if let Some(old) = self.two_primaries.take() {

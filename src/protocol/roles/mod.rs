@@ -9,17 +9,13 @@
 //! up for it until it has a majority, and then no claim is stronger. Without the condition in rule 3, one-way cuts in a
 //! ring would pass the role around for ever: 0 gives up for 1, so 2 reaches no claim and makes one, for which 1 gives up.
 //!
-//! Ordered databases add two rules:
-//!
-//! 4. A node with ordered databases counts only the claims of *linked* peers: those that it reaches, and that reach it.
-//!    Its writes travel one way, and their ops the other.
-//! 5. A primary has two *duties*: Sentinel clients need its address, and ordered writes need its setting. A node counts only
-//!    claims with all duties that it has itself, and a claim with more duties is always stronger.
+//! A node with ordered databases does not choose: the consensus group [appoints](RoleChoice::appoint) its primary. Such a claim is
+//! stronger than all others. Beside release 0.4.0, the rules of [`legacy`] apply instead.
 //!
 //! The result is the [`Directory`], from which a node answers Sentinel clients.
 
 mod directory;
-mod handover;
+pub mod legacy;
 #[cfg(test)]
 mod network;
 #[cfg(test)]
@@ -30,10 +26,10 @@ use std::time::Duration;
 
 use directory::Announcer;
 pub use directory::{Directory, ListedPeer, Primary};
-use handover::Handover;
-pub use handover::{HeldOps, ReplyVerdict, Route, Routing, WriteTicket};
+use legacy::Handover;
 
 use crate::causality::NodeId;
+use crate::format::group::reports::{GroupStatus, Standing, VoterReport};
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::{LinkId, MonoMs};
 
@@ -43,9 +39,6 @@ const CLAIM_DELAY_MS: u64 = 1_000;
 
 /// A node that has not decided for so long was frozen, and its reports are too old for a claim.
 const FROZEN_MS: u64 = 2_000;
-
-/// How long after its start a node with ordered databases may be stranded at the earliest.
-const CATCH_UP_MS: u64 = 2_000;
 
 /// What a node can do for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,24 +118,9 @@ impl RoleView {
         2 * (self.followers(claim) + 1) > self.peers.len() + 1
     }
 
-    /// Returns a peer of release 0.3.0. It knows neither rule 4 nor rule 5, so no node applies them beside it.
-    fn older_peer(&self) -> Option<&RoleReport> {
-        self.peer_reports().find(|peer| peer.reached.is_none())
-    }
-
-    fn orders(&self, node: &RoleReport) -> bool {
-        node.order.is_some() && self.older_peer().is_none()
-    }
-
-    fn is_linked(&self, node: &RoleReport) -> bool {
-        node.node == self.own.node || node.reaches(self.own.node)
-    }
-
-    /// Rules 4 and 5.
     fn may_follow(&self, node: &RoleReport) -> bool {
         let suits_sentinel = self.own.address.is_none() || node.address.is_some();
-        let suits_writes = !self.orders(&self.own) || (self.orders(node) && self.is_linked(node));
-        suits_sentinel && suits_writes && self.is_eligible(node)
+        suits_sentinel && self.suits_tenures(node) && self.is_eligible(node)
     }
 
     /// Returns how long this node leaves a vacant role to its peers.
@@ -151,14 +129,13 @@ impl RoleView {
         let goes_first =
             |peer: &&RoleReport| peer.primary.is_some() || (self.may_follow(peer) && peer.node < self.own.node);
         let delay_ms = CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64;
-        // Ordered writes wait meanwhile, so all peers share one delay. The handover makes a needless claim harmless.
-        if self.orders(&self.own) { delay_ms / self.peers.len().max(1) as u64 } else { delay_ms }
+        delay_ms / self.sharers_of_delay()
     }
 
     /// Returns the claim that this node keeps or follows.
     fn best_claim(&self) -> Option<&RoleReport> {
         let claims = || self.all_reports().filter(|report| report.claims() && self.may_follow(report));
-        let duties = |claim: &RoleReport| (claim.address.is_some(), self.orders(claim));
+        let duties = |claim: &RoleReport| (claim.address.is_some(), self.uses_tenures(claim) || is_appointed(claim));
         let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
         match claims().find(|claim| Some(claim.node) == self.own.primary) {
             None => claims().max_by_key(strength),
@@ -172,6 +149,12 @@ impl RoleView {
     }
 }
 
+/// Whether the group, or the lack of it, decides which primary a node names.
+fn is_appointed(node: &RoleReport) -> bool {
+    let standing = node.voter.as_ref().map(|voter| voter.standing);
+    matches!(standing, Some(Standing::Searching | Standing::Led | Standing::CutOff | Standing::Apart))
+}
+
 /// One node's part in the choice. Changes take effect at the next call of [`decide`](Self::decide).
 #[derive(Clone, Debug)]
 pub struct RoleChoice {
@@ -182,10 +165,8 @@ pub struct RoleChoice {
     available_since: Option<MonoMs>,
     /// Since when this node could claim the role.
     vacant_since: Option<MonoMs>,
-    is_catching_up: bool,
-    /// Whether it has had no linked peer that serves while it catches up. It then counts as serving, or its ordered writes
-    /// would have no primary. A joining node is never stranded.
-    is_stranded: bool,
+    /// The primary by the group, and its term.
+    appointed: (Option<NodeId>, u64),
 }
 
 impl RoleChoice {
@@ -199,8 +180,7 @@ impl RoleChoice {
             decided: MonoMs(0),
             available_since: None,
             vacant_since: None,
-            is_catching_up: false,
-            is_stranded: false,
+            appointed: (None, 0),
         }
     }
 
@@ -208,6 +188,15 @@ impl RoleChoice {
     pub fn advertise(&mut self, redis: ClientAddress, sentinel: Option<ClientAddress>) {
         self.view.own.address = Some(redis);
         self.view.own.sentinel = sentinel;
+    }
+
+    /// Passes on the state of a node with ordered databases.
+    pub fn appoint(&mut self, report: VoterReport, status: &GroupStatus) {
+        self.view.own.voter = Some(report);
+        // A primary that is late for a second must not cost the Sentinel clients their connections.
+        if status.primary.is_some() || status.standing != Standing::Searching {
+            self.appointed = (status.primary, status.term);
+        }
     }
 
     pub fn note_demand(&mut self, demand: SentinelDemand) {
@@ -235,8 +224,8 @@ impl RoleChoice {
 
     /// Applies the rule. It must be called several times a second.
     pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
-        self.note_catch_up(now, fitness);
-        self.view.own.is_serving = fitness == Fitness::Serving || self.is_stranded;
+        let is_stranded = self.handover.is_stranded(now, fitness, &self.view);
+        self.view.own.is_serving = fitness == Fitness::Serving || is_stranded;
         self.view.own.is_read_only = Some(fitness == Fitness::ReadOnly);
         self.view.own.reached = Some(self.view.peer_reports().map(|peer| peer.node).collect());
         self.view.own.followers = self.view.followers(&self.view.own) as u32;
@@ -244,17 +233,22 @@ impl RoleChoice {
         let since = self.available_since.filter(|_| !was_frozen).unwrap_or(now);
         self.available_since = self.view.is_available(&self.view.own).then_some(since);
         self.decided = now;
-        if self.view.own.takes_part() {
+        if self.follows_appointment() {
+            let own = &mut self.view.own;
+            (own.primary, own.term) = (self.appointed.0.map(|node| node.0), self.appointed.1);
+            own.last_primary = own.named();
+        } else if self.view.own.takes_part() {
             self.choose_primary(now);
         }
         self.announcer.update(now, &self.view);
     }
 
-    fn note_catch_up(&mut self, now: MonoMs, fitness: Fitness) {
-        let view = &self.view;
-        self.is_catching_up = matches!(fitness, Fitness::CatchingUp | Fitness::Joining);
-        let has_no_help = view.orders(&view.own) && !view.peer_reports().any(|peer| view.may_follow(peer));
-        self.is_stranded = fitness == Fitness::CatchingUp && now.0 >= CATCH_UP_MS && (self.is_stranded || has_no_help);
+    /// Sentinel clients need a primary that has an address.
+    fn follows_appointment(&self) -> bool {
+        let own = &self.view.own;
+        let primary = self.view.peer_reports().find(|peer| Some(NodeId(peer.node)) == self.appointed.0);
+        let lacks_address = own.address.is_some() && primary.is_some_and(|primary| primary.address.is_none());
+        is_appointed(own) && own.order.is_none() && !lacks_address
     }
 
     fn choose_primary(&mut self, now: MonoMs) {

@@ -15,6 +15,7 @@ const SILENCE_MS: u64 = 2_000;
 
 /// A node's call for the report of one peer.
 #[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "a network has few calls")]
 enum RoleCall {
     Asking { since: u64 },
     Answered { report: RoleReport, arrival: u64 },

@@ -181,7 +181,7 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
 fn line(ClientEntry { id, endpoints, opened, .. }: &ClientEntry, activity: &ClientActivity) -> String {
     let ClientSession { name, library, database, resp, subscriptions: [channels, patterns, shard_channels], .. } =
         &activity.session;
-    let ClientBuffers { input, incomplete, running, queued, output, output_chunks } = activity.buffers;
+    let ClientBuffers { input, incomplete, running, queued, output, output_chunks, .. } = activity.buffers;
     let input = input + incomplete;
     let ClientLibrary { name: library, version } = library.as_deref().cloned().unwrap_or_default();
     let flags = match activity {

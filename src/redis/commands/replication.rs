@@ -1,6 +1,7 @@
 //! The node's role, for `ROLE`, `HELLO` and the section `Replication` of `INFO`.
 //!
-//! A node that is [serving](ServiceState::Serving) is a master. Any other calls itself a replica whose master is unknown,
+//! A node that is [serving](ServiceState::Serving) is a master, unless it takes no ordered writes because it is cut off or far behind.
+//! Any other calls itself a replica whose master is unknown,
 //! because load balancers look for `role:master`. Libraries that were given the node's address ignore the role, so their
 //! reads go on. `loading:1` would lock them out: ioredis sends no command until it ends.
 //!
@@ -23,6 +24,9 @@ fn offset(node: &NodeHandle) -> i64 {
 
 /// A read-only node that Sentinel clients are sent to is a master, too, because their libraries check the role.
 fn is_master(node: &NodeHandle, state: ServiceState) -> bool {
+    if node.ordering().is_unavailable() {
+        return false;
+    }
     if state != ServiceState::ReadOnly {
         return state == ServiceState::Serving;
     }

@@ -5,12 +5,12 @@
 //!
 //! | the write waits | it ends |
 //! |---|---|
-//! | for a primary, or after one has declined it | with the input, with the connection, or at the timeout of a blocking command |
+//! | for a primary, or after one has declined it | with the input, with the connection, or at the timeout of a blocking command that has found nothing before |
 //! | for a bundle, or for room for its replies | if its client *gives up*: the input ends after a silence |
 
 use std::future::pending;
 use std::io;
-use std::pin::Pin;
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::batch::BatchResult;
 use crate::call::{ClientSession, UnfinishedCommand};
-use crate::executor::Outcome;
+use crate::error::ABANDONED;
+use crate::executor::Attempt;
 use crate::pipeline::Step;
 use crate::reply::Reply;
 use crate::socket::Socket;
@@ -50,34 +51,35 @@ impl<'a> WriteCancellation<'a> {
         self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Waits for a primary. The inner error is the outcome of a write that ends first.
+    /// Waits for a primary. The inner error is the end of a write that stops waiting.
     pub(super) async fn wait_for<T>(
         &self,
         primary: impl Future<Output = T>,
         socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
-        closing: Pin<&mut impl Future<Output = ()>>,
-    ) -> io::Result<Result<T, Outcome>> {
+        closing: impl Future<Output = ()>,
+    ) -> io::Result<Result<T, Attempt>> {
         tokio::select! {
             biased;
-            gone = socket.until(|socket| socket.has_ended) => gone.and(Ok(Err(Outcome::Abandoned))),
-            () = closing => Ok(Err(Outcome::Abandoned)),
+            gone = socket.until(|socket| socket.has_ended) => gone.and(Ok(Err(Attempt::Refused(ABANDONED)))),
+            () = closing => Ok(Err(Attempt::Refused(ABANDONED))),
             () = self.until_timeout() => Ok(Err(self.timed_out())),
             primary = primary => Ok(Ok(primary)),
         }
     }
 
     async fn until_timeout(&self) {
-        match self.deadline {
+        // Without an attempt, a null would claim that the queue was empty.
+        match self.deadline.filter(|_| matches!(self.session.unfinished, Some(UnfinishedCommand::Pop(_)))) {
             Some(deadline) if deadline <= Instant::now() => {}
             Some(deadline) => sleep_until(deadline).await,
             None => pending().await,
         }
     }
 
-    fn timed_out(&self) -> Outcome {
+    fn timed_out(&self) -> Attempt {
         let mut result = BatchResult::empty(ClientSession { unfinished: None, ..self.session.clone() });
         result.replies.push(&Reply::NullArray, self.session.resp);
-        Outcome::Done(BatchResult { finished: 1, ..result })
+        Attempt::Done(BatchResult { finished: 1, ..result })
     }
 
     pub(super) fn has_given_up<S>(&self, socket: &Socket<'_, S>) -> bool {
@@ -85,10 +87,24 @@ impl<'a> WriteCancellation<'a> {
     }
 
     /// Waits for more input or for its end, and notes a silence before it. Can be cancelled without loss.
-    pub(super) async fn listen(&mut self, socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
+    async fn listen(&mut self, socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;
             until_input(socket).await;
+        }
+    }
+
+    /// Like [`Socket::beside`], and notes a silence meanwhile.
+    pub(super) async fn beside<T>(
+        &mut self,
+        other: impl Future<Output = T>,
+        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+    ) -> io::Result<T> {
+        let mut other = pin!(other);
+        tokio::select! {
+            biased;
+            result = &mut other => Ok(result),
+            () = self.listen(socket) => socket.beside(other).await,
         }
     }
 

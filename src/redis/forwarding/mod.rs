@@ -1,9 +1,9 @@
 //! Ordered databases: the steps that may write to one run at the primary. `docs/redis/ordered.md` describes them for users.
 //!
-//! The connection asks which of its next steps are [such steps](split). A local batch that turns out to reach into an
+//! The executor asks which of its next steps are [such steps](split). A local batch that turns out to reach into an
 //! ordered database, as `MOVE` can, is dropped and comes here, too. The steps and what they need of the session become a
-//! [`message`], which the node takes to the [`primary`], even if it is the primary itself. A [`blocking`] command waits here,
-//! at its client's node.
+//! [`message`], which the node takes to the [`primary`], even if it is the primary itself. There they write to a draft of the group's
+//! next entry ([`drafted`]). A [`blocking`] command waits here, at its client's node.
 //!
 //! Invariants:
 //! - A batch is sent again only if it is known that nothing of it has run.
@@ -11,16 +11,17 @@
 
 mod blocking;
 mod cancellation;
+mod drafted;
 mod message;
 mod primary;
 
 use std::io;
 use std::ops::Range;
-use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::pin::pin;
 
-use causeway_node::{NodeHandle, OrderRefusal, OrderedSettings, OrderedWrite};
-use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch};
+use causeway_node::{NodeHandle, OrderRefusal, OrderedSettings};
+use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
+use causeway_protocol::replica::TraceContext;
 use futures_util::FutureExt;
 use prometheus::{IntCounter, IntCounterVec};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -28,17 +29,18 @@ use tokio::sync::Semaphore;
 use tokio::task::coop::unconstrained;
 
 use self::cancellation::WriteCancellation;
+pub(super) use self::drafted::DraftedSteps;
 use self::message::OutgoingSteps;
 use super::ServerState;
 use super::batch::BatchResult;
 use super::call::{ClientSession, UnfinishedCommand};
 use super::commands::CommandSpec;
-use super::error::{CommandError, refusal};
-use super::executor::{Outcome, Submission};
+use super::error::{ABANDONED, CommandError, IN_DOUBT, Need, refusal};
+use super::executor::{Attempt, Submission};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::Step;
+use super::plan::Plan;
 use super::reply::ReplyBuffer;
-use super::socket::Socket;
 
 /// Every batch has room for replies of this size.
 const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
@@ -60,7 +62,7 @@ pub(super) struct Forwarding {
 
 impl Forwarding {
     pub(super) fn new(node: &NodeHandle, batches: &IntCounterVec) -> Self {
-        let settings = node.ordering().settings().filter(|_| node.members().count > 1).unwrap_or_default();
+        let settings = node.ordering().settings().filter(|_| node.ordering().is_shared()).unwrap_or_default();
         let [ran_here, forwarded, in_doubt, refused] =
             ["primary", "forwarded", "in-doubt", "refused"].map(|outcome| batches.with_label_values(&[outcome]));
         Self { settings, advances: Semaphore::new(ADVANCES), ran_here, forwarded, in_doubt, refused }
@@ -69,12 +71,11 @@ impl Forwarding {
     pub(super) fn is_on(&self) -> bool {
         self.settings.databases != 0
     }
-}
 
-/// The first steps of a batch.
-pub(super) enum BatchPart {
-    Local(Range<usize>),
-    Ordered(Range<usize>),
+    fn refuse(&self, error: CommandError) -> Attempt {
+        self.refused.inc();
+        Attempt::Refused(error)
+    }
 }
 
 /// Limits the steps of a pipeline's next batch. If replies are large, the primary runs only a few steps in each round trip,
@@ -83,22 +84,25 @@ pub(super) enum BatchPart {
 pub(super) struct StepWindow(Option<usize>);
 
 impl StepWindow {
-    pub(super) fn of<'a>(&self, steps: &'a [Step]) -> &'a [Step] {
-        self.0.and_then(|limit| steps.get(..limit)).unwrap_or(steps)
+    pub(super) fn limit(&self, steps: Range<usize>) -> Range<usize> {
+        steps.start..self.0.map_or(steps.end, |limit| steps.end.min(steps.start + limit))
     }
 
-    pub(super) fn adapt(&mut self, sent: usize, outcome: &Outcome) {
-        self.0 = match outcome {
-            Outcome::Done(result) if result.finished < sent => Some(2 * (result.finished + 1)),
-            _ => self.0.map(|limit| limit.max(2 * sent)),
-        };
+    pub(super) fn adapt(&mut self, sent: usize, finished: usize) {
+        self.0 = if finished < sent { Some(2 * (finished + 1)) } else { self.0.map(|limit| limit.max(2 * sent)) };
     }
 }
 
-/// Reads between two writes go along with them, so that a pipeline takes one round trip.
-pub(super) fn split(server: &ServerState, steps: &[Step], batch: Range<usize>, session: &ClientSession) -> BatchPart {
+/// Returns the first steps of a batch, and whether they run at the primary. Reads between two writes go along with them, so that
+/// a pipeline takes one round trip.
+pub(super) fn split(
+    server: &ServerState,
+    steps: &[Step],
+    batch: Range<usize>,
+    session: &ClientSession,
+) -> (Range<usize>, bool) {
     if !server.forwarding.settings.has(session.database) || !session.is_authenticated {
-        return BatchPart::Local(batch);
+        return (batch, false);
     }
     let writes = |index: &usize| steps[*index].has(CommandSpec::writes_keys);
     let can_travel = |index: &usize| match &steps[*index] {
@@ -107,107 +111,95 @@ pub(super) fn split(server: &ServerState, steps: &[Step], batch: Range<usize>, s
         Step::Exec(Err(_)) | Step::Fail(_) => false,
     };
     match batch.clone().find(writes) {
-        None => BatchPart::Local(batch),
-        Some(first) if first > batch.start => BatchPart::Local(batch.start..first),
-        Some(first) => {
-            BatchPart::Ordered(first..batch.take_while(can_travel).filter(writes).last().unwrap_or(first) + 1)
-        }
+        None => (batch, false),
+        Some(first) if first > batch.start => (batch.start..first, false),
+        Some(first) => (first..batch.take_while(can_travel).filter(writes).last().unwrap_or(first) + 1, true),
     }
 }
 
-/// Runs at least the first step at the primary, unless it blocks or is cancelled ([`cancellation`]).
-pub(super) async fn execute(
-    server: &Arc<ServerState>,
-    steps: &[Step],
-    submission: &mut Submission<'_, '_, impl AsyncRead + AsyncWrite + Unpin>,
-    mut closing: Pin<&mut impl Future<Output = ()>>,
-) -> io::Result<Outcome> {
-    let Submission { socket, session, standing_refusal, trace } = submission;
-    let forwarding = &server.forwarding;
-    if let Some(error) = standing_refusal.clone().or_else(|| changes_connection(&steps[0])) {
-        return Ok(refuse(forwarding, error));
+/// Takes steps to the primary. At least the first one runs, unless it blocks or is cancelled ([`cancellation`]).
+pub(super) struct Forwarder<'a> {
+    server: &'a ServerState,
+    steps: &'a [Step],
+    cancellation: WriteCancellation<'a>,
+    /// Made by the first attempt.
+    outgoing: Option<OutgoingSteps<'a>>,
+    lacking_scripts: Vec<ByteVec>,
+    was_declined: bool,
+}
+
+impl<'a> Forwarder<'a> {
+    pub(super) fn new(server: &'a ServerState, steps: &'a [Step], session: &'a ClientSession) -> Self {
+        let cancellation = WriteCancellation::new(&steps[0], session);
+        Self { server, steps, cancellation, outgoing: None, lacking_scripts: Vec::new(), was_declined: false }
     }
-    if let Some(UnfinishedCommand::Pop(pop)) = &session.unfinished
-        && !blocking::may_fetch(server, pop).await
-    {
-        return Ok(Outcome::Done(BatchResult::empty(session.clone())));
-    }
-    let advance = forwarding.advances.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
-    let mut reply_bytes = if advance.is_some() { ADVANCE_BYTES } else { LEAST_REPLY_BYTES };
-    let mut reply_memory = ReplyMemory::default();
-    let mut is_alone = false;
-    let mut lacking_scripts = Vec::new();
-    let mut was_declined = false;
-    let outgoing = OutgoingSteps::new(server, steps, session).await;
-    let mut cancellation = WriteCancellation::new(&steps[0], session);
-    while !cancellation.has_given_up(socket) {
-        let write = match open(server, &cancellation, was_declined, socket, closing.as_mut()).await? {
-            Ok(write) => write,
-            Err(outcome) => return Ok(outcome),
+
+    /// Makes one round trip.
+    pub(super) async fn attempt<'c: 'a>(
+        &mut self,
+        plan: &Plan,
+        client: &mut Submission<'c, '_, impl AsyncRead + AsyncWrite + Unpin>,
+        trace: Option<TraceContext>,
+    ) -> io::Result<Attempt> {
+        let Self { server, steps, cancellation, outgoing, lacking_scripts, was_declined } = self;
+        let (forwarding, session, socket) = (&server.forwarding, client.session, &mut *client.socket);
+        if let Some(error) = client.standing_refusal.clone().or_else(|| changes_connection(&steps[0])) {
+            return Ok(forwarding.refuse(error));
+        }
+        let outgoing = match (outgoing, &session.unfinished) {
+            (Some(outgoing), _) => outgoing,
+            (None, Some(UnfinishedCommand::Pop(pop))) if !blocking::may_fetch(server, pop).await => {
+                return Ok(Attempt::Done(BatchResult::empty(session.clone())));
+            }
+            (empty, _) => empty.insert(OutgoingSteps::new(server, steps, session).await),
         };
-        let mut batch = ForwardedBatch { reply_bytes, trace: *trace, ..outgoing.encode(&lacking_scripts) };
-        batch.is_alone = is_alone || batch.size() > MAX_SHARING_BYTES;
+        let advance = forwarding.advances.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
+        let reply_bytes = plan.reply_bytes.max(if advance.is_some() { ADVANCE_BYTES } else { LEAST_REPLY_BYTES });
+        let mut reply_memory = ReplyMemory::default();
+        if plan.reply_bytes > 0 {
+            socket.until_room_for_replies().await?;
+            reply_memory = cancellation.beside(ReplyMemory::wait_for(plan.reply_bytes, server), socket).await?;
+        }
+        if cancellation.has_given_up(socket) {
+            return Ok(Attempt::Refused(ABANDONED));
+        }
+        let mut opening = pin!(server.node.ordering().open());
+        // A task that has used up its turn must not take that for the lack of a primary.
+        let at_once = if *was_declined { None } else { unconstrained(&mut opening).now_or_never() };
+        let opened = match at_once {
+            Some(opened) => Ok(opened),
+            None => cancellation.wait_for(opening, socket, client.closing.as_mut()).await?,
+        };
+        let write = match opened {
+            Ok(Ok(write)) => write,
+            Ok(Err(refusal)) => return Ok(forwarding.refuse(refusal.into())),
+            Err(end) => return Ok(end),
+        };
+        let mut batch = ForwardedBatch { reply_bytes, trace, ..outgoing.encode(lacking_scripts) };
+        batch.is_alone = plan.has_own_bundle || plan.reply_bytes > 0 || batch.size() > MAX_SHARING_BYTES;
         let ran = if write.is_forwarded() { &forwarding.forwarded } else { &forwarding.ran_here };
         let outcome = write.run(batch, cancellation.until_given_up(socket)).await;
-        was_declined = outcome == BatchOutcome::Declined;
-        match outcome {
+        *was_declined = outcome == BatchOutcome::Declined;
+        Ok(match outcome {
             BatchOutcome::Ran(replies) => {
                 ran.inc();
-                let result = result(server, session, replies, &cancellation);
-                return Ok(Outcome::Done(BatchResult { reply_memory, ..result }));
+                Attempt::Done(BatchResult { reply_memory, ..result(server, session, replies, cancellation) })
             }
             BatchOutcome::InDoubt => {
                 forwarding.in_doubt.inc();
-                return Ok(Outcome::InDoubt);
+                Attempt::Refused(IN_DOUBT)
             }
-            BatchOutcome::NoMajority => return Ok(refuse(forwarding, OrderRefusal::NoMajority.into())),
-            BatchOutcome::Declined => {}
-            BatchOutcome::NeedsScripts(scripts) => lacking_scripts = scripts,
-            BatchOutcome::NeedsOwnBundle(bytes) if bytes <= reply_bytes => is_alone = true,
-            BatchOutcome::NeedsOwnBundle(bytes) => {
-                is_alone = true;
-                // The replies of a transaction grow step by step. Twice the room spares many round trips.
-                reply_bytes = bytes.max(2 * reply_bytes);
-                drop(reply_memory);
-                socket.until_room_for_replies().await?;
-                let mut room = pin!(ReplyMemory::wait_for(reply_bytes, server));
-                reply_memory = tokio::select! {
-                    biased;
-                    memory = &mut room => memory,
-                    () = cancellation.listen(socket) => socket.beside(room).await?,
-                };
+            BatchOutcome::NoMajority => forwarding.refuse(OrderRefusal::NoMajority.into()),
+            BatchOutcome::Declined => Attempt::Needs(Need::Primary),
+            BatchOutcome::NeedsScripts(scripts) => {
+                *lacking_scripts = scripts;
+                Attempt::Needs(Need::Primary)
             }
-        }
+            BatchOutcome::NeedsOwnBundle(bytes) if bytes <= reply_bytes => Attempt::Needs(Need::OwnBundle),
+            // The replies of a transaction grow step by step. Twice the room spares many round trips.
+            BatchOutcome::NeedsOwnBundle(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
+        })
     }
-    Ok(Outcome::Abandoned)
-}
-
-/// Waits for a primary. The inner error is the outcome of a write that gets none.
-async fn open<'a>(
-    server: &'a ServerState,
-    cancellation: &WriteCancellation<'_>,
-    was_declined: bool,
-    socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
-    closing: Pin<&mut impl Future<Output = ()>>,
-) -> io::Result<Result<OrderedWrite<'a>, Outcome>> {
-    let mut opening = pin!(server.node.ordering().open());
-    // A task that has used up its turn must not take that for the lack of a primary.
-    let at_once = if was_declined { None } else { unconstrained(&mut opening).now_or_never() };
-    let opened = match at_once {
-        Some(opened) => Ok(opened),
-        None => cancellation.wait_for(opening, socket, closing).await?,
-    };
-    Ok(match opened {
-        Ok(Ok(write)) => Ok(write),
-        Ok(Err(refusal)) => Err(refuse(&server.forwarding, refusal.into())),
-        Err(outcome) => Err(outcome),
-    })
-}
-
-/// Refuses only the first step, because the others may be reads.
-fn refuse(forwarding: &Forwarding, error: CommandError) -> Outcome {
-    forwarding.refused.inc();
-    Outcome::Refused { steps: 1, error }
 }
 
 /// Returns the refusal of a transaction that would change a connection at the primary.

@@ -22,7 +22,7 @@ use std::thread;
 use causeway_node::MessageSink;
 use causeway_protocol::types::Message;
 use causeway_util::background::PanicGuard;
-use causeway_util::budget::{Budget, Waitlist};
+use causeway_util::budget::Budget;
 use parking_lot::{RwLock, RwLockReadGuard};
 use prometheus::IntCounterVec;
 use tokio::sync::oneshot;
@@ -41,7 +41,6 @@ pub(super) struct Broker {
     shared: Arc<BrokerState>,
     /// Counts the messages in `jobs`.
     queue: Arc<Budget>,
-    writers: Waitlist,
 }
 
 /// What only the dispatcher changes.
@@ -63,7 +62,7 @@ impl Broker {
             dispatcher.run(&taken);
         });
         thread.expect("a starting node can create threads");
-        Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes), writers: Waitlist::default() })
+        Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes) })
     }
 
     pub(super) fn registry(&self) -> RwLockReadGuard<'_, Registry> {
@@ -72,10 +71,7 @@ impl Broker {
 
     /// Waits while the dispatcher is behind. Without this, fast writers would fill its queue.
     pub(super) async fn until_room(&self) {
-        let has_room = || (self.queue.used() <= USUAL_QUEUE_BYTES).then_some(());
-        if has_room().is_none() {
-            self.writers.until(has_room).await;
-        }
+        self.queue.until(|| (self.queue.used() <= USUAL_QUEUE_BYTES).then_some(())).await;
     }
 
     /// Waits until the dispatcher has done all jobs so far.

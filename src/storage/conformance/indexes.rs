@@ -128,7 +128,11 @@ fn check_listings(options: DiskOptions, cases: u32) {
             }
             for (writer, at) in [(0, 0), (0, 60_050), (0, u64::MAX), (1, u64::MAX)] {
                 let through = Removal { waits_for_all: false, writer: NodeId(writer), at: WallMs(at) };
-                let mut found = snapshot.removals(through, 9).unwrap();
+                let mut found = snapshot.removals(through, 9, &|_| true).unwrap();
+                if let [first, second, ..] = &found[..] {
+                    let after_first = snapshot.removals(through, 1, &|key| key != &**first).unwrap();
+                    prop_assert_eq!(after_first, [second.clone()]);
+                }
                 found.sort();
                 prop_assert_eq!(found, model.removals(through));
             }

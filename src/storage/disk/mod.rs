@@ -2,7 +2,7 @@
 //!
 //! A data directory holds `identity` (its owner and format), `lock` (locked while the directory is open) and `store`.
 //! `store` holds `log` (the op log) and `keys` (the engine's files). Each state transfer replaces the keys by a new
-//! directory `keys.N` ([`generation`]).
+//! directory `keys.N` ([`generation`]). A node with ordered databases also has the file `group` ([`journal`]).
 //!
 //! A commit is appended to the log and synced. Then the same thread changes the keys in memory, and readers see the
 //! commit. The engine flushes the keys to disk later, each time with the whole state as of some commit. Opening the
@@ -19,6 +19,7 @@ mod directory;
 mod elements;
 mod engine;
 mod indexes;
+mod journal;
 mod migration;
 mod rebuild;
 mod record;
@@ -38,6 +39,7 @@ use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
 use causeway_protocol::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 pub use indexes::census::CountedKeys;
+pub use journal::JournalFile;
 pub use migration::StoredVersions;
 use parking_lot::{Mutex, MutexGuard};
 pub(crate) use rebuild::directory_builder::DirectoryBuilder;

@@ -208,12 +208,20 @@ impl Snapshot for DiskSnapshot {
         Ok(KeyChunk { keys: batch.items, is_last: true })
     }
 
-    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
+    fn removals(
+        &self,
+        through: Removal,
+        limit: usize,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<Key>, StorageError> {
         let (mut records, mut keys) = (self.listed(Some(record::removals_range(through))), Vec::new());
         while keys.len() < limit
             && let Some((record, key)) = records.next().transpose()?
         {
             let key = self.engine().track_damage(text(&key).map(Key::from))?;
+            if !is_wanted(&key) {
+                continue;
+            }
             match self.uncached_in_line(&key)?.summary().removal {
                 Some(due) if removal_key(due, &key) == *record => keys.push(key),
                 _ => self.keys.stale_removals.note(&record, key),

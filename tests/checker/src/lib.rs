@@ -6,8 +6,7 @@
 //! another began.
 //!
 //! [`values`] checks expiries and counters, which takes a view into the nodes. [`data_types`] judges what nodes show
-//! of strings, counters, hashes and sets. [`ordered`] judges the writes of ordered databases in the simulation, and
-//! [`linearizability`] the replies that their real clients get.
+//! of strings, counters, hashes and sets. [`linearizability`] judges the replies that clients get from ordered databases.
 //! [`streams`] judges a stream and its consumer groups.
 
 mod build;
@@ -18,7 +17,6 @@ pub mod hyperloglogs;
 pub mod linearizability;
 mod model;
 mod nodes;
-pub mod ordered;
 mod origins;
 mod properties;
 mod replaced;

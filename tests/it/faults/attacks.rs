@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use causeway_net::security::auth::{Keyring, RequestSigner, Secrets, digest};
-use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_replication::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use causeway_testkit::{Answer, Api, Cluster, Launch, Process, ask, free_ports, send_ok, until};
 use serde_json::json;
 use tap::{Caught, Does, Tap};
@@ -206,8 +206,8 @@ async fn client_port_refuses_signed_peer_requests() {
         RequestSigner::new(1, 99).sign(&keyring(SECRET, "causeway"), "POST", HELLO_CALL, None, digest(b"")).unwrap();
     let hello = Caught { path: HELLO_CALL.to_owned(), proof: Some(hello.header().to_owned()), body: Vec::new() };
     let before = node0.api.status().await["vector"].clone();
-    let elsewhere =
-        [TRANSFER_CALL, REPORT_CALL, ROLE_CALL].map(|path| Caught { path: path.to_owned(), ..push.clone() });
+    let elsewhere = [TRANSFER_CALL, REPORT_CALL, ROLE_CALL, GROUP_CALL]
+        .map(|path| Caught { path: path.to_owned(), ..push.clone() });
     for request in [&push, &hello].into_iter().chain(&elsewhere) {
         let answer = request.send(&node0.api).await;
         assert_eq!((answer.status, &answer.json()["type"]), (404, &"/problems/not-found".into()), "{}", request.path);

@@ -153,8 +153,13 @@ impl Snapshot for UnreadableSnapshot {
         Err(StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() })
     }
 
-    fn removals(&self, through: Removal, limit: usize) -> Result<Vec<Key>, StorageError> {
-        self.0.removals(through, limit)
+    fn removals(
+        &self,
+        through: Removal,
+        limit: usize,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<Key>, StorageError> {
+        self.0.removals(through, limit, is_wanted)
     }
 
     fn walk_conflicts(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {

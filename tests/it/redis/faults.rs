@@ -50,7 +50,7 @@ async fn no_reply_shows_a_write_whose_commit_failed() {
 #[tokio::test]
 async fn pipeline_resumes_when_memory_is_freed() {
     let (node, _) = Node::with_faults(Setup::default()).await;
-    let server = server_with(node.handle.clone(), WIDE, Budget::new(400_000), Budget::new(0));
+    let server = server_with(node.handle.clone(), WIDE, Budget::new(300_000), Budget::new(0));
     let (mut holder, mut writer) = (connect(&server), connect(&server));
     holder.write_all(&encode(&format!("ECHO {}", "x".repeat(250_000)))[..240_000]).await.unwrap();
     let commands = encode(&format!("ECHO {}", "x".repeat(1_000))).repeat(100);

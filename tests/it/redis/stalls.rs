@@ -1,6 +1,9 @@
 //! No command holds up other clients for longer than it must, and the slow log shows those that did.
 
-use causeway_testkit::redis::{DELETE_SCANNED, RedisNode, assert_error, encode, fill, read_long_array, strings};
+use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
+use causeway_testkit::redis::{
+    Client, DELETE_SCANNED, RedisNode, assert_error, encode, fill, read_long_array, strings,
+};
 use causeway_testkit::until;
 use serde_json::json;
 
@@ -51,6 +54,35 @@ async fn time_limit_of_a_script_holds_inside_a_command() {
     }
 }
 
+/// Sends writes, and a transaction that does not end in time, as one pipeline. Each may run only once.
+fn expect_one_overdue_transaction(mut client: Client, mut primary: Client, before: &str) {
+    fill(&mut client, "SADD s", "#", 10_000);
+    let endless = format!("SINTERSTORE to{}; ", " s".repeat(2_000)).repeat(10);
+    let replies = client.pipeline(&format!("{before}; MULTI; INCR n; {endless}EXEC; INCR n"));
+    let [.., refusal, last] = &replies[..] else { panic!("{replies:?}") };
+    assert_error(refusal, "-EXECABORT Transaction discarded because it ran for 5s");
+    assert_eq!([&replies[0], last], [1, 2]);
+    let slow = primary.call("SLOWLOG GET -1");
+    assert_eq!(slow.as_array().unwrap().iter().filter(|entry| entry[3][0] == "EXEC").count(), 1);
+}
+
+#[tokio::test]
+#[ignore = "takes long"]
+async fn transaction_over_its_time_runs_once_in_a_pipeline() {
+    let node = RedisNode::start(&[]).await;
+    expect_one_overdue_transaction(node.client(), node.client(), "INCR n");
+}
+
+#[tokio::test]
+#[ignore = "takes long"]
+async fn transaction_over_its_time_runs_once_at_the_primary() {
+    // A long reply ends the first op, so the transaction follows along in the same entry.
+    for before in ["INCR n".to_owned(), format!("INCR n; SET long {} GET; GETEX long", "v".repeat(17_000))] {
+        let nodes = OrderedNodes::start(&[ALL]).await;
+        expect_one_overdue_transaction(nodes.follower(), Client::connect(nodes.ports[nodes.primary]), &before);
+    }
+}
+
 #[tokio::test]
 async fn scan_in_a_script_sees_the_keys_that_it_has_changed() {
     let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
@@ -63,7 +95,7 @@ async fn scan_in_a_script_sees_the_keys_that_it_has_changed() {
 }
 
 #[tokio::test]
-async fn unread_large_reply_keeps_out_only_other_large_ones() {
+async fn unread_large_reply_keeps_out_no_smaller_ones() {
     let node = RedisNode::start(&[NO_TIME_LIMIT]).await;
     let [mut client, mut stalled, mut next] = [(); 3].map(|()| node.client());
     client.call(&format!("SET v {}", "v".repeat(1 << 20)));

@@ -45,7 +45,7 @@ async fn trace_of_a_partitioned_set_reaches_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forwarded_write_is_one_trace_through_the_primary_to_all_nodes() {
+async fn forwarded_write_is_one_trace_with_its_commit_and_all_arrivals() {
     let collector = Collector::bind("127.0.0.1:0").await;
     let settings =
         [ORDERED, ("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint()), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
@@ -54,13 +54,30 @@ async fn forwarded_write_is_one_trace_through_the_primary_to_all_nodes() {
     let [primary, near, third] = [0, 1, 2].map(|offset| format!("node{}", (chosen + offset) % 3));
     assert_eq!(Client::connect(ports[(chosen + 1) % 3]).call("INCR private"), 1);
     let apply = collector.until_named("apply").await;
-    for peer in [&near, &third] {
-        let path = [(&*near, "INCR"), (&primary, "INCR"), (&primary, &format!("replicate {peer}")), (peer, "apply")];
-        let trace = collector.until_trace_has(HANG_TIMEOUT, &apply.trace_id, &path).await;
-        let [request, run, replicate, _] =
-            path.map(|(service, name)| trace.iter().find(|span| span.service == service && span.name == name).unwrap());
-        assert_eq!([&run.parent_id, &replicate.parent_id], [&request.span_id, &run.span_id]);
-        assert_eq!(request.attributes["causeway.dot"], run.attributes["causeway.dot"]);
+    let path = [
+        (&*near, "INCR"),
+        (&primary, "INCR"),
+        (&primary, "commit"),
+        (&primary, "apply"),
+        (&near, "apply"),
+        (&third, "apply"),
+    ];
+    let trace = collector.until_trace_has(HANG_TIMEOUT, &apply.trace_id, &path).await;
+    let [request, run, commit, arrivals @ ..] =
+        path.map(|(service, name)| trace.iter().find(|span| span.service == service && span.name == name).unwrap());
+    assert_eq!(
+        (&run.parent_id, &run.attributes["causeway.dot"]),
+        (&request.span_id, &request.attributes["causeway.dot"])
+    );
+    for span in arrivals.into_iter().chain([commit]) {
+        assert_eq!(
+            (&span.parent_id, &span.attributes["causeway.dot"]),
+            (&run.span_id, &run.attributes["causeway.dot"])
+        );
+        assert!(!span.is_error, "{span:?}");
     }
+    // A node that has applied the entry can push the op to the others before they do.
+    assert!(arrivals.iter().any(|span| span.attributes["causeway.from"] == chosen.to_string()));
+    assert_eq!(collector.named("commit").len(), 1);
     assert!(!format!("{:?}", collector.spans()).contains("private"));
 }

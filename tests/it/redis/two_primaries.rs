@@ -1,20 +1,20 @@
-//! What nodes report about ordered databases: the primary, the settings, and the writes of two primaries.
+//! What nodes report about ordered databases: the primary, the voters, the settings, and the writes of two primaries.
 
 use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, split, until_primary_among};
-use causeway_testkit::redis::{Client, cluster, cluster_with, encode, with_all};
+use causeway_testkit::redis::{Client, cluster, cluster_with, with_all};
 use causeway_testkit::{Cluster, Process, ask, until};
 use serde_json::{Value, json};
 
 const CONCURRENT: &str = "causeway_ordered_concurrent_writes_total";
+const APART: &str = "causeway_ordered_apart_writes_total";
 
-/// Waits for a node's line about two primaries, and checks that it is the only one and has this text.
-async fn expect_one_alarm(node: &Process, text: &str) {
-    const ALARM: &str = "two primaries have written";
-    node.until_logged(ALARM).await;
+/// Waits for a node's line with this alarm, and checks that it is the only one and has this text.
+async fn expect_one_alarm(node: &Process, alarm: &str, text: &str) {
+    node.until_logged(alarm).await;
     let log = node.log();
-    let lines = Vec::from_iter(log.lines().filter(|line| line.contains(ALARM)));
+    let lines = Vec::from_iter(log.lines().filter(|line| line.contains(alarm)));
     assert!(matches!(lines[..], [only] if only.contains(text)), "{lines:?}");
 }
 
@@ -23,10 +23,17 @@ async fn until_status_prints(cluster: &Cluster, node: usize, text: &str) {
     until(async || status().contains(text).then_some(()), async || status()).await;
 }
 
+/// Waits until a node shows this standing and these lagging members, and returns its view of the group.
+async fn until_group(cluster: &Cluster, node: usize, standing: &str, lagging: &[usize]) -> Value {
+    let is_wanted = |group: &Value| group["standing"] == standing && group["lagging"] == json!(lagging);
+    cluster.api(node).until_status(|status| is_wanted(&status["ordered"]["group"])).await["ordered"]["group"].take()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     let (cluster, ports) = cluster(&[ORDERED]).await;
-    let primary = split(&cluster).await;
+    until_group(&cluster, 0, "led", &[]).await;
+    split(&cluster).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
     // Timestamps have whole milliseconds.
     let began = SystemTime::now() - Duration::from_millis(1);
@@ -36,44 +43,71 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     }
     cluster.api(2).set("http", "1").await;
     let ended = SystemTime::now();
+    until_status_prints(&cluster, 2, "\nnode 2: writing APART from the majority; ids, locks and jobs can repeat\n")
+        .await;
+    expect_one_alarm(&cluster.nodes[2], "this node has written apart", r#""key":"invoice","database":2"#).await;
     cluster.heal();
     cluster.until_converged().await;
-    for (node, writes) in [(0, 2), (2, 1)] {
-        assert_eq!(cluster.api(node).metric(CONCURRENT).await, Some(writes.into()));
-        let report = &cluster.api(node).status().await["ordered"]["two_primaries"];
-        assert_eq!((&report["writes"], &report["nodes"]), (&json!(writes), &json!([primary, 2])));
+    let expect_times = |report: &Value| {
         let time = |field: &str| humantime::parse_rfc3339(report[field].as_str().unwrap()).unwrap();
         assert!([began, time("first_written"), time("last_written"), ended].is_sorted(), "{report}");
+    };
+    for (node, concurrent, apart) in [(0, 2, 0), (2, 1, 2)] {
+        assert_eq!(cluster.api(node).metric(CONCURRENT).await, Some(concurrent.into()));
+        assert_eq!(cluster.api(node).metric(APART).await, Some(apart.into()));
+        let report = &cluster.api(node).status().await["ordered"]["two_primaries"];
+        assert_eq!((&report["writes"], &report["nodes"]), (&json!(concurrent), &json!([2])));
+        expect_times(report);
     }
-    expect_one_alarm(&cluster.nodes[0], r#""key":"invoice","database":2"#).await;
+    expect_times(&cluster.api(2).status().await["ordered"]["apart"]);
+    expect_one_alarm(&cluster.nodes[0], "two primaries have written", r#""key":"invoice","database":2"#).await;
     cluster.nodes[2].until_logged("no more than 100 keys").await;
-    assert_eq!(cluster.nodes[2].times_logged("wrote this key"), 100);
-    until_status_prints(&cluster, 0, &format!("written (nodes {primary}, 2): node 2 got 1 concurrent write,")).await;
+    // The key that the node has written apart counts towards the limit of its minute.
+    assert!((99..=100).contains(&cluster.nodes[2].times_logged("wrote this key")));
+    until_status_prints(&cluster, 0, "\nnode 2 has run 2 writes apart, most recently from 2").await;
+    until_status_prints(&cluster, 0, "written (one was node 2): node 2 got 1 concurrent write,").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_write_of_a_killed_primary_is_counted_and_logged() {
-    let (mut cluster, ports) = cluster(&[ORDERED]).await;
-    let old = until_primary_among(&cluster, &[0, 1, 2]).await;
-    let others = [(old + 1) % 3, (old + 2) % 3];
-    let mut client = Client::connect(ports[old]);
-    client.call("SET early 1");
-    cluster.until_converged().await;
-    cluster.cut_off(old);
-    client.send(&encode("SET doubtful 1"));
-    cluster.api(old).until_reads("doubtful", "1").await;
-    cluster.nodes[old].crash();
-    until_primary_among(&cluster, &others).await;
-    for node in others {
-        Client::connect(ports[node]).call("INCR meanwhile");
+async fn node_that_starts_cut_off_is_shown_as_such_and_as_a_lagging_voter() {
+    let (mut cluster, ports) = cluster(&[ORDERED, MAJORITY]).await;
+    let primary = until_group(&cluster, 0, "led", &[]).await["primary"].as_u64().unwrap() as usize;
+    let away = (primary + 1) % 3;
+    assert_eq!(Client::connect(ports[away]).call("INCR id"), 1);
+    cluster.cut_off(away);
+    cluster.restart(away).await;
+    cluster.api(away).until_status(|status| status["caught_up"] == true).await;
+    let is_ready = async || {
+        let answer = cluster.api(away).get("/readyz/strict").await;
+        assert!(answer.status == 200 || answer.body.contains("waits for the group"), "{answer:?}");
+        (answer.status == 200).then_some(())
+    };
+    until(is_ready, async || cluster.nodes[away].log()).await;
+
+    assert_eq!(until_group(&cluster, away, "cut-off", &[0, 1, 2]).await["primary"], Value::Null);
+    until_status_prints(&cluster, away, &format!("\nnode {away}: CUT OFF from the majority; ordered writes are")).await;
+    let group = until_group(&cluster, primary, "led", &[away]).await;
+    assert_eq!((&group["voters"], &group["learners"]), (&json!([0, 1, 2]), &json!([])));
+    let term = group["term"].as_f64().unwrap();
+    until_status_prints(&cluster, primary, &format!("\nlagging or away: node {away}\n")).await;
+    for (node, series, value) in [
+        (away, r#"causeway_ordered_standing{standing="cut-off"}"#.to_owned(), 1.0),
+        (away, r#"causeway_ordered_standing{standing="led"}"#.to_owned(), 0.0),
+        (primary, r#"causeway_ordered_standing{standing="led"}"#.to_owned(), 1.0),
+        (primary, format!(r#"causeway_ordered_voter{{member="node{away}"}}"#), 1.0),
+        (primary, format!(r#"causeway_ordered_lagging{{member="node{away}"}}"#), 1.0),
+        (primary, format!(r#"causeway_ordered_lagging{{member="node{primary}"}}"#), 0.0),
+        (primary, "causeway_incarnations".to_owned(), 0.0),
+    ] {
+        cluster.api(node).until_metric(&series, |shown| shown == value).await;
     }
-    cluster.heal();
-    cluster.restart(old).await;
-    cluster.until_converged().await;
-    for node in others {
-        assert_eq!(cluster.api(node).metric(CONCURRENT).await, Some(1.0));
-        expect_one_alarm(&cluster.nodes[node], "doubtful").await;
-    }
+    assert!(term >= 1.0 && cluster.api(primary).metric("causeway_ordered_term").await >= Some(term));
+
+    let value = &cluster.api(primary).get("/read?key=id&resolve=all").await.json()["siblings"][0];
+    let receipt = cluster.api(primary).get(&format!("/writes/{}", value["dot"].as_str().unwrap())).await.json();
+    assert_eq!((&value["node"], &receipt["node"]), (&json!(u32::MAX), &json!(u32::MAX)));
+    assert_eq!(receipt["nodes"][primary]["has"], true);
+    assert_eq!(cluster.api(primary).status().await["unknown_members"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,10 +132,14 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
     assert_eq!(Client::connect(ports[old]).call("INCR id"), 4);
     cluster.until_converged().await;
     let lines = format!("\nprimary: node {primary}\nordered databases: 0, 2 (writes need no majority)\n");
+    let lines = lines + "voters: nodes 0, 1, 2 (term ";
     until_status_prints(&cluster, 0, &lines).await;
     for node in 0..3 {
         let status = cluster.api(node).status().await;
-        assert_eq!(status["ordered"], json!({"databases": [0, 2], "majority": false, "two_primaries": null}));
+        let group = &status["ordered"]["group"];
+        let ordered =
+            json!({"databases": [0, 2], "majority": false, "two_primaries": null, "apart": null, "group": group});
+        assert_eq!(status["ordered"], ordered);
         assert_eq!(status["ordered_differs"], json!([]));
         assert_eq!(cluster.nodes[node].times_logged("two primaries"), 0);
     }
@@ -118,6 +156,8 @@ async fn different_settings_are_reported_until_they_agree() {
         assert_eq!(cluster.api(node).status().await["ordered_differs"], Value::from(peers));
         assert_eq!(cluster.api(node).metric("causeway_ordered_differing_peers").await, Some(2.0));
     }
+    until_status_prints(&cluster, 2, "\nnodes 0, 1: writes are UNORDERED until all nodes have").await;
+    assert_eq!(cluster.api(2).status().await["ordered"]["group"], Value::Null);
     let warning = "node 1 has CAUSEWAY_REDIS_ORDERED=0,2 CAUSEWAY_REDIS_ORDERED_MAJORITY=1, \
                    and this node has CAUSEWAY_REDIS_ORDERED=none";
     cluster.nodes[2].until_logged(warning).await;

@@ -30,6 +30,12 @@ const MOUNTS: Kind = Kind {
     needs: "needs root or user namespaces, and util-linux's unshare and mount",
 };
 
+const NETWORK_AND_MOUNTS: Kind = Kind {
+    option: "-nm",
+    trial: "iptables -A OUTPUT -m owner --gid-owner 1 -j DROP && setpriv --regid 1 --clear-groups losetup --find",
+    needs: "needs root, loop devices, util-linux, iproute2 and iptables",
+};
+
 /// Returns `true` inside a network namespace. Outside, runs the test again in a new one and returns `false`.
 pub fn enter() -> bool {
     let inside = enter_one_of(&NETWORK);
@@ -44,6 +50,15 @@ pub fn enter_mounts() -> bool {
     enter_one_of(&MOUNTS)
 }
 
+/// Does the same as [`enter`] with both namespaces, and with the right to use loop devices and other groups.
+pub fn enter_both_as_root() -> bool {
+    let inside = enter_one_of(&NETWORK_AND_MOUNTS);
+    if inside {
+        run("ip", &["link", "set", "lo", "up"]);
+    }
+    inside
+}
+
 fn enter_one_of(kind: &Kind) -> bool {
     if std::env::var_os(INSIDE).is_some() {
         return true;
@@ -55,9 +70,10 @@ fn enter_one_of(kind: &Kind) -> bool {
     inside.arg(std::env::current_exe().unwrap()).args(["--exact", test, "--include-ignored", "--nocapture"]);
     inside.env(INSIDE, "1");
     let output = inside.output().unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
     assert!(output.status.success(), "inside the namespace:\n{text}");
     assert!(text.contains("test result: ok. 1 passed"), "{test} did not run inside the namespace:\n{text}");
+    eprint!("{}", String::from_utf8_lossy(&output.stderr));
     false
 }
 

@@ -200,19 +200,6 @@ pub const TYPES: &[&str] = &[
     "double pop",
 ];
 
-/// The situations that must occur in schedules for ordered databases.
-pub const ORDERED: &[&str] = &[
-    "reply to a forwarded write",
-    "reply with a witness",
-    "reply without a witness",
-    "bundle declined",
-    "write in doubt",
-    "write refused: no majority",
-    "write finished at a draining primary",
-    "watched key changed",
-    "two primaries at once",
-];
-
 /// How often each situation occurred.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage(BTreeMap<&'static str, u64>);
@@ -220,7 +207,7 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [ORDERED, TYPES, streams::SITUATIONS, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
+            [TYPES, streams::SITUATIONS, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
             "'{what}' is not in the list"
         );
         *self.0.entry(what).or_default() += 1;
@@ -251,7 +238,6 @@ impl Coverage {
             Suite::Messages => &[EXPECTED, EXTENDED, MESSAGES],
             Suite::Types => &[TYPES],
             Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
-            Suite::Ordered => &[ORDERED],
             Suite::Streams => &[streams::SITUATIONS],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))

@@ -7,7 +7,6 @@
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
 //!   parts.
 //! - [`data_types`]: a second, smaller simulation for counters and collections, with its own schedules.
-//! - [`ordered`]: a third one for ordered databases, with the choice of the primary.
 //! - [`recorder`]: the history for the checker, the trace for people, and which faults and rare situations occurred.
 //! - [`shrink`]: finds a small part of a schedule that still fails.
 //!
@@ -18,7 +17,6 @@ pub mod coverage;
 pub mod data_types;
 pub mod machine;
 pub mod network;
-pub mod ordered;
 pub mod recorder;
 pub mod records;
 pub mod schedule;
@@ -45,7 +43,6 @@ pub enum Suite {
     Messages,
     Types,
     HyperLogLogs,
-    Ordered,
     Streams,
 }
 
@@ -58,7 +55,6 @@ impl Suite {
             Self::Messages => schedule::generate_with_messages(seed).steps.len(),
             Self::HyperLogLogs => hyperloglogs::generate(seed).moves.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
-            Self::Ordered => ordered::plan::generate(seed).steps.len(),
             Self::Streams => data_types::streams::generate(seed).moves.len(),
         }
     }
@@ -70,7 +66,6 @@ impl Suite {
             Self::Extended => schedule::generate_extended(seed),
             Self::Messages => schedule::generate_with_messages(seed),
             Self::Streams => return data_types::streams::play(&data_types::streams::generate(seed), only, traced),
-            Self::Ordered => return ordered::play(&ordered::plan::generate(seed), only, traced),
             Self::HyperLogLogs => return hyperloglogs::play(&hyperloglogs::generate(seed), only, traced),
             Self::Types => {
                 let mut scenario = data_types::scenario::generate(seed);

@@ -22,14 +22,11 @@ struct Arguments {
     /// Play extended schedules whose clients also publish messages.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types"])]
     messages: bool,
-    /// Play schedules with ordered databases, and hold their replies against one Redis.
-    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages"])]
-    ordered: bool,
     /// Play short schedules with HyperLogLogs, and judge what each node shows.
-    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "ordered"])]
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages"])]
     hyperloglogs: bool,
     /// Play short schedules with a stream and its consumer groups, and judge what each node shows.
-    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "ordered", "hyperloglogs"])]
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs"])]
     streams: bool,
 }
 
@@ -64,13 +61,12 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages, ordered, hyperloglogs, streams } = Arguments::parse();
+    let Arguments { command, extended, types, messages, hyperloglogs, streams } = Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
         (_, true, _) => Suite::Types,
         (.., true) => Suite::Messages,
         _ if streams => Suite::Streams,
-        _ if ordered => Suite::Ordered,
         _ if hyperloglogs => Suite::HyperLogLogs,
         _ => Suite::Plain,
     };

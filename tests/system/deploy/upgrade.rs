@@ -11,6 +11,7 @@ mod known_faults;
 mod old_forms;
 mod ordered;
 mod streams;
+mod tenures;
 mod unheard;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
 use causeway_protocol::format::identity;
 use causeway_testkit::history::{Recorder, Sent, unanswered, written};
 use causeway_testkit::load::{Load, Plan, read_all};
+use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{cluster_with, with_all};
 use causeway_testkit::{Api, Cluster, Launch, Random, send, send_ok, setting, until};
 use parking_lot::Mutex;
@@ -32,6 +34,7 @@ use tokio::task::JoinHandle;
 
 const NODES: usize = 3;
 
+/// That of a directory without ordered databases.
 const NEWEST_FORMAT: u32 = 9;
 
 /// The pause between two writes of a writer.
@@ -230,6 +233,14 @@ async fn switch_all(cluster: &mut Cluster) {
     for node in 0..NODES {
         switch(cluster, node, None).await;
     }
+}
+
+/// Waits until all nodes follow the primary of a group.
+async fn until_led(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        node.until_logged("the voters of the ordered databases are the nodes 0, 1, 2").await;
+    }
+    until_primary_among(cluster, &[0, 1, 2]).await;
 }
 
 /// Checks that the previous release, which reads formats up to `readable`, refuses a stopped node's directory.

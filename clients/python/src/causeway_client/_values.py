@@ -27,6 +27,7 @@ class Sibling(Generic[Value]):
     `expires_at` is in cluster time, and `None` means never. The value of a `counter` is its sum, in decimal.
     `map`, `set`, `zset`, `list` and `stream` mark the collections of the Redis protocol, in MessagePack;
     only a read of bytes returns them. One that is `too_large` has an empty value: read it with `elements`.
+    `node` has accepted the write; it is 4294967295 for a write that a majority has ordered.
     """
 
     value: Value

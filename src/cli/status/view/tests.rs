@@ -144,6 +144,38 @@ fn duplicate_id_is_shown_from_any_fresh_report() {
 }
 
 #[test]
+fn members_are_those_of_the_primary_and_each_standing_is_explained() {
+    let member = |standing: &str, primary: Option<u32>, lagging: &[u32]| {
+        let mut facts = facts(&[]);
+        let group = json!({
+            "standing": standing, "primary": primary, "term": 4, "voters": [0, 1, 2], "learners": [3], "lagging": lagging,
+        });
+        facts["ordered"] = json!({"databases": [0], "majority": true, "group": group});
+        facts
+    };
+    let after_settings = |reports: &[Value]| {
+        let text = printed(&cluster(reports));
+        text.split_once("(writes need a majority)\n").unwrap().1.lines().map(str::to_owned).collect::<Vec<_>>()
+    };
+    let cut_off = member("cut-off", None, &[0, 1, 2, 3]);
+    let led = [cut_off.clone(), member("led", Some(1), &[0]), member("led", Some(1), &[0, 3])];
+    let expected = [
+        "voters: nodes 0, 1, 2 (term 4)",
+        "not voting yet: node 3",
+        "lagging or away: node 0",
+        "node 0: CUT OFF from the majority; ordered writes are refused",
+    ];
+    assert_eq!(after_settings(&led), expected);
+    let without_primary = [cut_off.clone(), member("searching", None, &[0]), cut_off, member("upgrading", None, &[])];
+    let expected = [
+        "node 1: looking for a primary; ordered writes wait",
+        "nodes 0, 2: CUT OFF from the majority; ordered writes are refused",
+        "node 3: upgrading; writes are ordered as in release 0.4.0 until all nodes have a newer one",
+    ];
+    assert_eq!(after_settings(&without_primary)[2..], expected);
+}
+
+#[test]
 fn sizes_and_times_are_short() {
     assert_eq!([0, 1_023, 1_024, 5 << 30].map(bytes), ["0 B", "1023 B", "1.0 KiB", "5.0 GiB"]);
     let shown = [0, 119, 120, 7_200, 172_800].map(|seconds| duration(Duration::from_secs(seconds)));

@@ -113,11 +113,14 @@ export function keyLink(key) {
     bdi("", shown));
 }
 
+/** The node id in the dots of ordered writes. No node has it. */
+export const ORDERED = 4294967295;
+
 /** Returns a link to a write's receipt. The link shows the dot with a shortened incarnation. */
 export function writeLink(dot) {
   const [node, incarnation, number] = dot.split(".");
   return h("a", { href: `#/write/${encodeURIComponent(dot)}`, class: "dot", title: dot, "aria-label": `write ${dot}` },
-    `${node}.${incarnation.slice(0, 4)}….${number}`);
+    `${Number(node) === ORDERED ? "ordered" : node}.${incarnation.slice(0, 4)}….${number}`);
 }
 
 /** Returns an alert with the error's message. */

@@ -4,7 +4,7 @@ import * as api from "./api.js";
 import { h, keyLink, render, writeLink } from "./dom.js";
 import { Stream } from "./live.js";
 import { collectionType, content } from "./values.js";
-import { count, nodeName, when } from "./words.js";
+import { count, when, writer } from "./words.js";
 
 /** How many changes the feed keeps. It drops the oldest first. */
 const MAX_CHANGES = 200;
@@ -149,7 +149,7 @@ export class Feed {
 
 function item({ dot, node, written_at, entries }) {
   const shown = entries.slice(0, MAX_ENTRIES);
-  return h("li", { "data-key": dot }, h("p", { class: "muted" }, when(written_at, { millis: true }), " on ", h("b", {}, nodeName(node)), ", ", writeLink(dot)),
+  return h("li", { "data-key": dot }, h("p", { class: "muted" }, when(written_at, { millis: true }), " ", writer(node), ", ", writeLink(dot)),
     shown.map(entry),
     entries.length > MAX_ENTRIES ? h("p", { class: "muted" }, `and ${count(entries.length - MAX_ENTRIES, "more key")}`) : null);
 }

@@ -59,6 +59,7 @@ export class Latency {
     const scale = scaleOf(peers);
     render(this.element, h("h2", { id: "latency-title" }, "How long writes take to arrive"),
       h("p", { class: "muted" }, "The time from a write on this node to its acknowledgement by the other node, over the last 15 minutes. ",
+        this.#cluster.self.facts.ordered.group?.voters.length ? "Writes that a majority has ordered don't count. " : "",
         h("span", { class: "key p50" }, "median"), " ", h("span", { class: "key p99" }, "p99")),
       this.#error ? h("p", { class: "problem" }, this.#error.message) : null,
       h("div", { class: "plots" }, peers.map((peer) => this.#plot(peer, scale))));

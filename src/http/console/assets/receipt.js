@@ -1,7 +1,7 @@
 // The view "Write": shows when a write was accepted, when it reached each node, and why a node lacks it.
 
 import * as api from "./api.js";
-import { h, keyLink, problem, render, writeLink } from "./dom.js";
+import { h, keyLink, ORDERED, problem, render, writeLink } from "./dom.js";
 import { count, duration, nodeName, span, when } from "./words.js";
 
 /** The minimum time between two requests for the receipt, while a node lacks the write. */
@@ -92,11 +92,13 @@ export class Receipt {
   #summary(answer) {
     const have = answer.nodes.filter((node) => node.has).length;
     const all = answer.nodes.length;
+    const isOrdered = answer.node === ORDERED;
     const verdict = have === all ? (all === 1 ? "It is on this node, the only one." : `All ${all} nodes have it.`) : `${have} of ${all} nodes are known to have it.`;
     return [
       h("p", { class: `verdict-line ${have === all ? "good" : "warn"}` }, verdict),
       h("dl", { class: "facts" },
-        h("dt", {}, "written on"), h("dd", {}, h("b", {}, nodeName(answer.node)), " at ", when(answer.written_at, { millis: true })),
+        h("dt", {}, isOrdered ? "ordered by" : "written on"),
+        h("dd", {}, h("b", {}, isOrdered ? "the primary" : nodeName(answer.node)), " at ", when(answer.written_at, { millis: true })),
         h("dt", {}, answer.keys.length === 1 && !answer.keys_left_out ? "key" : "keys"),
         h("dd", {}, answer.keys.length ? answer.keys.map((key, index) => [index ? ", " : "", keyLink(key)]) : answer.written_at ? "none" : "not known here any more",
           answer.keys_left_out ? ` and ${count(answer.keys_left_out, "more key")}` : ""),

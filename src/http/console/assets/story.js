@@ -49,7 +49,7 @@ function verdict(cluster, findings, cut) {
     const elsewhere = cluster.links.filter((link) => link.state === "cut");
     if (elsewhere.length) parts.push(`${count(elsewhere.length, "link")} between nodes ${elsewhere.length === 1 ? "is" : "are"} cut.`);
   }
-  const level = parts.length ? "bad" : null;
+  const level = parts.length || findings.some((finding) => finding.summary && finding.level === "bad") ? "bad" : null;
   const { conflicts } = cluster;
   const more = conflicts
     ? [`${count(conflicts, "key")} ${conflicts === 1 ? "has" : "have"} conflicting values.`]

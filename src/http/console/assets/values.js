@@ -2,7 +2,7 @@
 
 import * as clock from "./clock.js";
 import { h, text, writeLink } from "./dom.js";
-import { count, duration, nodeName, when } from "./words.js";
+import { count, duration, when, writer } from "./words.js";
 
 /** How many bytes of a value that is not text are shown. */
 const PREVIEW_BYTES = 16;
@@ -54,7 +54,7 @@ function elementCount(base64) {
 
 /** Shows where and when a sibling was written, and when it expires. */
 export function metadata({ node, written_at, dot, counter, expires_at }) {
-  return h("p", { class: "muted" }, counter ? "added to on " : "written on ", h("b", {}, nodeName(node)), " at ", when(written_at), ", ",
+  return h("p", { class: "muted" }, counter ? "added to " : "written ", writer(node), " at ", when(written_at), ", ",
     writeLink(dot), expires_at ? [", ", countdown(expires_at)] : null);
 }
 

@@ -1,6 +1,6 @@
 // Formats numbers, times and names. A number and its unit stay on one line.
 
-import { h } from "./dom.js";
+import { h, ORDERED } from "./dom.js";
 
 const number = new Intl.NumberFormat("en");
 
@@ -73,4 +73,9 @@ export function list(words, most = 4) {
 /** Returns a node's name: its id, or its address while the id is unknown. */
 export function nodeName(id, address) {
   return id === null || id === undefined ? (address ?? "an unknown node").replace(/^https?:\/\//, "") : `node${id}`;
+}
+
+/** Returns who made a write: "on node0", or "by the primary" for an ordered one. */
+export function writer(id) {
+  return id === ORDERED ? ["by ", h("b", {}, "the primary")] : ["on ", h("b", {}, nodeName(id))];
 }

@@ -74,6 +74,10 @@ pub(super) fn remove_restored(path: &Path) -> io::Result<()> {
 }
 
 impl LockedDirectory {
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
     pub(super) fn log_id(&self) -> LogId {
         LogId(self.identity.lock().log)
     }

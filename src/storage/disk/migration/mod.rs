@@ -33,7 +33,9 @@ const POINTER_FORMAT: u32 = 7;
 const PROTOCOL_4_FORMAT: u32 = 8;
 /// Adds the forms of protocol 5.
 const PROTOCOL_5_FORMAT: u32 = 9;
-pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_5_FORMAT;
+/// Adds the [journal](super::journal). An older release would write without the group, and leave a journal that seems valid.
+const JOURNAL_FORMAT: u32 = 10;
+pub(super) const NEWEST_FORMAT: u32 = JOURNAL_FORMAT;
 
 /// What a store remembers about the versions in its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -102,6 +104,11 @@ impl LockedDirectory {
                 if is_plain { self.update(|identity| identity.is_plain = false) } else { Ok(()) }
             }
         }
+    }
+
+    /// Must be called before the journal is written.
+    pub(super) fn allow_journal(&self) -> io::Result<()> {
+        self.raise_format(JOURNAL_FORMAT)
     }
 
     /// Returns whether values may get records of their own.

@@ -104,6 +104,6 @@ fn stale_record_in_the_index_of_removals_is_corrected() {
     keys(&subject.store).engine().write(CommitChanges { records, ..CommitChanges::default() }).unwrap();
     for expected in [&[][..], &["k".into()]] {
         subject.transact(|keys| keys.set("other", b"v", ExpiryChange::UNLIMITED).unwrap());
-        assert_eq!(subject.store.snapshot().unwrap().removals(due, 9).unwrap(), expected);
+        assert_eq!(subject.store.snapshot().unwrap().removals(due, 9, &|_| true).unwrap(), expected);
     }
 }

@@ -2,8 +2,8 @@
 
 use std::net::Shutdown;
 
-use causeway_replication::{CALL, COMMANDS_CALL};
-use causeway_testkit::redis::ordered::{OrderedNodes, until_named};
+use causeway_replication::{CALL, GROUP_CALL};
+use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, encode};
 use causeway_testkit::until;
 use serde_json::json;
@@ -12,7 +12,7 @@ use crate::redis::blocking::waiters;
 
 const FIRST_DATABASE: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0");
 
-/// Gives a node an op that no peer gets. Another primary then declines its batches, and a new one can't begin.
+/// Gives a node an op that no peer gets. Another primary then declines its batches.
 fn withhold_op_of(nodes: &OrderedNodes, node: usize) {
     nodes.cluster.links.iter().filter(|((from, _), _)| *from == node).for_each(|(_, link)| link.hold(CALL));
     nodes.client(node).call("SELECT 1; INCR withheld");
@@ -48,24 +48,27 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     let link = &nodes.cluster.links[&(nodes.followers[0], nodes.primary)];
     let mut observer = nodes.follower();
     observer.call("RPUSH jobs a b");
-    link.hold(COMMANDS_CALL);
-    let mut under_way = Vec::new();
-    for bundles in 1..=48 {
-        under_way.push(send_at_follower(&nodes, "INCR n"));
-        until(async || (link.held_requests() == bundles).then_some(()), async || format!("no bundle {bundles}")).await;
+    link.hold(GROUP_CALL);
+    // A node has at most 48 bundles under way. Writes that arrive apart have one each.
+    let mut earlier = Vec::new();
+    for _ in 0..80 {
+        earlier.push(send_at_follower(&nodes, "INCR n"));
+        let later_ms = observer.time_ms() + 5;
+        observer.until_after(later_ms).await;
     }
+    until(async || (link.held_requests() >= 48).then_some(()), async || "too few bundles".into()).await;
     let worker = send_at_follower(&nodes, "LPOP jobs");
     let has_arrived = async || observer.call("CLIENT LIST").as_str()?.find("cmd=lpop");
     until(has_arrived, async || "the pop has not arrived".into()).await;
     let mut forgetful = half_closed(send_at_follower(&nodes, "RPUSH jobs c"));
     let timeout_ms = observer.time_ms() + 1_000;
     observer.until_after(timeout_ms).await;
-    let under_way = Vec::from_iter(under_way.into_iter().map(half_closed));
+    let mut under_way = half_closed(earlier.remove(0));
     assert_eq!(half_closed(worker).next_reply(), None);
-    assert_eq!(link.held_requests(), 48);
     link.heal();
     assert_eq!(forgetful.last_replies(), [3]);
-    assert!(under_way.into_iter().all(|mut client| client.last_replies()[0].is_u64()));
+    assert!(under_way.last_replies()[0].is_u64() && earlier.iter_mut().all(|client| client.reply().is_u64()));
+    assert_eq!(observer.call("INCR n"), 81, "a bundle that is sent again runs once");
     assert_eq!(observer.call("LPOP jobs 9"), json!(["a", "b", "c"]));
 }
 
@@ -94,17 +97,10 @@ async fn woken_pop_times_out_while_the_primary_declines() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for new primaries"]
-async fn pops_time_out_without_a_primary() {
-    let mut nodes = OrderedNodes::linked(&[FIRST_DATABASE]).await;
-    nodes.followers.into_iter().for_each(|node| withhold_op_of(&nodes, node));
+async fn pop_waits_for_a_primary_before_it_calls_a_queue_empty() {
+    let mut nodes = OrderedNodes::start(&[FIRST_DATABASE]).await;
+    let mut client = nodes.follower();
+    client.call("RPUSH q job");
     nodes.cluster.nodes[nodes.primary].crash();
-    let successor = until_named(&nodes.cluster.nodes[nodes.followers[0]], |it| it != nodes.primary).await;
-    let [mut brief, mut patient] = [successor; 2].map(|node| nodes.client(node));
-    patient.send(&encode("BLPOP q 0"));
-    let pops = "BLPOP q 0.01; BRPOP p q 0.01; BLMPOP 0.01 1 q LEFT; BLMOVE q p LEFT LEFT 0.01; BRPOPLPUSH q p 0.01; \
-                BZPOPMIN z 0.01; BZPOPMAX z 0.01; BZMPOP 0.01 1 z MIN; XREADGROUP GROUP block c BLOCK 10 STREAMS s >";
-    assert_eq!(brief.pipeline(pops), ["*-1"; 9]);
-    nodes.cluster.heal();
-    brief.call("RPUSH q job");
-    assert_eq!(patient.reply(), json!(["q", "job"]));
+    client.expect("BLPOP q 0.01; BLPOP q 0.01", json!([["q", "job"], "*-1"]));
 }

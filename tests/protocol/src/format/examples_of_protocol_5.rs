@@ -55,6 +55,7 @@ pub(super) fn role_report_with_order() -> RoleReport {
         followed: Some(Tenure { node: 1, boot: 9, term: 7 }),
         had: [dot(4, 5, 7)].into_iter().collect(),
         is_lagging: false,
+        is_retired: None,
     };
     RoleReport { order: Some(order), ..role_report_with_peers() }
 }

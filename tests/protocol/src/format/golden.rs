@@ -1,9 +1,12 @@
 //! Golden bytes, in `src/protocol/format`. `fixtures/v1` has each format as version 1 writes it (messages: version 1 of the
 //! protocol), `fixtures/protocol2` the messages that version 2 extends, `fixtures/directory5` the records that are new in
-//! directory format 5, `fixtures/protocol3` to `protocol5` what these versions add. Released fixtures never change. A new
+//! directory format 5, `fixtures/protocol3` to `protocol6` what these versions add. Released fixtures never change. A new
 //! version gets its own directory, and the old ones must still be readable.
 
+use std::fmt::Debug;
+
 use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::group::{calls, journal};
 use causeway_protocol::format::message::{decode_answer, encode_answer};
 use causeway_protocol::format::removal::Sweep;
 use causeway_protocol::format::report::{decode_report, decode_request, encode_report, encode_request};
@@ -18,6 +21,7 @@ use causeway_protocol::types::{Siblings, Value};
 use super::backup::{parts as write_backup, read as read_backup};
 use super::examples_of_protocol_4 as new;
 use super::examples_of_protocol_5 as fifth;
+use super::examples_of_protocol_6 as sixth;
 use super::state_transfer::write_chunk;
 use super::{examples, write_push};
 
@@ -78,6 +82,8 @@ golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::de
 golden!(sweep, "protocol5", fifth::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
 golden!(role_report_with_order, "protocol5", fifth::role_report_with_order(), role::encode, role::decode);
+golden!(report_with_group, "protocol6", sixth::report_with_group(), encode_report, decode_report);
+golden!(journal_record, "directory10", sixth::journal_record(), journal::encode, journal::decode);
 golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
@@ -136,26 +142,46 @@ fn duplicate_or_unordered_map_fields_are_refused() {
     }
 }
 
+/// Checks a fixture with one value in each line.
+fn check_lines<T: Debug + PartialEq>(
+    stored: &str,
+    values: &[T],
+    encode: fn(&T) -> Vec<u8>,
+    decode: fn(&[u8]) -> Result<T, FormatError>,
+) {
+    let written = Vec::from_iter(values.iter().map(|value| hex(&encode(value))));
+    assert_eq!(written, Vec::from_iter(stored.lines()), "the bytes written have changed");
+    assert_eq!(Vec::from_iter(stored.lines().map(|line| decode(&unhex(line)).unwrap())), values);
+}
+
 #[test]
 fn state_answers_match_golden_bytes() {
-    let stored: Vec<&str> = fixture!("protocol2/state_answers.hex").lines().collect();
-    let answers = examples::state_answers();
-    let written = answers.each_ref().map(|answer| hex(&state_transfer::encode_answer(answer)));
-    assert_eq!(written.as_slice(), stored, "the bytes written have changed");
-    for (line, answer) in stored.into_iter().zip(answers) {
-        assert_eq!(state_transfer::decode_answer(&unhex(line)), Ok(answer));
-    }
+    let stored = fixture!("protocol2/state_answers.hex");
+    check_lines(stored, &examples::state_answers(), state_transfer::encode_answer, state_transfer::decode_answer);
 }
 
 #[test]
 fn rejections_match_golden_bytes() {
-    let stored: Vec<&str> = fixture!("v1/rejections.hex").lines().collect();
-    let rejections = examples::rejections();
-    let written = rejections.each_ref().map(|rejection| hex(&message::encode_rejection(rejection)));
-    assert_eq!(written.as_slice(), stored, "the bytes written have changed");
-    for (line, rejection) in stored.into_iter().zip(rejections) {
-        assert_eq!(message::decode_rejection(&unhex(line)), Ok(rejection));
-    }
+    let stored = fixture!("v1/rejections.hex");
+    check_lines(stored, &examples::rejections(), message::encode_rejection, message::decode_rejection);
+}
+
+#[test]
+fn group_requests_match_golden_bytes() {
+    let stored = fixture!("protocol6/group_requests.hex");
+    check_lines(stored, &sixth::group_requests(), calls::encode_request, calls::decode_request);
+}
+
+#[test]
+fn group_answers_match_golden_bytes() {
+    let stored = fixture!("protocol6/group_answers.hex");
+    check_lines(stored, &sixth::group_answers(), calls::encode_answer, calls::decode_answer);
+}
+
+#[test]
+fn role_reports_with_voter_match_golden_bytes() {
+    let stored = fixture!("protocol6/role_reports_with_voter.hex");
+    check_lines(stored, &sixth::role_reports_with_voter(), role::encode, role::decode);
 }
 
 #[test]

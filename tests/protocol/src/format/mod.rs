@@ -6,7 +6,9 @@ mod context;
 mod examples;
 mod examples_of_protocol_4;
 mod examples_of_protocol_5;
+mod examples_of_protocol_6;
 mod golden;
+mod journal;
 mod state_transfer;
 mod strategies;
 mod versions;
@@ -28,7 +30,7 @@ use crate::builders::origin;
 type Decode = fn(&[u8]) -> Result<(), FormatError>;
 
 /// Every decoder of frames.
-const DECODERS: [(&str, Decode); 17] = [
+const DECODERS: [(&str, Decode); 19] = [
     ("op", |bytes| op::decode(bytes).map(drop)),
     ("siblings", |bytes| siblings::decode(bytes).map(drop)),
     ("checkpoint", |bytes| checkpoint::decode(bytes).map(drop)),
@@ -43,6 +45,8 @@ const DECODERS: [(&str, Decode); 17] = [
     ("role report", |bytes| role::decode(bytes).map(drop)),
     ("bundle of commands", |bytes| forwarding::decode_bundle(bytes).map(drop)),
     ("answer to a bundle of commands", |bytes| forwarding::decode_answer(bytes).map(drop)),
+    ("call to a member of the group", |bytes| format::group::calls::decode_request(bytes).map(drop)),
+    ("answer of a member of the group", |bytes| format::group::calls::decode_answer(bytes).map(drop)),
     ("chunk of a state", |bytes| format::state_transfer::decode_chunk(bytes).map(drop)),
     ("part of a backup", |bytes| format::backup::decode_part(bytes).map(drop)),
     ("answer to a chunk", |bytes| format::state_transfer::decode_answer(bytes).map(drop)),

@@ -50,7 +50,7 @@ fn version_mismatch_names_both_ranges() {
     let error = message::decode_push(&push_of_a_newer_version(7, 9)).unwrap_err();
     assert!(error.is_of_another_version());
     let expected =
-        "node 0 speaks versions 7 to 9 of the protocol, this node versions 1 to 5: upgrade the older of them";
+        "node 0 speaks versions 7 to 9 of the protocol, this node versions 1 to 6: upgrade the older of them";
     assert_eq!(error.to_string(), expected);
     let mut later = answer();
     later.receiver.protocol = Protocol { oldest: 9, newest: 9 };

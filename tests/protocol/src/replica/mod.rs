@@ -1,6 +1,7 @@
 //! Tests of the replica as a whole: scripts that show every message and effect, and random schedules.
 
 mod crowd;
+mod drafts;
 mod duplicate_ids;
 mod faults;
 mod members;

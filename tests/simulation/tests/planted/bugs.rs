@@ -25,6 +25,7 @@ impl Bug {
 pub(crate) const WRITE: &str = "src/protocol/replica/write.rs";
 pub(crate) const STAGING: &str = "src/protocol/replica/staging.rs";
 pub(crate) const OVERLAY: &str = "src/protocol/replica/overlay.rs";
+const PREPARATION: &str = "src/protocol/replica/preparation.rs";
 const LOG: &str = "src/protocol/replica/log.rs";
 pub(crate) const OWN_OPS: &str = "src/protocol/replica/own_ops.rs";
 const STAGED_KEYS: &str = "src/protocol/replica/staged_keys.rs";
@@ -90,7 +91,7 @@ pub(crate) const BUGS: &[Bug] = &[
     bug("dependencies-not-awaited", OP).replace("chain(«self.deps.iter()»", "self.deps[..0].iter()"),
     bug("parents-not-awaited", OP).replace("chain(«self.parents.iter()»", "self.parents[..0].iter()"),
     bug("late-op-taken-again", RECEIVE)
-        .replace("if «self.log.has_staged(dot)» ||", "self.log.staged().vector.get(dot.origin) >= dot.counter"),
+        .replace("«self.log.has_staged(dot)» ||", "self.log.staged().vector.get(dot.origin) >= dot.counter"),
     // Staging and the disk.
     bug("earlier-write-of-the-commit-unknown", OVERLAY)
         .replace("«self.0.get(key)».map(|staged| &staged.siblings)", "self.0.get(key).filter(|_| false)"),
@@ -121,7 +122,7 @@ pub(crate) const BUGS: &[Bug] = &[
         }",
     ),
     // Siblings.
-    bug("delete-replaces-nothing", WRITE).replace("_ => Entry::new(key, None, «dots»)", "Vec::new()"),
+    bug("delete-replaces-nothing", PREPARATION).replace("_ => Entry::new(key, None, «dots»)", "Vec::new()"),
     bug("one-sibling-replaced", SIBLINGS)
         .replace("«!replaced.contains(&sibling.dot)»", "replaced.first() != Some(&sibling.dot)"),
     bug("replaces-what-it-did-not-name", SIBLINGS).replace("«!replaced.contains(&sibling.dot)»", "replaced.is_empty()"),

@@ -2,14 +2,15 @@
 //!
 //! One program contains all bugs; `CAUSEWAY_PLANTED` names the active one. `seeds.txt` has for each bug a seed that finds
 //! it. If a change to the simulation makes one useless, the test searches for another and says how to store it.
+//! The bugs of the consensus group have a simulator and a file of seeds of their own.
 
 #![allow(clippy::unwrap_used)]
 
 mod bugs;
+mod consensus;
 mod data_types;
 mod extended;
 mod messages;
-mod ordered;
 mod plant;
 mod streams;
 
@@ -19,19 +20,20 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bugs::{BUGS, Bug};
+use consensus::CONSENSUS_BUGS;
 use plant::planted;
 
 /// How many schedules the simulation may need to find a bug.
 const SCHEDULES: u64 = 10_000;
 const SEEDS: &str = "tests/simulation/tests/planted/seeds.txt";
+const CONSENSUS_SEEDS: &str = "tests/simulation/tests/planted/consensus-seeds.txt";
 
 /// The bugs, and the options of the simulator that find them.
-const SUITES: [(&[Bug], &[&str]); 7] = [
+const SUITES: [(&[Bug], &[&str]); 6] = [
     (BUGS, &[]),
     (extended::EXTENDED_BUGS, &["--extended"]),
     (data_types::TYPES_BUGS, &["--types"]),
     (messages::MESSAGE_BUGS, &["--messages"]),
-    (ordered::ORDERED_BUGS, &["--ordered"]),
     (data_types::HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
     (streams::STREAM_BUGS, &["--streams"]),
 ];
@@ -55,7 +57,7 @@ fn names(bugs: &[Bug]) -> impl Iterator<Item = &'static str> {
 
 #[test]
 fn every_planted_bug_changes_its_files() {
-    for (file, text) in planted(all_bugs(), read) {
+    for (file, text) in planted(all_bugs().chain(CONSENSUS_BUGS), read) {
         assert_ne!(text, read(&file));
     }
     assert!(names(BUGS).count() >= 20);
@@ -64,19 +66,36 @@ fn every_planted_bug_changes_its_files() {
 #[test]
 #[ignore = "it compiles the protocol and the simulator again"]
 fn every_bug_is_found() {
-    let copy = copy_with_bugs();
+    let copy = copy_with_bugs("planted", all_bugs());
+    let simulator = |profile| build(&copy, "causeway-simulation", profile, None).join("simulate");
     // Only a search plays enough schedules to be worth the optimizer's time.
-    let (quick, optimized) = (build(&copy, "dev"), LazyCell::new(|| build(&copy, "simulation")));
-    let stored = read(SEEDS);
+    let optimized = LazyCell::new(|| simulator("simulation"));
+    assert_all_are_found(&SUITES, SEEDS, &simulator("dev"), || optimized.clone());
+}
+
+#[test]
+#[ignore = "it compiles the protocol, tokio, openraft and a simulator again"]
+fn long_every_bug_of_the_consensus_group_is_found() {
+    let copy = copy_with_bugs("planted-consensus", CONSENSUS_BUGS.iter());
+    let simulator = |profile| {
+        build(&copy, "causeway-consensus-simulation", profile, Some("--cfg tokio_unstable")).join("simulate-consensus")
+    };
+    let optimized = LazyCell::new(|| simulator("many-groups"));
+    assert_all_are_found(&[(CONSENSUS_BUGS, &[])], CONSENSUS_SEEDS, &simulator("consensus"), || optimized.clone());
+}
+
+/// `quick` plays the stored seeds, and `optimized` returns the program for a search.
+fn assert_all_are_found(suites: &[(&[Bug], &[&str])], seeds_file: &str, quick: &Path, optimized: impl Fn() -> PathBuf) {
+    let stored = read(seeds_file);
     let seeds: BTreeMap<&str, u64> = stored
         .lines()
         .filter_map(|line| line.split_once(' '))
         .map(|(bug, seed)| (bug, seed.parse().unwrap()))
         .collect();
     let (mut current, mut missed) = (String::new(), Vec::new());
-    for (bugs, flags) in SUITES {
-        let play = |bug, seed| failing_seed(&quick, flags, bug, seed, 1);
-        let search = |bug| failing_seed(&optimized, flags, bug, 0, SCHEDULES);
+    for (bugs, flags) in suites {
+        let play = |bug, seed| failing_seed(quick, flags, bug, seed, 1);
+        let search = |bug| failing_seed(&optimized(), flags, bug, 0, SCHEDULES);
         for name in names(bugs) {
             match seeds.get(name).and_then(|seed| play(name, *seed)).or_else(|| search(name)) {
                 Some(seed) => {
@@ -87,10 +106,10 @@ fn every_bug_is_found() {
             }
         }
     }
-    let updated = Path::new(env!("CARGO_TARGET_TMPDIR")).join("seeds.txt");
+    let updated = Path::new(env!("CARGO_TARGET_TMPDIR")).join(Path::new(seeds_file).file_name().unwrap());
     std::fs::write(&updated, &current).unwrap();
     assert!(missed.is_empty(), "not found in {SCHEDULES} schedules: {missed:?}");
-    assert!(current == stored, "all bugs are found, but by other seeds: cp {} {SEEDS}", updated.display());
+    assert!(current == stored, "all bugs are found, but by other seeds: cp {} {seeds_file}", updated.display());
 }
 
 /// Plays schedules with one active bug, and returns a seed in which the checker finds a violation.
@@ -104,9 +123,9 @@ fn failing_seed(program: &Path, flags: &[&str], bug: &str, first: u64, schedules
     seed
 }
 
-/// Makes a copy of the workspace that has all bugs, and links to the packages without any.
-fn copy_with_bugs() -> PathBuf {
-    let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join("planted");
+/// Makes a copy of the workspace that has these bugs, and links to the packages without any.
+fn copy_with_bugs(name: &str, bugs: impl Iterator<Item = &'static Bug>) -> PathBuf {
+    let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     if copy.exists() {
         std::fs::remove_dir_all(&copy).unwrap();
     }
@@ -119,6 +138,7 @@ fn copy_with_bugs() -> PathBuf {
         "benches",
         "clients",
         "tests/checker",
+        "tests/consensus",
         "tests/it",
         "tests/kit",
         "tests/protocol",
@@ -126,23 +146,24 @@ fn copy_with_bugs() -> PathBuf {
     ] {
         std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();
     }
-    for (file, text) in planted(all_bugs(), read) {
+    for (file, text) in planted(bugs, read) {
         std::fs::write(copy.join(file), text).unwrap();
     }
     copy
 }
 
-/// Builds the simulator of the copy, in a target directory of its own.
-fn build(copy: &Path, profile: &str) -> PathBuf {
+/// Builds a package of the copy, in a target directory of its own. Returns the directory of its programs.
+fn build(copy: &Path, package: &str, profile: &str, compiler_flags: Option<&str>) -> PathBuf {
     let target = copy.with_extension("target");
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--locked", "--package", "causeway-simulation", "--profile", profile])
+        .args(["build", "--locked", "--package", package, "--profile", profile])
         .current_dir(copy)
         .env("CARGO_TARGET_DIR", &target)
+        .envs(compiler_flags.map(|flags| ("RUSTFLAGS", flags)))
         .output()
         .unwrap();
     assert!(built.status.success(), "{} does not build: {}", copy.display(), String::from_utf8_lossy(&built.stderr));
-    target.join(if profile == "dev" { "debug" } else { profile }).join("simulate")
+    target.join(if profile == "dev" { "debug" } else { profile })
 }
 
 fn copy_all(from: &Path, to: &Path) {

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_replication::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use causeway_testkit::{setting, succeed};
 use reqwest::Method;
 
@@ -59,7 +59,7 @@ async fn mapped_ports_do_not_serve_replication() {
     let cluster = Cluster::up();
     for node in ALL {
         let before = cluster.apis[node].status().await["vector"].clone();
-        for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, HELLO_CALL] {
+        for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, GROUP_CALL, HELLO_CALL] {
             let request = cluster.apis[node].request(Method::POST, path);
             let answer = request.header("content-type", "application/cbor").body("x").send().await.unwrap();
             assert_eq!(answer.status().as_u16(), 404, "{path} on node{node}");

@@ -2,16 +2,12 @@
 //! linearizability must find each of these, or its silence about another release means nothing.
 
 use std::collections::BTreeSet;
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use causeway_checker::linearizability::{Command, Reply};
-use causeway_testkit::redis::histories::{
-    Histories, RandomClients, RecordingClient, SCRIPT_IS_BUSY, SCRIPT_IS_DONE, is_acknowledged,
-};
+use causeway_testkit::redis::histories::{Histories, RandomClients, freeze_with_waiting_script};
 use causeway_testkit::redis::ordered::{ALL, MAJORITY, until_primary_among, until_primary_in};
-use causeway_testkit::redis::{Client, with_all, with_port};
-use causeway_testkit::{Config, Group, Process, Random, free_ports, until};
+use causeway_testkit::redis::{with_all, with_port};
+use causeway_testkit::{Config, Group, Random, free_ports, until};
 use rustix::process::Signal;
 
 use super::{old_cluster, previous};
@@ -25,53 +21,6 @@ async fn old_group(ids: &[u32]) -> (Group, [u16; 5]) {
         with_all(with_port(launch.of(Some(&previous())), ports[id as usize]), &[ALL, MAJORITY])
     });
     (group.await, ports)
-}
-
-/// Takes them by script. Increments would be added to a value that merges late, which gives the right sum.
-async fn take_ids(client: &mut RecordingClient, history: usize, count: usize) {
-    for _ in 0..count {
-        let id = async || client.write(history, Command::TakeIdByScript { busy_rounds: 0 }).filter(is_acknowledged);
-        until(id, async || "the node gives no id".into()).await;
-    }
-}
-
-/// Freezes a node while a script that takes an id waits behind a busy one. Returns the threads of their clients.
-async fn freeze_with_waiting_script(
-    node: &Process,
-    port: u16,
-    histories: &Histories,
-    history: usize,
-) -> [JoinHandle<Option<Reply>>; 2] {
-    let send = |history, busy_rounds| {
-        let mut client = histories.client(port);
-        thread::spawn(move || client.write(history, Command::TakeIdByScript { busy_rounds }))
-    };
-    let scripts_received = || Client::connect(port).call("CLIENT LIST").to_string().matches("cmd=eval ").count();
-    // The speed of a loop differs by a factor of a hundred between builds.
-    let is_too_short = |busy_rounds: &u64| {
-        let before = node.cpu_time();
-        send(histories.begin(), *busy_rounds).join().unwrap();
-        node.cpu_time() - before < Duration::from_millis(200)
-    };
-    // A loop can still be over before the freeze. The next one is then twice as long.
-    for busy_rounds in (14..34).map(|exponent| 1 << exponent).skip_while(is_too_short) {
-        let busy_before = node.times_logged(SCRIPT_IS_BUSY);
-        let done_before = node.times_logged(SCRIPT_IS_DONE);
-        let busy = send(histories.begin(), busy_rounds);
-        let is_busy = async || (node.times_logged(SCRIPT_IS_BUSY) > busy_before).then_some(());
-        until(is_busy, async || "the first script does not run".into()).await;
-        let waiting = send(history, 0);
-        let has_arrived = async || (scripts_received() == 2 || busy.is_finished()).then_some(());
-        until(has_arrived, async || "the second script does not arrive".into()).await;
-        node.freeze().await;
-        if node.times_logged(SCRIPT_IS_DONE) == done_before {
-            return [busy, waiting];
-        }
-        node.signal(Signal::CONT);
-        busy.join().unwrap();
-        waiting.join().unwrap();
-    }
-    panic!("each script was done before the freeze")
 }
 
 /// Returns the message of the first violation.
@@ -88,13 +37,13 @@ async fn checker_finds_the_late_script_of_a_frozen_primary() {
     let (cluster, ports) = old_cluster(&[ALL, MAJORITY, ("CAUSEWAY_MAX_SCRIPT_MS", "60000")]).await;
     let histories = Histories::default();
     let history = histories.begin();
-    take_ids(&mut histories.client(ports[0]), history, 10).await;
+    histories.client(ports[0]).take_ids(history, 10).await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let others = [(primary + 1) % 3, (primary + 2) % 3];
 
     let scripts = freeze_with_waiting_script(&cluster.nodes[primary], ports[primary], &histories, history).await;
     let successor = until_primary_among(&cluster, &others).await;
-    take_ids(&mut histories.client(ports[successor]), history, 100).await;
+    histories.client(ports[successor]).take_ids(history, 100).await;
     cluster.nodes[primary].signal(Signal::CONT);
     assert_eq!(scripts.map(|script| script.join().unwrap()), [None, None]);
 
@@ -142,7 +91,7 @@ async fn checker_finds_the_ids_of_two_nodes_of_five() {
     // The primary acknowledges writes only until it notices the cut. On a busy machine, that can be before the first.
     let id_after_cut = async || {
         group.heal();
-        take_ids(&mut histories.client(ports[0]), history, 10).await;
+        histories.client(ports[0]).take_ids(history, 10).await;
         // Otherwise, the three could repeat an id from before the cut.
         group.until_equal(&BTreeSet::new()).await;
         let primary = until_primary_in(&group, &FIVE).await;
@@ -155,7 +104,7 @@ async fn checker_finds_the_ids_of_two_nodes_of_five() {
     let (primary, id) = until(id_after_cut, async || "the two nodes give no id".into()).await;
     let three = [2, 3, 4].map(|distance| (primary + distance) % 5);
     let successor = until_primary_in(&group, &three).await;
-    take_ids(&mut histories.client(ports[successor as usize]), history, 1).await;
+    histories.client(ports[successor as usize]).take_ids(history, 1).await;
 
     group.heal();
     group.until_equal(&BTreeSet::new()).await;

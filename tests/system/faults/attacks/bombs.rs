@@ -5,7 +5,7 @@
 use std::fs;
 use std::process::Command;
 
-use causeway_replication::{CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
+use causeway_replication::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL};
 use causeway_testkit::{Answer, Launch, Process, free_ports, raw};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -141,7 +141,7 @@ fn json() -> Vec<Bomb> {
 fn to_peers() -> Vec<Bomb> {
     let none = Body::Bytes(Vec::new());
     let mut bombs = heads(CALL);
-    for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, HELLO_CALL] {
+    for path in [CALL, TRANSFER_CALL, REPORT_CALL, ROLE_CALL, GROUP_CALL, HELLO_CALL] {
         let post = format!("{}content-type: application/vnd.causeway.replication\r\n", line(&format!("POST {path}")));
         let refused = |name, headers: &str, body| {
             bomb(name, &format!("{post}{headers}\r\n"), body, 401, "peer-not-authenticated")
@@ -251,5 +251,5 @@ async fn peer_port_refuses_bombs_by_their_headers() {
     let target = Target::start().await;
     target.withstands(target.peers, to_peers()).await;
     let refused = target.node.api.metric("causeway_peer_refusals_total{reason=\"secret-missing\"}").await;
-    assert_eq!(refused, Some(20.0 * (1 + TIMES) as f64));
+    assert_eq!(refused, Some(24.0 * (1 + TIMES) as f64));
 }

@@ -75,12 +75,13 @@ async fn page_reports_lost_node_and_reconnects() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn page_shows_the_primary_concurrent_writes_and_different_settings() {
+async fn page_shows_the_voters_writes_apart_and_different_settings() {
     let browser = Browser::start().await;
     let (mut cluster, ports) = cluster(&[ORDERED]).await;
     browser.open(&cluster.nodes[0], "/").await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     browser.until("#ordered", &format!("0, 2 (writes need no majority). The primary is node{primary}.")).await;
+    browser.until("#ordered", ": node0, node1 and node2.").await;
     browser.until("[aria-labelledby=nodes-title] th", "is the primary").await;
     browser.until("#verdict", "All is well.").await;
 
@@ -88,9 +89,13 @@ async fn page_shows_the_primary_concurrent_writes_and_different_settings() {
     for node in [0, 2] {
         assert_eq!(Client::connect(ports[node]).call("INCR id"), 1);
     }
+    browser.until("#verdict", "node2 does not keep up with the primary.").await;
     // Node 2 still reaches no peer, so it keeps the role.
     cluster.links[&(0, 2)].heal();
     browser.until("#verdict", "and node2 each act as the primary.").await;
+    browser.until(".statement.bad", "No majority: ordered writes run apart at node2.").await;
+    browser.until(".statement.warn", "node2 ran 1 ordered write without a majority").await;
+    browser.picture("apart").await;
     cluster.heal();
     browser.until("#verdict", "Two primaries have written.").await;
     browser.until(".statement.warn", "node0 got 1 concurrent write,").await;
@@ -99,5 +104,13 @@ async fn page_shows_the_primary_concurrent_writes_and_different_settings() {
     cluster.nodes[2] = cluster.launches[2].clone().with(ORDERED.0, "none").start_ready().await;
     browser.until(".statement.warn", "node0 and node1: 0, 2 (writes need no majority). node2: none.").await;
     browser.pictures("ordered").await;
+
+    Client::connect(ports[0]).call("SET id 5");
+    browser.open(&cluster.nodes[0], "/#/keys?key=id").await;
+    browser.until(".held", "written by the primary at ").await;
+    browser.click("a.dot", "ordered.").await;
+    browser.until(".facts", "ordered by").await;
+    assert!(!browser.text().await.contains("node4294967295"));
+    browser.picture("ordered-write").await;
     browser.assert_no_errors().await;
 }

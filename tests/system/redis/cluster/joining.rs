@@ -2,7 +2,7 @@
 
 use causeway_testkit::redis::{Client, expect_catching_up, expect_role, with_port};
 use causeway_testkit::{Launch, Process, free_ports, until};
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Nodes with ordered databases, which can be started with any list of peers.
@@ -60,6 +60,9 @@ async fn new_node_that_no_peer_lists_is_not_ready_and_no_primary() {
     old.terminate().await;
     let _old = hosts.start(0, &[0, 1]).await;
     new.until_logged("has caught up").await;
+    // It refuses ordered writes until the two have formed their group.
+    let has_primary = |status: &Value| status["state"] == "serving" && status["ordered"]["group"]["standing"] == "led";
+    new.api.until_status(has_primary).await;
     expect_catching_up(&new.api, hosts.http_ports[1], false).await;
     hosts.client(1).expect("INCR id; SET lock bob NX", json!([501, null]));
 }

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes, first_reply, until_named};
-use causeway_testkit::redis::{Client, SHORT_LOG, SHORT_LOG_BYTES, assert_error, encode, is_error};
-use causeway_testkit::until;
+use causeway_replication::GROUP_CALL;
+use causeway_testkit::redis::ordered::{
+    ALL, MAJORITY, ORDERED, OrderedNodes, first_reply, until_named, until_primary_among,
+};
+use causeway_testkit::redis::{Client, SHORT_LOG, SHORT_LOG_BYTES, assert_error, encode, with_all, with_port};
+use causeway_testkit::{Launch, send, until};
+use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -51,32 +55,47 @@ async fn drain_and_stop_leave_no_command_in_doubt() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for new primaries"]
-async fn command_in_doubt_closes_its_connection_and_is_not_repeated() {
+async fn command_at_a_frozen_primary_runs_once_at_the_next() {
     let mut nodes = OrderedNodes::start(&[ALL]).await;
     let mut client = nodes.follower();
     client.call("RPUSH log first");
     nodes.cluster.nodes[nodes.primary].freeze().await;
-    client.send(&encode("LLEN log; RPUSH log doubtful; PING; RPUSH log never"));
-    assert_eq!([client.next_reply(), client.next_reply()], [Some(json!(1)), None]);
-    assert_eq!(nodes.batches(nodes.followers[0], "in-doubt").await, 1);
-    nodes.follower().expect("RPUSH log second; LRANGE log 0 -1", json!([2, ["first", "second"]]));
+    client.expect("RPUSH log second; RPUSH log third", json!([2, 3]));
+    // The old primary finds the commands when it thaws.
     nodes.cluster.nodes[nodes.primary].signal(Signal::CONT);
-    // The old primary finds the command when it thaws, and must not run it after the client's later writes.
     nodes.find_primary().await;
     nodes.cluster.until_converged().await;
-    nodes.follower().expect("LRANGE log 0 -1", json!([["first", "second"]]));
+    client.expect("LRANGE log 0 -1", json!([["first", "second", "third"]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits for new primaries"]
+async fn command_in_doubt_closes_its_connection_and_is_not_repeated() {
+    let nodes = OrderedNodes::linked(&[ALL]).await;
+    let (mut client, node) = (nodes.follower(), nodes.followers[0]);
+    client.call("RPUSH log first");
+    let link = &nodes.cluster.links[&(node, nodes.primary)];
+    link.hold(GROUP_CALL);
+    client.send(&encode("LLEN log; RPUSH log doubtful"));
+    until(async || (link.held_requests() > 0).then_some(()), async || "the write is not sent".into()).await;
+    nodes.cluster.cut_off(node);
+    assert_eq!([client.next_reply(), client.next_reply()], [Some(json!(1)), None]);
+    assert_eq!(nodes.batches(node, "in-doubt").await, 1);
+    nodes.follower().expect("RPUSH log apart; LRANGE log 0 -1", json!([2, ["first", "apart"]]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for a state transfer"]
-async fn client_that_gives_up_at_a_node_far_behind_takes_no_job() {
-    let mut nodes = OrderedNodes::start(&[ALL, SHORT_LOG, ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")]).await;
+async fn node_far_behind_is_no_master_and_its_client_that_gives_up_takes_no_job() {
+    let mut nodes = OrderedNodes::start(&[ORDERED, SHORT_LOG, ("CAUSEWAY_STATE_MAX_BYTES_PER_SECOND", "20000")]).await;
     let [behind, other] = nodes.followers;
     nodes.cluster.nodes[behind].crash();
     let mut producer = nodes.client(nodes.primary);
+    // The group's log could bring ordered writes, but not the local ones on which these depend.
     for _ in 0..28 {
-        producer.call(&format!("RPUSH jobs{}", format!(" {}", "j".repeat(8 << 10)).repeat(32)));
+        producer.call(&format!("SELECT 1; RPUSH ballast{}", format!(" {}", "b".repeat(8 << 10)).repeat(32)));
     }
+    producer.call("SELECT 0; RPUSH jobs first");
     for node in [nodes.primary, other] {
         nodes.cluster.api(node).until_trimmed(SHORT_LOG_BYTES).await;
     }
@@ -88,22 +107,22 @@ async fn client_that_gives_up_at_a_node_far_behind_takes_no_job() {
     worker.send(&encode("LPOP jobs"));
     worker.stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(worker.next_reply(), None);
-    assert_eq!(producer.call("RPUSH jobs last"), 28 * 32 + 1);
+    assert_eq!(producer.call("RPUSH jobs last"), 2);
+    until(async || (nodes.follower().call("ROLE")[0] == "slave").then_some(()), async || node.log()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "waits for new primaries"]
-async fn node_that_no_peer_can_call_writes_on() {
-    let nodes = OrderedNodes::linked(&[ALL]).await;
+async fn node_that_no_peer_can_call_does_not_write_apart() {
+    let mut nodes = OrderedNodes::linked(&[ALL]).await;
     let [deaf, other] = nodes.followers;
     nodes.cluster.links[&(nodes.primary, deaf)].cut();
     nodes.cluster.links[&(other, deaf)].cut();
-    for node in [deaf, other, nodes.primary] {
-        assert!(!is_error(&first_reply(&nodes, node, &format!("SADD sites {node}")).await));
-    }
+    assert_error(&first_reply(&nodes, deaf, "DEL nothing").await, "it reaches a node that has a primary");
+    assert_eq!([other, nodes.primary].map(|node| nodes.client(node).call("INCR id")), [1, 2]);
     nodes.cluster.heal();
-    nodes.cluster.until_converged().await;
-    assert_eq!(nodes.follower().call("SCARD sites"), 3);
+    nodes.find_primary().await;
+    assert_eq!(nodes.client(deaf).call("INCR id"), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,4 +141,51 @@ async fn minority_refuses_only_ordered_writes() {
     nodes.cluster.heal();
     nodes.find_primary().await;
     assert_eq!(nodes.client(lonely).call("INCR id"), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits for new primaries"]
+async fn slow_script_at_a_cut_off_primary_holds_up_no_local_one() {
+    const SLOW: &str = "for i = 1, 2000000 do end return redis.call('INCR', 'n')";
+    let nodes = OrderedNodes::linked(&[("CAUSEWAY_REDIS_ORDERED", "0"), MAJORITY]).await;
+    let lonely = nodes.primary;
+    let [mut ordered, mut local] = [(); 2].map(|()| nodes.client(lonely));
+    nodes.cluster.cut_off(lonely);
+    ordered.send(format!("EVAL \"{SLOW}\" 0\r\n").as_bytes());
+    nodes.cluster.nodes[lonely].until_logged("refuses writes to ordered databases").await;
+    local.call("SELECT 1");
+    assert_eq!(local.script(SLOW), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits for new primaries"]
+async fn restarted_node_is_not_ready_while_it_can_not_vote() {
+    let mut nodes = OrderedNodes::linked(&[ALL, MAJORITY]).await;
+    let node = nodes.followers[0];
+    nodes.cluster.nodes[node].crash();
+    nodes.cluster.links[&(nodes.primary, node)].hold(GROUP_CALL);
+    nodes.cluster.nodes[node] = nodes.cluster.launches[node].start();
+    nodes.cluster.nodes[node].until_logged("refuses writes to ordered databases").await;
+    let is_ready =
+        async || send(nodes.cluster.api(node).request(Method::GET, "/readyz/strict")).await.unwrap().status == 200;
+    assert!(!is_ready().await);
+    nodes.cluster.heal();
+    until(async || is_ready().await.then_some(()), async || nodes.cluster.nodes[node].log()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits for new primaries"]
+async fn node_that_removes_a_running_majority_waits_until_that_stops() {
+    let mut nodes = OrderedNodes::start(&[ALL]).await;
+    assert_eq!(nodes.client(0).call("INCR id"), 1);
+    let old = &nodes.cluster.launches[0];
+    let alone = with_port(Launch::by_arguments(&old.directory, 0, old.port, &[old.port]), nodes.ports[0]);
+    nodes.cluster.nodes[0].crash();
+    until_primary_among(&nodes.cluster, &[1, 2]).await;
+    nodes.cluster.nodes[0] = with_all(alone, &[ALL, ("CAUSEWAY_REMOVED", "1,2")]).start();
+    nodes.cluster.nodes[0].until_logged("but still run").await;
+    assert_eq!(nodes.cluster.nodes[0].times_logged("leaves its group"), 0);
+    nodes.cluster.nodes[1].crash();
+    nodes.cluster.nodes[0].until_logged("leaves its group").await;
+    assert_eq!(first_reply(&nodes, 0, "INCR id").await, 2);
 }

@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 
-use causeway_testkit::redis::ordered::{ALL, until_named};
+use causeway_testkit::redis::ordered::{ALL, until_named, until_primary_among};
 use causeway_testkit::redis::{with_all, with_port};
 use causeway_testkit::{Authority, Cluster, KillOnDrop, Launch, Process, TlsFiles, free_ports, until};
 use tempfile::TempDir;
-
-const PRIMARY: usize = 0;
-const FOLLOWER: usize = 1;
 
 /// Keeps some threads of a node from their sockets and timers, until the result is dropped. They hold no lock meanwhile.
 async fn block_threads(node: &Process, name_prefix: &str) -> Vec<KillOnDrop> {
@@ -29,8 +26,8 @@ async fn block_threads(node: &Process, name_prefix: &str) -> Vec<KillOnDrop> {
     tracers
 }
 
-/// Returns nodes whose peers use the clients' port.
-async fn cluster(scheme: &str) -> Cluster {
+/// Returns nodes whose peers use the clients' port, their primary, and a follower.
+async fn cluster(scheme: &str) -> (Cluster, usize, usize) {
     let (directory, authority) = (TempDir::new().unwrap(), Authority::new("one"));
     let files = TlsFiles::new(directory.path(), "node", &authority.issue(), &[&authority]);
     let secret = directory.path().join("secret");
@@ -41,29 +38,22 @@ async fn cluster(scheme: &str) -> Cluster {
         let launch = with_all(with_port(launch, redis), &[ALL, ("CAUSEWAY_SECRET_FILE", secret.to_str().unwrap())]);
         if scheme == "https" { files.of(launch, &[authority.pem()]) } else { launch }
     };
-    let mut launches = peers.iter().zip(free_ports::<3>()).map(launch).collect::<Vec<_>>();
-    // Nodes that start together can pass the role on once more after they have agreed.
-    let followers = launches.split_off(FOLLOWER);
-    let mut cluster = Cluster::start(directory, launches, BTreeMap::new()).await;
-    until_named(&cluster.nodes[PRIMARY], |named| named == PRIMARY).await;
-    cluster.nodes.extend(followers.iter().map(Launch::start));
-    cluster.launches.extend(followers);
-    for node in &cluster.nodes {
-        until_named(node, |named| named == PRIMARY).await;
-    }
-    cluster
+    let launches = peers.iter().zip(free_ports::<3>()).map(launch).collect();
+    let cluster = Cluster::start(directory, launches, BTreeMap::new()).await;
+    let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
+    (cluster, primary, (primary + 1) % 3)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs strace"]
 async fn starved_primary_keeps_its_role() {
     for scheme in ["http", "https"] {
-        let mut cluster = cluster(scheme).await;
-        let _blockade = block_threads(&cluster.nodes[PRIMARY], "serve-").await;
+        let (mut cluster, primary, follower) = cluster(scheme).await;
+        let _blockade = block_threads(&cluster.nodes[primary], "serve-").await;
         // A new process knows only what the primary answers from now on.
-        cluster.restart(FOLLOWER).await;
+        cluster.restart(follower).await;
         for node in &cluster.nodes {
-            assert_eq!(until_named(node, |_| true).await, PRIMARY, "{scheme}");
+            assert_eq!(until_named(node, |_| true).await, primary, "{scheme}");
         }
     }
 }
@@ -71,9 +61,9 @@ async fn starved_primary_keeps_its_role() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs strace"]
 async fn starved_follower_goes_on_asking() {
-    let mut cluster = cluster("http").await;
-    // These threads send bundles and pushes.
-    let _blockade = block_threads(&cluster.nodes[FOLLOWER], "tokio-").await;
-    cluster.nodes[PRIMARY].crash();
-    until_named(&cluster.nodes[FOLLOWER], |named| named != PRIMARY).await;
+    let (mut cluster, primary, follower) = cluster("http").await;
+    // These threads send pushes.
+    let _blockade = block_threads(&cluster.nodes[follower], "tokio-").await;
+    cluster.nodes[primary].crash();
+    until_named(&cluster.nodes[follower], |named| named != primary).await;
 }

@@ -7,8 +7,9 @@ use causeway_testkit::{Api, Process, scaled, until_within};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::redis::usage::{LOG_BYTES, disk_bytes};
+
 const JOBS: usize = 1_000_000;
-pub(super) const LOG_BYTES: usize = 16 << 20;
 /// The documented bound for a node with little live data. The jobs take more than twice as much.
 const MAX_DISK_BYTES: usize = (68 << 20) + LOG_BYTES;
 
@@ -46,10 +47,6 @@ fn start_bystanders(ports: [u16; 3]) -> [BusyClient; 3] {
 fn print_waits(when: &str, bystanders: [BusyClient; 3]) {
     let waits = bystanders.map(|client| client.stop().longest_wait);
     eprintln!("longest wait of a client at each node {when}: {waits:?}");
-}
-
-pub(super) async fn disk_bytes(api: &Api) -> usize {
-    api.metric("causeway_disk_bytes").await.unwrap_or_default() as usize
 }
 
 async fn until_space_returns(api: &Api) {

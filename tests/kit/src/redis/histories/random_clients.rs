@@ -13,7 +13,7 @@ use crate::Random;
 
 const CLIENTS_PER_PORT: usize = 3;
 
-/// The pause before each task of a client, and the number of tasks after which it ends by itself.
+/// The usual pause before each task of a client, and the number of tasks after which it ends by itself.
 const THINK: Duration = Duration::from_millis(2);
 const MAX_TASKS: usize = 1_000_000;
 
@@ -41,6 +41,11 @@ struct SharedState {
 
 impl RandomClients {
     pub fn start(histories: &Histories, ports: &[u16], seed: u64) -> Self {
+        Self::paced(histories, ports, seed, THINK)
+    }
+
+    /// Each client pauses before each task, on average for `think`.
+    pub fn paced(histories: &Histories, ports: &[u16], seed: u64, think: Duration) -> Self {
         let shared = Arc::new(SharedState {
             histories: histories.clone(),
             current: Mutex::new(TASKS.map(|_| histories.begin())),
@@ -51,7 +56,7 @@ impl RandomClients {
         let start = |port| {
             let random = Random::new(seeds.number());
             let mut worker = Worker { client: histories.client(port), random, shared: shared.clone() };
-            thread::spawn(move || worker.work())
+            thread::spawn(move || worker.work(think))
         };
         let threads = ports.repeat(CLIENTS_PER_PORT).into_iter().map(start).collect();
         Self { shared, threads }
@@ -93,12 +98,13 @@ struct Worker {
 }
 
 impl Worker {
-    fn work(&mut self) {
+    fn work(&mut self, think: Duration) {
         for _ in 0..MAX_TASKS {
-            thread::sleep(THINK);
+            thread::sleep(think * self.random.below(200) as u32 / 100);
             if self.shared.is_over.load(Ordering::Relaxed) {
                 return;
             }
+            self.client.renew_connection();
             let task = self.random.below(TASKS.len() as u64) as usize;
             let history = self.shared.history_for(task);
             TASKS[task](self, history);
@@ -120,8 +126,9 @@ impl Worker {
     /// More pops than pushes keep the queue short, and let some blocking pops wait.
     fn queue(&mut self, history: usize) {
         let job = self.new_value();
-        let commands =
-            [Command::Push { job }, Command::PushWithId { job }, Command::Pop, Command::Pop, Command::BlockingPop];
+        let may_block = !self.shared.histories.0.lock().without_blocking_pops.contains(&self.client.port);
+        let last = if may_block { Command::BlockingPop } else { Command::Pop };
+        let commands = [Command::Push { job }, Command::PushWithId { job }, Command::Pop, Command::Pop, last];
         self.write_one_of(history, &commands);
     }
 

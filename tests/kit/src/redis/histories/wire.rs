@@ -8,11 +8,11 @@ use serde_json::Value;
 use crate::redis::client::{encode, encode_words, is_error, number};
 
 /// The errors by which a node says that a write has not run.
-const REFUSALS: [&str; 2] = ["NOREPLICAS", "READONLY"];
+const REFUSALS: [&str; 4] = ["NOREPLICAS", "READONLY", "OOM", "is new and can't catch up"];
 
 /// The lines that a busy script logs in the middle of its loop, and after it.
-pub const SCRIPT_IS_BUSY: &str = "the script is busy";
-pub const SCRIPT_IS_DONE: &str = "the script is done";
+pub(super) const SCRIPT_IS_BUSY: &str = "the script is busy";
+pub(super) const SCRIPT_IS_DONE: &str = "the script is done";
 
 /// The arguments are the rounds of the loop, and the two lines for the log.
 const TAKE_ID: &str = "

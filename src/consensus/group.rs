@@ -1,0 +1,184 @@
+//! [`ConsensusGroup`]: how a node uses this crate.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use causeway_protocol::format::FormatError;
+use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::calls::{self, GroupAnswer, GroupCall, GroupRequest};
+use causeway_protocol::format::group::journal::{self, JournalRecord};
+use causeway_protocol::format::group::reports::{GroupPosition, VoterReport};
+use causeway_protocol::replica::LinkId;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::context::{GroupContext, HOLD, compute};
+use crate::direct::DirectWrites;
+use crate::driver::GroupDriver;
+use crate::seat::Seat;
+use crate::{
+    GroupHost, GroupNetwork, GroupOptions, GroupView, PeerNews, Proposal, WriteRoute, forming, inbound, submission,
+};
+
+/// A node's part in the group of the ordered databases, also while there is no group.
+pub struct ConsensusGroup {
+    pub(crate) context: Arc<GroupContext>,
+    pub(crate) report: Mutex<VoterReport>,
+    pub(crate) seat: watch::Sender<Option<Arc<Seat>>>,
+    /// The state with which the driver should join a group.
+    pub(crate) invitation: Mutex<Option<JournalRecord>>,
+    pub(crate) direct: DirectWrites,
+    pub(crate) is_stopping: AtomicBool,
+    /// The content of the journal, until the driver takes it.
+    stored: Mutex<Option<JournalRecord>>,
+}
+
+impl ConsensusGroup {
+    /// `journal` is the content of the file, if there is one.
+    pub fn new(options: GroupOptions, host: Arc<dyn GroupHost>, journal: Option<&[u8]>) -> Self {
+        let stored = journal.and_then(|file| {
+            let warn = |error: &_| tracing::error!(%error, "the journal of the ordered databases is DAMAGED: this node joins anew");
+            journal::decode(file).inspect_err(warn).ok()
+        });
+        let context = Arc::new(GroupContext::new(options, host));
+        let new_voter = VoterId { node: context.options.node, identity: context.random() };
+        let group = stored.as_ref().map(|stored| stored.group).filter(|group| *group != journal::NO_GROUP);
+        let report = VoterReport {
+            voter: stored.as_ref().map_or(new_voter, |stored| stored.own),
+            address: context.options.address.clone(),
+            group: group.map(|id| GroupPosition { id, last: None, is_doomed: false }),
+            was_member: journal.is_some(),
+            ..VoterReport::default()
+        };
+        Self {
+            context,
+            report: Mutex::new(report),
+            seat: watch::Sender::new(None),
+            invitation: Mutex::default(),
+            direct: DirectWrites::new(),
+            is_stopping: AtomicBool::new(false),
+            stored: Mutex::new(stored),
+        }
+    }
+
+    /// Takes part in the group, and never returns. Call it once, on a runtime that clients can't keep busy.
+    pub async fn run(&self, network: Arc<dyn GroupNetwork>) {
+        self.context.network.get_or_init(|| network);
+        let stored = self.stored.lock().take();
+        GroupDriver::run(self, stored).await;
+    }
+
+    /// Returns the report for this node's peers.
+    pub fn report(&self) -> VoterReport {
+        self.report.lock().clone()
+    }
+
+    pub(crate) fn own(&self) -> VoterId {
+        self.report.lock().voter
+    }
+
+    /// Takes a peer's answer and how long it took; `None` if the peer does not answer. Ask each several times a second.
+    pub fn hear(&self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
+        self.context.peers.lock().hear(link, answer);
+    }
+
+    pub fn route(&self) -> WriteRoute {
+        self.context.route()
+    }
+
+    pub fn views(&self) -> watch::Receiver<GroupView> {
+        self.context.view.subscribe()
+    }
+
+    fn seat(&self) -> Option<Arc<Seat>> {
+        self.seat.borrow().clone()
+    }
+
+    /// Runs a client's batch by a route, and waits until the client may have the replies.
+    /// If `unwanted` is ready before the batch has left this node, it counts as declined.
+    pub async fn submit(
+        &self,
+        route: WriteRoute,
+        batch: ForwardedBatch,
+        unwanted: impl Future<Output = ()>,
+    ) -> BatchOutcome {
+        let context = &self.context;
+        match route {
+            WriteRoute::Primary(primacy) => match self.seat() {
+                Some(seat) => submission::submit(&seat, primacy, batch, unwanted).await,
+                None => BatchOutcome::Declined,
+            },
+            WriteRoute::Apart(voter) if voter.node != context.options.node => {
+                self.direct.run_at(context, [self.own(), voter], batch, unwanted).await
+            }
+            WriteRoute::Apart(_) | WriteRoute::Local => self.direct.run_here(context, batch).await,
+            WriteRoute::Wait | WriteRoute::Refuse => BatchOutcome::Declined,
+        }
+    }
+
+    /// Returns a proposal for writes that have no client, if this node is the primary.
+    pub fn proposal(&self) -> Option<Proposal> {
+        let WriteRoute::Primary(primacy) = self.route() else { return None };
+        Some(self.seat()?.leadership(primacy.term)?.proposal(None))
+    }
+
+    /// Hands the role of the primary over, and never takes it again.
+    pub fn resign(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.context.wake.notify_one();
+    }
+
+    /// Whether a peer could take the role of the primary from this node.
+    pub fn has_fit_peer(&self) -> bool {
+        let roll = self.context.peers.lock().roll_call(&self.context.options, self.report());
+        roll.peers().any(|peer| peer.is_fit && peer.is_current)
+    }
+
+    /// Whether the clients of other nodes would notice if this node stopped now.
+    pub fn is_needed(&self) -> bool {
+        let is_needed = |seat: Arc<Seat>| seat.leading.lock().is_some() || !seat.state.kept.is_empty();
+        self.seat().is_some_and(is_needed) || !self.direct.is_idle()
+    }
+
+    /// Answers a request that another node has made through its [`GroupNetwork`].
+    pub async fn answer(&self, request: Vec<u8>) -> Result<Vec<u8>, FormatError> {
+        let request = compute(request.len(), move || calls::decode_request(&request)).await?;
+        let answer = self.take(request).await.unwrap_or(GroupAnswer::Declined);
+        let bytes = if let GroupAnswer::Outcome(_, outcome) = &answer { outcome.size() } else { 0 };
+        Ok(compute(bytes, move || calls::encode_answer(&answer)).await)
+    }
+
+    async fn take(&self, GroupRequest { from, to, group, call }: GroupRequest) -> Option<GroupAnswer> {
+        let context = &self.context;
+        if to != self.own() || context.options.removed.contains(&from.node) {
+            return None;
+        }
+        if let GroupCall::RunApart(vector, batch) = call {
+            return self.direct.answer(context, vector, *batch).await;
+        }
+        let seat = match self.seat() {
+            // The others may have formed a new group, because they count that voter as dead.
+            Some(_) if context.peers.lock().is_replaced(from) => return None,
+            Some(seat) => seat,
+            None => self.join(forming::joining(group?, to, from)).await?,
+        };
+        if (Some(seat.state.group), seat.state.own) != (group, to) {
+            return None;
+        }
+        inbound::answer(&seat, call).await
+    }
+
+    /// Returns the seat that this node has afterwards, which may be in another group.
+    async fn join(&self, joining: JournalRecord) -> Option<Arc<Seat>> {
+        if self.context.options.peers.is_empty() {
+            return None;
+        }
+        *self.invitation.lock() = Some(joining);
+        self.context.wake.notify_one();
+        let mut seats = self.seat.subscribe();
+        timeout(HOLD, seats.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
+    }
+}

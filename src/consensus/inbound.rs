@@ -1,0 +1,140 @@
+//! Answers the calls of other members, and holds entries back until this node has their dependencies.
+//!
+//! An entry names the ops that its batches could read, among them writes over HTTP that only the primary may have. If a majority
+//! stored the entry without these, the loss of one disk would leave a committed op that no node can ever apply. So a node takes an
+//! entry only when each of these ops is in its store, or in its log before that entry.
+//!
+//! A call is held here, before it enters the library, because a wait inside the log would also hold up votes. The library first
+//! gets the entries that are ready and the commit index, because the awaited op may depend on one of them.
+
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::group::calls::{AppendCall, GroupAnswer, GroupCall, HandOverCall, VoteCall};
+use causeway_protocol::format::group::{Ballot, EntryWrites, GroupEntry, GroupEntryId, GroupSnapshot};
+use causeway_protocol::replica::View;
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::context::HOLD;
+use crate::log::GroupLog;
+use crate::outbound::VOTE_PADDING;
+use crate::raft::{self, RaftTypes};
+use crate::seat::{PrimaryContact, Seat};
+
+/// A node that has entries of so many bytes left to apply takes no more.
+const MAX_UNAPPLIED_BYTES: usize = 8 << 20;
+
+/// Returns `None` to decline the call.
+pub(crate) async fn answer(seat: &Seat, call: GroupCall) -> Option<GroupAnswer> {
+    match call {
+        GroupCall::FetchReplies(id) => Some(GroupAnswer::Outcome(VersionVector::new(), seat.state.kept.get(id)?)),
+        GroupCall::DropReplies(id) => seat.state.kept.take(id).map(|_| GroupAnswer::Accepted),
+        GroupCall::Ping => Some(GroupAnswer::Accepted),
+        GroupCall::Propose(bundle) => Some(seat.leadership(bundle.term)?.take(bundle).await),
+        GroupCall::RunApart(..) => None,
+        // The calls would pile up in the library.
+        _ if seat.state.journal.is_hung() => None,
+        GroupCall::Append(call) => append(seat, call).await,
+        GroupCall::Vote(call) => seat.raft.vote(vote_request(call)).await.ok().map(vote_answer),
+        GroupCall::PreVote(call) => seat.raft.pre_vote(vote_request(call)).await.ok().map(vote_answer),
+        GroupCall::Snapshot(ballot, snapshot) => install(seat, ballot, snapshot).await,
+        GroupCall::HandOver(HandOverCall { ballot, successor, last }) => {
+            let request = TransferLeaderRequest::new(raft::vote(ballot), successor, last.map(raft::log_id));
+            seat.raft.handle_transfer_leader(request).await.ok()?.ok().map(|()| GroupAnswer::Accepted)
+        }
+    }
+}
+
+fn vote_request(VoteCall { ballot, last, predecessor, .. }: VoteCall) -> VoteRequest<RaftTypes> {
+    VoteRequest {
+        vote: raft::vote(ballot),
+        last_log_id: last.map(raft::log_id),
+        leadership_transfer_from: predecessor.map(raft::vote),
+    }
+}
+
+fn vote_answer(VoteResponse { vote, vote_granted, .. }: VoteResponse<RaftTypes>) -> GroupAnswer {
+    GroupAnswer::Vote { ballot: raft::ballot(vote), is_granted: vote_granted, padding: VOTE_PADDING }
+}
+
+async fn install(seat: &Seat, ballot: Ballot, snapshot: GroupSnapshot) -> Option<GroupAnswer> {
+    timeout(HOLD, seat.state.context.until_has(&snapshot.vector)).await.ok()?;
+    let response = seat.raft.install_full_snapshot(raft::vote(ballot), raft::raft_snapshot(&snapshot)).await.ok()?;
+    Some(GroupAnswer::Ballot(raft::ballot(response.vote)))
+}
+
+async fn append(seat: &Seat, call: AppendCall) -> Option<GroupAnswer> {
+    let (context, journal) = (&seat.state.context, &seat.state.journal);
+    let deadline = Instant::now() + HOLD;
+    if let Some(previous) = call.previous.filter(|_| call.may_overtake) {
+        let mut appended = journal.appended.subscribe();
+        timeout_at(deadline, appended.wait_for(|()| journal.log.lock().has(previous))).await.ok()?.ok()?;
+    }
+    let count_ready = |view: &View| ready_entries(&call.entries, &journal.log.lock(), view);
+    let (mut previous, mut passed) = (call.previous, 0);
+    loop {
+        let ready = count_ready(&context.durable()).max(passed);
+        let answer = pass(seat, &call, previous, &call.entries[passed..ready]).await?;
+        let GroupAnswer::Appended(last) = answer else { return Some(answer) };
+        (previous, passed) = (last, ready);
+        if passed == call.entries.len()
+            || timeout_at(deadline, context.until_durable(|view| count_ready(view) > passed)).await.is_err()
+        {
+            return Some(answer);
+        }
+    }
+}
+
+/// Returns how many of the first entries this node may take.
+fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
+    let Some(first) = entries.first() else { return 0 };
+    let has_room = log.unapplied().map(GroupEntry::size).sum::<usize>() < MAX_UNAPPLIED_BYTES;
+    let mut before = log.writes_before(first.id.index);
+    for (ready, entry) in entries.iter().enumerate() {
+        let Some(writes) = entry.writes() else { continue };
+        let is_ready = log.has(entry.id) || (has_room && has_dependencies(writes, before, view));
+        if !is_ready {
+            return ready;
+        }
+        before = Some(writes);
+    }
+    entries.len()
+}
+
+/// `before` is the last entry with writes that precedes `writes` in the log. This node has taken it by the same rule.
+fn has_dependencies(writes: &EntryWrites, before: Option<&EntryWrites>, view: &View) -> bool {
+    let in_log = before.map(EntryWrites::vector_after).unwrap_or_default();
+    writes.vector.above(&in_log).all(|dot| view.ancestry.covers(&view.vector, dot))
+}
+
+async fn pass(
+    seat: &Seat,
+    call: &AppendCall,
+    previous: Option<GroupEntryId>,
+    entries: &[GroupEntry],
+) -> Option<GroupAnswer> {
+    let request = AppendEntriesRequest {
+        vote: raft::vote(call.ballot),
+        prev_log_id: previous.map(raft::log_id),
+        entries: entries.iter().map(raft::raft_entry).collect(),
+        leader_commit: call.committed.map(raft::log_id),
+    };
+    let contact = PrimaryContact { ballot: call.ballot, committed: call.committed, at: Instant::now() };
+    let answer = match seat.raft.append_entries(request).await.ok()? {
+        Ok(last) => GroupAnswer::Appended(last.map(raft::entry_id)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            let hint = hint.map(|hint| hint.log_ids.into_iter().map(raft::entry_id).collect());
+            GroupAnswer::Conflict(raft::entry_id(log_id), hint)
+        }
+        Err(AppendError::HigherVote(vote)) => {
+            let own = raft::ballot(vote);
+            if own.term == call.ballot.term && own.candidate != call.ballot.candidate {
+                // Entries of the two primaries have the same ids, so Raft could not mend this node's log.
+                tracing::error!("two primaries have one term: was a data directory replaced by an older copy?");
+                let _ = seat.raft.shutdown().await;
+            }
+            return Some(GroupAnswer::Ballot(own));
+        }
+    };
+    seat.note_contact(contact);
+    Some(answer)
+}

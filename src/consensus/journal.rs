@@ -1,0 +1,203 @@
+//! Keeps a member's [log](crate::log) on its disk, and offers it to the library.
+//!
+//! Changes are made in memory at once. One task writes them, and all that arrive during a write share the next. A write that
+//! fails is repeated for ever, because the library would end at an error. The [watchdog](crate::watchdog) sees the delay.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+use std::time::Duration;
+
+use causeway_protocol::format::group::journal::{self, JournalRecord};
+use causeway_protocol::format::group::{GroupEntry, VoterId};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
+use openraft::{LogState, RaftLogReader};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, sleep};
+
+use crate::context::{compute, disk_timeout};
+use crate::log::GroupLog;
+use crate::raft::{self, RaftTypes};
+use crate::{GroupHost, JournalWrite, forming};
+
+/// A file is replaced when it has grown by so much, and has doubled.
+const MAX_GROWTH_BYTES: usize = 4 << 20;
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// An append has no further entry once it has so many bytes.
+const FULL_APPEND_BYTES: usize = 1 << 20;
+
+type WrittenCallback = Box<dyn FnOnce() + Send>;
+
+pub(crate) struct Journal {
+    pub(crate) log: Mutex<GroupLog>,
+    /// Changes with each append.
+    pub(crate) appended: watch::Sender<()>,
+    writer: Mutex<JournalWriterState>,
+    has_work: Notify,
+}
+
+#[derive(Default)]
+struct JournalWriterState {
+    /// They wait for the next write.
+    waiting: Vec<WrittenCallback>,
+    /// When the write that is under way counts as hung.
+    deadline: Option<Instant>,
+    is_closed: bool,
+}
+
+impl Journal {
+    pub(crate) fn new(stored: JournalRecord) -> Self {
+        let (appended, writer, has_work) = Default::default();
+        Self { log: Mutex::new(GroupLog::new(stored)), appended, writer, has_work }
+    }
+
+    /// Calls `written` when all changes so far are durable.
+    fn when_written(&self, written: impl FnOnce() + Send + 'static) {
+        self.writer.lock().waiting.push(Box::new(written));
+        self.has_work.notify_one();
+    }
+
+    /// Fails if the journal is closed first.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        let (written, outcome) = oneshot::channel();
+        self.when_written(move || _ = written.send(()));
+        outcome.await.map_err(io::Error::other)
+    }
+
+    /// Begins a write, unless one is under way, to see whether the disk works.
+    pub(crate) fn probe(&self) {
+        if self.writer.lock().deadline.is_none() {
+            self.has_work.notify_one();
+        }
+    }
+
+    pub(crate) fn is_hung(&self) -> bool {
+        self.writer.lock().deadline.is_some_and(|deadline| deadline < Instant::now())
+    }
+
+    /// Ends [`keep_writing`](Self::keep_writing) after its present write.
+    pub(crate) fn close(&self) {
+        self.writer.lock().is_closed = true;
+        self.has_work.notify_one();
+    }
+
+    pub(crate) async fn keep_writing(&self, host: &dyn GroupHost) {
+        // How many more bytes the file may take. The first write replaces it, because its end may be torn.
+        let mut room = 0;
+        let mut has_failed = false;
+        loop {
+            self.has_work.notified().await;
+            let waiting = std::mem::take(&mut self.writer.lock().waiting);
+            while !self.writer.lock().is_closed {
+                let Err(error) = self.write(host, &mut room).await else { break };
+                if !std::mem::replace(&mut has_failed, true) {
+                    tracing::error!(%error, "the journal of the ordered databases can't be written: this node does not vote");
+                }
+                room = 0;
+                sleep(RETRY_PAUSE).await;
+            }
+            if self.writer.lock().is_closed {
+                return;
+            }
+            if std::mem::take(&mut has_failed) {
+                tracing::info!("the journal of the ordered databases can be written again");
+            }
+            self.writer.lock().deadline = None;
+            waiting.into_iter().for_each(|written| written());
+        }
+    }
+
+    async fn write(&self, host: &dyn GroupHost, room: &mut usize) -> io::Result<()> {
+        let (begins_file, record) = {
+            let mut log = self.log.lock();
+            let begins_file = *room == 0 || !log.can_continue_file();
+            (begins_file, log.take_record(begins_file))
+        };
+        let size = record.entries.iter().map(GroupEntry::size).sum();
+        self.writer.lock().deadline.get_or_insert(Instant::now() + disk_timeout(size));
+        let bytes = compute(size, move || journal::encode(&record)).await;
+        *room = if begins_file { MAX_GROWTH_BYTES.max(bytes.len()) } else { room.saturating_sub(bytes.len()) };
+        host.write_journal(if begins_file { JournalWrite::Replace(bytes) } else { JournalWrite::Append(bytes) }).await
+    }
+}
+
+/// Replaces the journal by one that has only a voter id.
+pub(crate) async fn write_identity(host: &dyn GroupHost, own: VoterId) -> io::Result<()> {
+    host.write_journal(JournalWrite::Replace(journal::encode(&forming::joining(journal::NO_GROUP, own, own)))).await
+}
+
+#[derive(Clone)]
+pub(crate) struct RaftLog(pub(crate) Arc<Journal>);
+
+impl RaftLogReader<RaftTypes> for RaftLog {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        indexes: R,
+    ) -> io::Result<Vec<EntryOf<RaftTypes>>> {
+        let start = match indexes.start_bound() {
+            Bound::Included(index) => *index,
+            Bound::Excluded(index) => index + 1,
+            Bound::Unbounded => 0,
+        };
+        let log = self.0.log.lock();
+        let entries = log.range(start..u64::MAX).take_while(|entry| indexes.contains(&entry.id.index));
+        Ok(entries.map(raft::raft_entry).collect())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<EntryOf<RaftTypes>>> {
+        let mut bytes = 0;
+        let fits = |entry: &&GroupEntry| {
+            let has_room = bytes < FULL_APPEND_BYTES;
+            bytes += entry.size();
+            has_room
+        };
+        Ok(self.0.log.lock().range(start..end).take_while(fits).map(raft::raft_entry).collect())
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<RaftTypes>>> {
+        Ok(self.0.log.lock().ballot.map(raft::vote))
+    }
+}
+
+/// A truncation or a purge need not wait: it is written with the next change that does.
+impl RaftLogStorage<RaftTypes> for RaftLog {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<RaftTypes>> {
+        let log = self.0.log.lock();
+        Ok(LogState { last_purged_log_id: log.purged.map(raft::log_id), last_log_id: log.last().map(raft::log_id) })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &VoteOf<RaftTypes>) -> io::Result<()> {
+        self.0.log.lock().ballot = Some(raft::ballot(*vote));
+        self.0.flush().await
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<RaftTypes>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = EntryOf<RaftTypes>, IntoIter: Send> + Send,
+    {
+        let mut log = self.0.log.lock();
+        entries.into_iter().try_for_each(|entry| log.append(raft::group_entry(entry)))?;
+        drop(log);
+        self.0.appended.send_replace(());
+        self.0.when_written(move || callback.io_completed(Ok(())));
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogIdOf<RaftTypes>>) -> io::Result<()> {
+        self.0.log.lock().truncate_after(last.map(raft::entry_id))
+    }
+
+    async fn purge(&mut self, through: LogIdOf<RaftTypes>) -> io::Result<()> {
+        self.0.log.lock().purge(raft::entry_id(through));
+        Ok(())
+    }
+}

@@ -1,0 +1,114 @@
+//! The primary's side of one term: takes each bundle once, starts its batches, and keeps the replies that are too large for the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
+use causeway_protocol::format::group::BatchId;
+use causeway_protocol::format::group::calls::{GroupAnswer, ProposalBundle};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use crate::RunMode;
+use crate::context::{GroupContext, HOLD};
+use crate::proposer::{DraftJob, Proposal};
+
+/// While batches of so many bytes wait or run, the primary declines further bundles.
+const MAX_RUNNING_BYTES: usize = 128 << 20;
+/// How long replies wait for the client's node.
+const KEPT_FOR: Duration = Duration::from_secs(30);
+
+pub(crate) struct Leadership {
+    pub(crate) term: u64,
+    /// Whether a majority answers, and the primary does not give way. A batch that comes otherwise could only end in doubt.
+    pub(crate) is_open: AtomicBool,
+    context: Arc<GroupContext>,
+    jobs: mpsc::UnboundedSender<DraftJob>,
+    /// By sender.
+    taken: Mutex<BTreeMap<u64, TakenBundles>>,
+    running_bytes: Arc<AtomicUsize>,
+}
+
+#[derive(Default)]
+struct TakenBundles {
+    /// The sender does not wait for earlier bundles any more, so they need not run.
+    settled_before: u64,
+    /// The first number of each later one.
+    numbers: BTreeSet<u64>,
+}
+
+impl Leadership {
+    pub(crate) fn new(context: Arc<GroupContext>, term: u64, jobs: mpsc::UnboundedSender<DraftJob>) -> Self {
+        let (is_open, taken, running_bytes) = Default::default();
+        Self { term, is_open, context, jobs, taken, running_bytes }
+    }
+
+    pub(crate) async fn take(&self, bundle: ProposalBundle) -> GroupAnswer {
+        let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
+        // A client must not write on a state that lacks what it has read.
+        if timeout(HOLD, self.context.until_has(&vector)).await.is_err()
+            || self.running_bytes.load(Ordering::Relaxed) >= MAX_RUNNING_BYTES
+        {
+            return GroupAnswer::Declined;
+        }
+        if self.is_new(first, settled_before) {
+            for (number, batch) in (first.number..).zip(batches) {
+                self.start(BatchId { number, ..first }, batch);
+            }
+        }
+        GroupAnswer::Accepted
+    }
+
+    fn is_new(&self, bundle: BatchId, settled_before: u64) -> bool {
+        let mut taken = self.taken.lock();
+        let taken = taken.entry(bundle.sender).or_default();
+        taken.settled_before = taken.settled_before.max(settled_before);
+        taken.numbers = taken.numbers.split_off(&taken.settled_before);
+        bundle.number >= taken.settled_before && taken.numbers.insert(bundle.number)
+    }
+
+    /// Runs a batch in a task of its own, so that it ends even if its client goes.
+    pub(crate) fn start(&self, id: BatchId, batch: ForwardedBatch) {
+        let (bytes, running_bytes) = (batch.size(), self.running_bytes.clone());
+        running_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let proposal = self.proposal(Some(id));
+        let running = self.context.host.run(batch, RunMode::Proposed(proposal.clone()));
+        tokio::spawn(async move {
+            proposal.finish(running.await);
+            running_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        });
+    }
+
+    pub(crate) fn proposal(&self, batch: Option<BatchId>) -> Proposal {
+        Proposal::new(batch, self.jobs.clone())
+    }
+}
+
+/// They outlast their term, because the client's node may ask after a handover, and the first request, because its answer may be lost.
+#[derive(Default)]
+pub(crate) struct KeptReplies(Mutex<BTreeMap<BatchId, (Instant, BatchOutcome)>>);
+
+impl KeptReplies {
+    pub(crate) fn keep(&self, batch: BatchId, outcome: BatchOutcome) {
+        self.0.lock().insert(batch, (Instant::now(), outcome));
+    }
+
+    pub(crate) fn get(&self, batch: BatchId) -> Option<BatchOutcome> {
+        self.0.lock().get(&batch).map(|(_, outcome)| outcome.clone())
+    }
+
+    pub(crate) fn take(&self, batch: BatchId) -> Option<BatchOutcome> {
+        self.0.lock().remove(&batch).map(|(_, outcome)| outcome)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
+    pub(crate) fn drop_old(&self) {
+        self.0.lock().retain(|_, (since, _)| since.elapsed() < KEPT_FOR);
+    }
+}

@@ -1,0 +1,149 @@
+//! The state machine: hands the ops of committed entries to the replica, and then their outcomes to the waiting clients.
+//!
+//! An entry is *applied* when its ops, and all that its batches could read, are durable and visible on this node. Pushes may have
+//! brought them earlier. A snapshot has no ops: [`inbound`](crate::inbound) takes it only when the replica has them.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::group::{EntryWrites, GroupEntry, GroupPayload, SharedWrites};
+use causeway_protocol::format::{FormatError, op};
+use causeway_protocol::replica::Op;
+use futures_util::{Stream, TryStreamExt};
+use openraft::RaftSnapshotBuilder;
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
+use tokio::time::timeout;
+
+use crate::context::{GroupContext, compute};
+use crate::log::{contradiction, next_index};
+use crate::raft::{self, RaftSnapshot, RaftTypes};
+use crate::seat::SeatState;
+
+/// The replica may drop ops, or lack room for them. After so long, it gets them again.
+const REDELIVERY: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(crate) struct StateMachine(pub(crate) Arc<SeatState>);
+
+/// Returns when the replica has applied the entries. `note_taken` learns whether it takes their ops.
+pub(crate) async fn deliver(
+    context: &GroupContext,
+    entries: &[GroupEntry],
+    note_taken: impl Fn(bool),
+) -> Result<(), FormatError> {
+    let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
+    let (mut lacking, durable) = (Vec::new(), context.durable());
+    for entry in entries {
+        if let GroupPayload::Writes(SharedWrites(writes)) = &entry.payload
+            && writes.last_op.is_some_and(|last| !durable.ancestry.covers(&durable.vector, last))
+        {
+            let shared = writes.clone();
+            lacking.push((writes.primary, compute(writes.size(), move || decode_ops(&shared)).await?));
+        }
+    }
+    let wanted = last.vector_after();
+    loop {
+        note_taken(lacking.iter().all(|(primary, ops)| context.host.deliver(*primary, ops.clone())));
+        if timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok() {
+            return Ok(());
+        }
+    }
+}
+
+fn decode_ops(writes: &EntryWrites) -> Result<Vec<Arc<Op>>, FormatError> {
+    writes.ops.iter().map(|bytes| op::decode(bytes).map(Arc::new)).collect()
+}
+
+impl StateMachine {
+    fn note_applied(&self, entry: &GroupEntry) {
+        let seat = &self.0;
+        let mut log = seat.journal.log.lock();
+        let begins_term = log.applied.last.is_none_or(|last| last.term < entry.id.term);
+        log.applied.last = Some(entry.id);
+        match &entry.payload {
+            GroupPayload::Blank => {}
+            GroupPayload::Writes(SharedWrites(writes)) => log.applied.vector = writes.vector_after(),
+            GroupPayload::Members(members) => {
+                log.applied.members = members.clone();
+                log.applied.members_since = Some(entry.id);
+            }
+        }
+        drop(log);
+        seat.open.note_entry(entry.id.term, entry.writes().map_or(&[], |writes| &writes.outcomes));
+        if begins_term || matches!(entry.payload, GroupPayload::Members(_)) {
+            seat.context.wake.notify_one();
+        }
+    }
+}
+
+impl RaftStateMachine<RaftTypes> for StateMachine {
+    type SnapshotData = VersionVector;
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<RaftTypes>>, StoredMembershipOf<RaftTypes>)> {
+        let meta = raft::raft_snapshot(&self.0.journal.log.lock().applied).meta;
+        Ok((meta.last_log_id, meta.last_membership))
+    }
+
+    async fn apply<S>(&mut self, committed: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<RaftTypes>>> + Unpin + Send,
+    {
+        let seat = &self.0;
+        let committed = committed.map_ok(|(entry, responder)| (raft::group_entry(entry), responder));
+        let (entries, responders): (Vec<_>, Vec<_>) = committed.try_collect().await?;
+        if entries.first().is_some_and(|first| first.id.index != next_index(seat.journal.log.lock().applied.last)) {
+            return Err(contradiction());
+        }
+        // Entries of earlier terms may have been committed long ago.
+        let term = seat.journal.log.lock().ballot.map(|ballot| ballot.term);
+        if entries.iter().any(|entry| entry.writes().is_some()) && entries.last().map(|last| last.id.term) == term {
+            seat.watchdog.note_committed();
+        }
+        let note_taken = |is_taken| seat.is_applying.store(is_taken, Ordering::Relaxed);
+        tokio::select! {
+            biased;
+            delivered = deliver(&seat.context, &entries, note_taken) => delivered.map_err(io::Error::other)?,
+            () = seat.until_ended() => return Err(io::Error::other("this node has left the group")),
+        }
+        note_taken(false);
+        entries.iter().for_each(|entry| self.note_applied(entry));
+        responders.into_iter().flatten().for_each(|responder| responder.send(()));
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<RaftTypes>, vector: VersionVector) -> io::Result<()> {
+        let seat = &self.0;
+        let snapshot = raft::group_snapshot(meta, vector);
+        seat.open.skip_to(snapshot.last.map_or(0, |last| last.term));
+        {
+            let mut log = seat.journal.log.lock();
+            log.applied = snapshot.clone();
+            log.snapshot = snapshot;
+        }
+        seat.journal.flush().await
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
+        let log = self.0.journal.log.lock();
+        Ok(log.snapshot.last.map(|_| raft::raft_snapshot(&log.snapshot)))
+    }
+}
+
+impl RaftSnapshotBuilder<RaftTypes> for StateMachine {
+    type SnapshotData = VersionVector;
+
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
+        let mut log = self.0.journal.log.lock();
+        log.snapshot = log.applied.clone();
+        Ok(raft::raft_snapshot(&log.snapshot))
+    }
+}

@@ -1,0 +1,116 @@
+//! The batches of this node's clients that the primary may have got, and what the log says about them.
+//!
+//! A batch names a term, and only the primary of that term runs it. Its outcome is in the same entry as its last op. So:
+//!
+//! | this node applies | the batch |
+//! |---|---|
+//! | an entry with its outcome | has that outcome |
+//! | an entry of a later term | has not run and never will, unless an entry has called it half done |
+//! | a snapshot | is in doubt, because its outcome may be among the skipped entries |
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use causeway_protocol::format::forwarding::BatchOutcome;
+use causeway_protocol::format::group::{BatchId, LoggedOutcome};
+use parking_lot::Mutex;
+use tokio::sync::{oneshot, watch};
+
+/// Gets the last word of the log on a batch. If it is dropped, the batch is in doubt.
+pub(crate) type OutcomeSender = oneshot::Sender<(BatchId, LoggedOutcome)>;
+
+pub(crate) struct OpenBatches {
+    sender: u64,
+    table: Mutex<BatchTable>,
+    /// Changes whenever all open batches are settled at once.
+    pub(crate) cleared: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct BatchTable {
+    /// That of the last applied entry. All open batches name it.
+    term: u64,
+    next_number: u64,
+    open: BTreeMap<u64, OpenBatch>,
+}
+
+struct OpenBatch {
+    outcome: OutcomeSender,
+    is_half_done: bool,
+}
+
+impl OpenBatches {
+    pub(crate) fn new(sender: u64, applied_term: u64) -> Self {
+        let table = Mutex::new(BatchTable { term: applied_term, ..BatchTable::default() });
+        Self { sender, table, cleared: watch::Sender::default() }
+    }
+
+    /// Numbers some batches for a term, and returns the first id. Declines them if this node has applied a later term.
+    pub(crate) fn open(&self, term: u64, outcomes: impl IntoIterator<Item = OutcomeSender>) -> Option<BatchId> {
+        let mut table = self.table.lock();
+        let first = table.next_number;
+        for outcome in outcomes {
+            let number = table.next_number;
+            table.next_number += 1;
+            table.open.insert(number, OpenBatch { outcome, is_half_done: false });
+        }
+        let (numbers, is_too_late) = (first..table.next_number, table.term != term);
+        if is_too_late {
+            self.settle_in(&mut table, numbers, &BatchOutcome::Declined);
+        }
+        (!is_too_late).then_some(self.id(first))
+    }
+
+    fn id(&self, number: u64) -> BatchId {
+        BatchId { sender: self.sender, number }
+    }
+
+    /// Returns the number before which no batch is open.
+    pub(crate) fn settled_before(&self) -> u64 {
+        let table = self.table.lock();
+        table.open.first_key_value().map_or(table.next_number, |(number, _)| *number)
+    }
+
+    /// Gives an outcome that does not come from the log to those of these batches that are still open.
+    pub(crate) fn settle(&self, numbers: Range<u64>, outcome: &BatchOutcome) {
+        self.settle_in(&mut self.table.lock(), numbers, outcome);
+    }
+
+    fn settle_in(&self, table: &mut BatchTable, numbers: Range<u64>, outcome: &BatchOutcome) {
+        for (number, batch) in table.open.extract_if(numbers, |_, _| true) {
+            let outcome = if batch.is_half_done { BatchOutcome::InDoubt } else { outcome.clone() };
+            let _ = batch.outcome.send((self.id(number), LoggedOutcome::Final(outcome)));
+        }
+    }
+
+    fn clear(&self, table: &mut BatchTable, outcome: &BatchOutcome) {
+        self.settle_in(table, 0..u64::MAX, outcome);
+        self.cleared.send_replace(());
+    }
+
+    pub(crate) fn note_entry(&self, term: u64, outcomes: &[(BatchId, LoggedOutcome)]) {
+        let mut table = self.table.lock();
+        if std::mem::replace(&mut table.term, term) != term {
+            self.clear(&mut table, &BatchOutcome::Declined);
+        }
+        for (id, outcome) in outcomes.iter().filter(|(id, _)| id.sender == self.sender) {
+            if *outcome == LoggedOutcome::HalfDone {
+                table.open.entry(id.number).and_modify(|batch| batch.is_half_done = true);
+            } else if let Some(batch) = table.open.remove(&id.number) {
+                let _ = batch.outcome.send((*id, outcome.clone()));
+            }
+        }
+    }
+
+    /// Notes a snapshot that ends in this term.
+    pub(crate) fn skip_to(&self, term: u64) {
+        let mut table = self.table.lock();
+        table.term = term;
+        self.clear(&mut table, &BatchOutcome::InDoubt);
+    }
+
+    /// Ends the wait of all open batches, because this node does not get the log any more.
+    pub(crate) fn give_up(&self) {
+        self.clear(&mut self.table.lock(), &BatchOutcome::InDoubt);
+    }
+}

@@ -1,0 +1,124 @@
+//! The types and the settings of `openraft`, and how its values map to those of our formats.
+
+use std::collections::BTreeMap;
+
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::group::{
+    Ballot, GroupEntry, GroupEntryId, GroupMembers, GroupPayload, GroupSnapshot, SharedWrites, VoterId,
+};
+use openraft::impls::leader_id_std::LeaderId;
+use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, VoteOf};
+use openraft::{
+    Config, Entry, EntryPayload, LogId, Membership, Snapshot, SnapshotMeta, SnapshotPolicy, StoredMembership,
+    TokioRuntime, Vote,
+};
+use openraft_rt::deterministic_rng::DeterministicRng;
+
+use crate::machine::StateMachine;
+
+/// Tokio, with election timeouts that follow from a seed.
+pub(crate) type SeededRuntime = DeterministicRng<TokioRuntime>;
+
+openraft::declare_raft_types!(
+    // With this kind of leader id, a term has at most one leader.
+    pub(crate) RaftTypes:
+        D = SharedWrites,
+        R = (),
+        NodeId = VoterId,
+        Node = String,
+        LeaderId = LeaderId<u64, VoterId>,
+        AsyncRuntime = SeededRuntime,
+);
+
+pub(crate) type RaftHandle = openraft::Raft<RaftTypes, StateMachine>;
+pub(crate) type RaftMembers = Membership<VoterId, String>;
+pub(crate) type RaftSnapshot = SnapshotOf<RaftTypes, VersionVector>;
+
+/// A follower campaigns when it has heard nothing for the longer of these, and then for a random time between both.
+/// The range must be much wider than an election takes between distant sites, or the votes split.
+const ELECTION_TIMEOUT_MS: [u64; 2] = [400, 1_000];
+
+pub(crate) fn config() -> Config {
+    let [election_timeout_min, election_timeout_max] = ELECTION_TIMEOUT_MS;
+    Config {
+        election_timeout_min,
+        election_timeout_max,
+        heartbeat_interval: 150,
+        enable_pre_vote: Some(true),
+        // A primary without a majority must fall silent, or the followers that still hear it would vote for nobody else.
+        // They campaign after twice the longer timeout at the latest, and their election needs time, too.
+        quorum_loss_probe_interval: Some(2 * election_timeout_max + 500),
+        // A restarted primary would campaign at once, without a pre-vote, and so depose its successor.
+        enable_leader_restore: Some(false),
+        // A directory that was replaced by an older copy must not end the primary with a panic.
+        allow_log_reversion: Some(true),
+        backoff: Some("50ms 100ms ...250ms".to_owned()),
+        // The driver makes snapshots and drops entries.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        ..Config::default()
+    }
+}
+
+pub(crate) fn log_id(GroupEntryId { term, index }: GroupEntryId) -> LogIdOf<RaftTypes> {
+    LogId::new(term.into(), index)
+}
+
+pub(crate) fn entry_id(id: LogIdOf<RaftTypes>) -> GroupEntryId {
+    GroupEntryId { term: id.leader_id.term, index: id.index }
+}
+
+pub(crate) fn vote(Ballot { term, candidate, is_elected }: Ballot) -> VoteOf<RaftTypes> {
+    Vote { leader_id: LeaderId { term, voted_for: candidate }, committed: is_elected }
+}
+
+pub(crate) fn ballot(vote: VoteOf<RaftTypes>) -> Ballot {
+    Ballot { term: vote.leader_id.term, candidate: vote.leader_id.voted_for, is_elected: vote.committed }
+}
+
+fn membership(members: &GroupMembers) -> RaftMembers {
+    let mut nodes: BTreeMap<_, _> = members.voters.iter().flatten().map(|voter| (*voter, String::new())).collect();
+    nodes.extend(members.addresses.iter().cloned());
+    let voters = members.voters.iter().map(|voters| voters.iter().copied().collect()).collect();
+    Membership::new(voters, nodes).expect("each voter is among the nodes")
+}
+
+pub(crate) fn members(membership: &RaftMembers) -> GroupMembers {
+    GroupMembers {
+        voters: membership.get_joint_config().iter().map(|voters| voters.iter().copied().collect()).collect(),
+        addresses: membership.nodes().map(|(voter, address)| (*voter, address.clone())).collect(),
+    }
+}
+
+pub(crate) fn raft_entry(entry: &GroupEntry) -> EntryOf<RaftTypes> {
+    let payload = match &entry.payload {
+        GroupPayload::Blank => EntryPayload::Blank,
+        GroupPayload::Writes(writes) => EntryPayload::Normal(writes.clone()),
+        GroupPayload::Members(members) => EntryPayload::Membership(membership(members)),
+    };
+    Entry { log_id: log_id(entry.id), payload }
+}
+
+pub(crate) fn group_entry(entry: EntryOf<RaftTypes>) -> GroupEntry {
+    let payload = match entry.payload {
+        EntryPayload::Blank => GroupPayload::Blank,
+        EntryPayload::Normal(writes) => GroupPayload::Writes(writes),
+        EntryPayload::Membership(membership) => GroupPayload::Members(members(&membership)),
+    };
+    GroupEntry { id: entry_id(entry.log_id), payload }
+}
+
+pub(crate) fn raft_snapshot(snapshot: &GroupSnapshot) -> RaftSnapshot {
+    let last_membership = StoredMembership::new(snapshot.members_since.map(log_id), membership(&snapshot.members));
+    let meta = SnapshotMeta { last_log_id: snapshot.last.map(log_id), last_membership };
+    Snapshot { meta, snapshot: snapshot.vector.clone() }
+}
+
+pub(crate) fn group_snapshot(meta: &SnapshotMetaOf<RaftTypes>, vector: VersionVector) -> GroupSnapshot {
+    GroupSnapshot {
+        last: meta.last_log_id.map(entry_id),
+        members_since: meta.last_membership.log_id().map(entry_id),
+        members: members(meta.last_membership.membership()),
+        vector,
+    }
+}

@@ -1,0 +1,129 @@
+//! What the configured peers have said about themselves.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::reports::VoterReport;
+use causeway_protocol::replica::LinkId;
+use tokio::time::Instant;
+
+use crate::GroupOptions;
+
+/// An older answer does not count. After a freeze of this node, all are older.
+pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
+
+/// A peer's answer to a request for its report.
+#[derive(Clone, Debug)]
+pub enum PeerNews {
+    Voter(Arc<VoterReport>),
+    /// It has no ordered databases, or an older release.
+    Outsider(NodeId),
+}
+
+#[derive(Clone, Default)]
+struct HeardPeer {
+    node: Option<NodeId>,
+    last: Option<PeerNews>,
+    /// When `last` was asked for; `None` if the peer has failed to answer since.
+    asked: Option<Instant>,
+}
+
+/// In the configured order.
+pub(crate) struct HeardPeers(Vec<HeardPeer>);
+
+impl HeardPeers {
+    pub(crate) fn new(options: &GroupOptions) -> Self {
+        Self(options.peers.iter().map(|(node, _)| HeardPeer { node: *node, ..HeardPeer::default() }).collect())
+    }
+
+    pub(crate) fn hear(&mut self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
+        let peer = &mut self.0[link.0];
+        peer.asked = answer.as_ref().and_then(|(_, took)| Instant::now().checked_sub(*took));
+        if let Some((news, _)) = answer {
+            peer.node = Some(match &news {
+                PeerNews::Voter(report) => report.voter.node,
+                PeerNews::Outsider(node) => *node,
+            });
+            peer.last = Some(news);
+        }
+    }
+
+    pub(crate) fn link_to(&self, node: NodeId) -> Option<LinkId> {
+        self.0.iter().position(|peer| peer.node == Some(node)).map(LinkId)
+    }
+
+    /// Whether the node of this voter answers as another voter, or as none.
+    pub(crate) fn is_replaced(&self, voter: VoterId) -> bool {
+        match self.link_to(voter.node).and_then(|link| self.0[link.0].answer()) {
+            Some(PeerNews::Voter(report)) => report.voter != voter,
+            Some(PeerNews::Outsider(_)) => true,
+            None => false,
+        }
+    }
+
+    /// `own` is this node's last report. The result has it with the present list and peers.
+    pub(crate) fn roll_call<'a>(&self, options: &'a GroupOptions, mut own: VoterReport) -> RollCall<'a> {
+        let (mut peers, mut outsiders) = (Vec::new(), Vec::new());
+        for answer in self.0.iter().filter_map(HeardPeer::answer) {
+            match answer {
+                PeerNews::Voter(report) => peers.push(report.clone()),
+                PeerNews::Outsider(node) => outsiders.push(*node),
+            }
+        }
+        let nodes: Option<BTreeSet<_>> = self.0.iter().map(|peer| peer.node).chain([Some(options.node)]).collect();
+        own.list = nodes.map(Vec::from_iter);
+        own.reached = peers.iter().map(|peer| peer.voter.node).collect();
+        let lists_outsider = self.0.iter().any(|peer| matches!(peer.last, Some(PeerNews::Outsider(_))));
+        let listed = self.0.iter().filter_map(|peer| peer.node).collect();
+        RollCall { options, own, peers, outsiders, listed, lists_outsider }
+    }
+}
+
+impl HeardPeer {
+    fn answer(&self) -> Option<&PeerNews> {
+        self.last.as_ref().filter(|_| self.asked.is_some_and(|asked| asked.elapsed() < MAX_AGE))
+    }
+}
+
+/// The reports of one moment.
+pub(crate) struct RollCall<'a> {
+    pub(crate) options: &'a GroupOptions,
+    pub(crate) own: VoterReport,
+    /// The peers that answer, and have ordered databases.
+    pub(crate) peers: Vec<Arc<VoterReport>>,
+    /// The other peers that answer.
+    pub(crate) outsiders: Vec<NodeId>,
+    /// The peers whose id is known.
+    pub(crate) listed: Vec<NodeId>,
+    /// Whether a peer was an outsider when it last answered.
+    pub(crate) lists_outsider: bool,
+}
+
+impl RollCall<'_> {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &VoterReport> {
+        self.peers.iter().map(|report| &**report)
+    }
+
+    /// Iterates over the reports of this node and of its peers.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &VoterReport> {
+        self.peers().chain([&self.own])
+    }
+
+    pub(crate) fn report_of(&self, voter: VoterId) -> Option<&VoterReport> {
+        self.all().find(|report| report.voter == voter)
+    }
+
+    /// Whether a voter of a group can never vote in it again. One that does not answer may come back.
+    pub(crate) fn is_dead(&self, voter: VoterId, group: u64) -> bool {
+        let is_successor = |report: &VoterReport| {
+            report.voter.node == voter.node
+                && (report.voter != voter || report.group.is_some_and(|position| position.id != group))
+        };
+        self.options.removed.contains(&voter.node)
+            || self.outsiders.contains(&voter.node)
+            || self.all().any(is_successor)
+    }
+}

@@ -1,0 +1,100 @@
+//! Notices a primary that can't make progress. The library's heartbeats pass neither the disk nor large packets, so they go on.
+//!
+//! A node is *sick* if a write of its journal takes too long, or if a majority answers its heartbeats but does not commit its entry.
+//! It then *rests*: it hands the role over, sends no heartbeats, and does not campaign. The rest ends as soon as the disk works again,
+//! because nodes on one host have the same disk, and all rest together.
+//!
+//! A long script or a long wait for the store is no sickness. But the store may wait for a hung disk, so the journal is written
+//! meanwhile, as a probe.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::context::CALL_TIMEOUT;
+use crate::journal::Journal;
+
+/// Time enough for the others to elect a primary.
+pub(crate) const REST: Duration = Duration::from_secs(3);
+const PROBE_AFTER: Duration = Duration::from_millis(500);
+/// The slowest link that does not count as broken.
+const LINK_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
+
+#[derive(Default)]
+pub(crate) struct Watchdog(Mutex<WatchdogState>);
+
+#[derive(Default)]
+struct WatchdogState {
+    /// When the primary began to compute the entry that it has not applied yet.
+    round_began: Option<Instant>,
+    /// Since when that entry waits for its commit, and how long it may.
+    proposed: Option<(Instant, Duration)>,
+    rests_until: Option<Instant>,
+    has_sick_disk: bool,
+    /// Whether the term goes on after a handover has failed.
+    is_deposed: bool,
+}
+
+/// Ends a round when it is dropped.
+pub(crate) struct WatchedRound<'a>(&'a Watchdog);
+
+impl Drop for WatchedRound<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().round_began = None;
+    }
+}
+
+impl Watchdog {
+    pub(crate) fn begin_round(&self) -> WatchedRound<'_> {
+        self.0.lock().round_began = Some(Instant::now());
+        WatchedRound(self)
+    }
+
+    pub(crate) fn note_proposed(&self, bytes: usize) {
+        let limit = CALL_TIMEOUT + Duration::from_secs_f64(bytes as f64 / LINK_BYTES_PER_SECOND);
+        self.0.lock().proposed = Some((Instant::now(), limit));
+    }
+
+    pub(crate) fn note_committed(&self) {
+        self.0.lock().proposed = None;
+    }
+
+    pub(crate) fn is_resting(&self) -> bool {
+        let state = self.0.lock();
+        state.has_sick_disk || state.rests_until.is_some_and(|until| Instant::now() < until)
+    }
+
+    pub(crate) fn set_deposed(&self, is_deposed: bool) {
+        self.0.lock().is_deposed = is_deposed;
+    }
+
+    /// Whether this node must not call its followers.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.is_resting() || self.0.lock().is_deposed
+    }
+
+    /// Begins the rest of a sick node, and returns its sickness. If the others have no majority without it, only its term ends.
+    pub(crate) fn check(
+        &self,
+        journal: &Journal,
+        is_read_only: bool,
+        has_majority: bool,
+        has_other_majority: bool,
+    ) -> Option<&'static str> {
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        if state.round_began.is_some_and(|began| now - began >= PROBE_AFTER) {
+            journal.probe();
+        }
+        state.has_sick_disk = is_read_only || journal.is_hung();
+        if let Some((since, _)) = state.proposed.as_mut().filter(|_| !has_majority) {
+            *since = now;
+        }
+        if state.has_sick_disk {
+            return Some("its disk takes no writes");
+        }
+        state.proposed.take_if(|(since, limit)| now - *since > *limit)?;
+        state.rests_until = has_other_majority.then_some(now + REST);
+        Some("a majority answers it, but does not take its writes")
+    }
+}

@@ -1,0 +1,129 @@
+//! The part of `GET /status` and `GET /cluster` that describes a node's ordered databases.
+
+use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus};
+use causeway_protocol::format::report::{NodeReport, TwoPrimariesReport};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::common::view::time;
+
+/// The ordered databases of a node. Their Redis writes run at the primary.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = OrderedDatabases)]
+pub(super) struct OrderedDatabasesView {
+    /// The numbers of the databases; empty if all are local.
+    databases: Vec<u32>,
+    /// Whether their writes are refused unless a majority follows the primary.
+    majority: bool,
+    /// `null` if the node has not noticed since its start that two primaries have written.
+    #[schema(required)]
+    two_primaries: Option<TwoPrimariesView>,
+    /// `null` if the node has no ordered databases, or runs release 0.4.0 or an older one.
+    #[schema(required)]
+    group: Option<GroupStatusView>,
+    /// `null` if the node has not written apart since its start.
+    #[schema(required)]
+    apart: Option<ApartWritesView>,
+}
+
+/// A node's view of the consensus group, which decides the writes of ordered databases.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = ConsensusGroup)]
+struct GroupStatusView {
+    /// `led`: the node has a primary. `searching`: it has had none for less than five seconds, and its ordered writes wait.
+    /// `cut-off`: it refuses them. `apart`: its side writes without a majority. `unordered`: they are local, because a peer
+    /// lacks the setting. `upgrading`: it orders them as release 0.4.0 does. `alone`: it has no peers.
+    standing: &'static str,
+    /// The group's primary, or the node at which this side writes apart; `null` if there is neither.
+    #[schema(required)]
+    primary: Option<u32>,
+    /// The term of the last entry that the node has applied. Each new primary has a higher one.
+    term: u64,
+    /// While the voters change, the old and the new ones. Empty if the node is in no group.
+    voters: Vec<u32>,
+    /// The members that get the writes, and don't vote yet.
+    learners: Vec<u32>,
+    /// The members that don't answer the node, have no primary, or are more than a second behind it.
+    lagging: Vec<u32>,
+}
+
+/// Ordered writes that the node has run without a majority. The times describe the latest incident, which ends after a
+/// minute without such a write. The node's log names the keys.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = ApartWrites)]
+struct ApartWritesView {
+    /// The number of these writes since the node started.
+    writes: u64,
+    #[schema(format = DateTime)]
+    first_written: String,
+    #[schema(format = DateTime)]
+    last_written: String,
+}
+
+/// Ordered writes whose primary lacked an ordered write that this node had. All fields but `writes` describe the latest
+/// incident, which ends after a minute without such a write.
+#[derive(Serialize, PartialEq, ToSchema)]
+#[schema(as = TwoPrimaries)]
+struct TwoPrimariesView {
+    /// The number of these writes since the node started.
+    writes: u64,
+    /// The nodes that wrote on any side without the consensus group. The side of the majority has no entry.
+    nodes: Vec<u32>,
+    #[schema(format = DateTime)]
+    first_written: String,
+    #[schema(format = DateTime)]
+    last_written: String,
+    /// When the last of these writes arrived.
+    #[schema(format = DateTime)]
+    noticed: String,
+}
+
+impl From<&NodeReport> for OrderedDatabasesView {
+    fn from(report: &NodeReport) -> Self {
+        let settings = report.ordered.unwrap_or_default();
+        Self {
+            databases: settings.numbers().collect(),
+            majority: settings.needs_majority,
+            two_primaries: report.two_primaries.as_ref().map(TwoPrimariesView::from),
+            group: report.group.as_ref().map(GroupStatusView::from),
+            apart: report.apart.as_ref().map(ApartWritesView::from),
+        }
+    }
+}
+
+impl From<&TwoPrimariesReport> for TwoPrimariesView {
+    fn from(report: &TwoPrimariesReport) -> Self {
+        Self {
+            writes: report.writes,
+            nodes: report.nodes.clone(),
+            first_written: time(WallMs(report.first_written_ms)),
+            last_written: time(WallMs(report.last_written_ms)),
+            noticed: time(WallMs(report.noticed_ms)),
+        }
+    }
+}
+
+impl From<&GroupStatus> for GroupStatusView {
+    fn from(status: &GroupStatus) -> Self {
+        let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+        Self {
+            standing: status.standing.name(),
+            primary: status.primary.map(|node| node.0),
+            term: status.term,
+            voters: ids(&status.voters),
+            learners: ids(&status.learners),
+            lagging: ids(&status.lagging),
+        }
+    }
+}
+
+impl From<&ApartWrites> for ApartWritesView {
+    fn from(apart: &ApartWrites) -> Self {
+        Self {
+            writes: apart.writes,
+            first_written: time(WallMs(apart.first_written_ms)),
+            last_written: time(WallMs(apart.last_written_ms)),
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Counts the writes that this node has run apart. They are its own ops with the mark of an ordered write.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use causeway_protocol::format::group::reports::ApartWrites;
+use causeway_protocol::replica::Visible;
+use parking_lot::Mutex;
+
+/// An incident ends when the node has not written apart for so long.
+const INCIDENT_GAP_MS: u64 = 60_000;
+
+pub(super) struct ApartCounter {
+    /// The primary of a tenure makes such ops, too.
+    pub(super) uses_tenures: Arc<AtomicBool>,
+    pub(super) writes: Arc<Mutex<Option<ApartWrites>>>,
+}
+
+impl ApartCounter {
+    /// Returns whether the op counts.
+    pub(super) fn note(&self, visible: &Visible) -> bool {
+        if !visible.op.is_ordered || visible.from.is_some() || self.uses_tenures.load(Ordering::Relaxed) {
+            return false;
+        }
+        let (mut counted, now_ms) = (self.writes.lock(), visible.received.0);
+        let apart = counted.get_or_insert_default();
+        if now_ms.abs_diff(apart.last_written_ms) >= INCIDENT_GAP_MS {
+            apart.first_written_ms = now_ms;
+        }
+        apart.last_written_ms = now_ms;
+        apart.writes += 1;
+        true
+    }
+}

@@ -1,0 +1,97 @@
+//! The parts of a node that its consensus group uses.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use causeway_consensus::{GroupHost, HostCondition, JournalWrite, ReplicaTask, RunMode};
+use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
+use causeway_protocol::replica::{Input, Op, View};
+use causeway_storage::{JournalFile, Storage};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use super::RunnerSlot;
+use crate::command::Command;
+use crate::disk_reserve::{DiskReserve, SpaceDemand};
+use crate::handle::NodeParts;
+use crate::inbox::Inbox;
+use crate::{NodeHealth, ServiceState, Views};
+
+pub(super) struct NodeHost {
+    inbox: Arc<Inbox>,
+    storage: Arc<dyn Storage>,
+    views: Arc<Views>,
+    health: Arc<NodeHealth>,
+    disk_reserve: Arc<DiskReserve>,
+    runner: Arc<RunnerSlot>,
+    uses_tenures: Arc<AtomicBool>,
+    journal: Arc<Mutex<JournalFile>>,
+}
+
+impl NodeHost {
+    pub(super) fn new(node: &NodeParts, journal: JournalFile) -> Self {
+        Self {
+            inbox: node.inbox.clone(),
+            storage: node.storage.clone(),
+            views: node.views.clone(),
+            health: node.health.clone(),
+            disk_reserve: node.disk_reserve.clone(),
+            runner: node.ordering.runner.clone(),
+            uses_tenures: node.roles.uses_tenures.clone(),
+            journal: Arc::new(Mutex::new(journal)),
+        }
+    }
+}
+
+impl GroupHost for NodeHost {
+    fn views(&self) -> watch::Receiver<Arc<View>> {
+        self.views.subscribe()
+    }
+
+    fn readable(&self) -> VersionVector {
+        self.storage.snapshot().map_or_else(|_| self.views.latest().vector.clone(), |it| it.vector().clone())
+    }
+
+    fn with_replica(&self, task: ReplicaTask) {
+        let _ = self.inbox.send(Command::Draft(task));
+    }
+
+    fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {
+        let demand = SpaceDemand::of_ops(&ops, ops.iter().map(|op| op.size()).sum());
+        let is_read_only = self.views.latest().read_only;
+        !is_read_only
+            && self.disk_reserve.take_for(demand).is_ok()
+            && self.inbox.send(Command::Input(Input::Committed { primary, ops })).is_ok()
+    }
+
+    fn hurry(&self) {
+        self.views.hurry();
+    }
+
+    fn condition(&self) -> HostCondition {
+        HostCondition {
+            is_serving: self.health.state_of_store() == ServiceState::Serving,
+            is_joining: self.health.is_joining(),
+            is_receiving_state: self.health.is_receiving_state(),
+            is_upgrading: self.uses_tenures.load(Ordering::Relaxed),
+        }
+    }
+
+    fn run(&self, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {
+        self.runner.run(batch, mode)
+    }
+
+    fn write_journal(&self, write: JournalWrite) -> BoxFuture<'static, io::Result<()>> {
+        let journal = self.journal.clone();
+        let writing = spawn_blocking(move || match write {
+            JournalWrite::Append(bytes) => journal.lock().append(bytes),
+            JournalWrite::Replace(bytes) => journal.lock().replace(&bytes),
+        });
+        writing.map(|written| written.map_err(io::Error::other)?).boxed()
+    }
+}

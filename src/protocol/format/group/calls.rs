@@ -1,0 +1,177 @@
+//! The calls between the members of a consensus group, and their answers. The first five are those of Raft.
+
+use minicbor::encode::Write;
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
+
+use super::{Ballot, BatchId, GroupEntry, GroupEntryId, GroupSnapshot, VoterId};
+use crate::causality::VersionVector;
+use crate::format::forwarding::{BatchOutcome, ForwardedBatch};
+use crate::format::{FormatError, dto};
+
+const REQUEST: &str = "call to a member of the group";
+const ANSWER: &str = "answer of a member of the group";
+const VERSION: u8 = 1;
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct GroupRequest {
+    #[n(0)]
+    pub from: VoterId,
+    /// No other voter takes the request, and so no node of another cluster.
+    #[n(1)]
+    pub to: VoterId,
+    /// The random id of the sender's group; `None` if the call needs no group.
+    #[n(2)]
+    pub group: Option<u64>,
+    #[n(3)]
+    pub call: GroupCall,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum GroupCall {
+    #[n(0)]
+    Append(#[n(0)] AppendCall),
+    #[n(1)]
+    Vote(#[n(0)] VoteCall),
+    /// Asks whether the receiver would vote, and changes nothing.
+    #[n(2)]
+    PreVote(#[n(0)] VoteCall),
+    #[n(3)]
+    Snapshot(#[n(0)] Ballot, #[n(1)] GroupSnapshot),
+    #[n(4)]
+    HandOver(#[n(0)] HandOverCall),
+    #[n(5)]
+    Propose(#[n(0)] ProposalBundle),
+    /// Asks for replies that were too large for the log.
+    #[n(6)]
+    FetchReplies(#[n(0)] BatchId),
+    /// Asks a node that writes apart to run a batch, once it has the sender's ops.
+    #[n(7)]
+    RunApart(#[n(0)] VersionVector, #[n(1)] Box<ForwardedBatch>),
+    /// Says that the fetched replies have arrived.
+    #[n(8)]
+    DropReplies(#[n(0)] BatchId),
+    /// Asks whether the receiver is still in the group.
+    #[n(9)]
+    Ping,
+}
+
+/// Without entries, it is a heartbeat or tells of a commit.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct AppendCall {
+    #[n(0)]
+    pub ballot: Ballot,
+    #[n(1)]
+    pub previous: Option<GroupEntryId>,
+    #[n(2)]
+    pub entries: Vec<GroupEntry>,
+    #[n(3)]
+    pub committed: Option<GroupEntryId>,
+    /// Whether the call that brings `previous` may still be under way.
+    #[n(4)]
+    pub may_overtake: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct VoteCall {
+    #[n(0)]
+    pub ballot: Ballot,
+    /// The candidate's last entry.
+    #[n(1)]
+    pub last: Option<GroupEntryId>,
+    /// Set if the primary with this ballot has asked the candidate to take over.
+    #[n(2)]
+    pub predecessor: Option<Ballot>,
+    #[n(3)]
+    pub padding: Padding,
+}
+
+/// So many zero bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Padding(pub usize);
+
+impl<C> Encode<C> for Padding {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        to.bytes(&vec![0; self.0])?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Padding {
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        Ok(Self(from.bytes()?.len()))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct HandOverCall {
+    #[n(0)]
+    pub ballot: Ballot,
+    #[n(1)]
+    pub successor: VoterId,
+    /// The primary's last entry.
+    #[n(2)]
+    pub last: Option<GroupEntryId>,
+}
+
+/// Batches for the primary of one term. Their outcomes come through the log.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ProposalBundle {
+    #[n(0)]
+    pub term: u64,
+    /// The id of the first batch; the others have the following numbers. It also names the bundle, which may be sent again.
+    #[n(1)]
+    pub first: BatchId,
+    /// The sender has given up, or had an answer to, all its bundles before this number.
+    #[n(2)]
+    pub settled_before: u64,
+    /// The ops of the sender. The primary waits for them.
+    #[n(3)]
+    pub vector: VersionVector,
+    #[n(4)]
+    pub batches: Vec<ForwardedBatch>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum GroupAnswer {
+    /// The call has changed nothing. A later one may succeed.
+    #[n(0)]
+    Declined,
+    #[n(1)]
+    Accepted,
+    /// The receiver's log equals the sender's up to this entry, which may not be the last of the call.
+    #[n(2)]
+    Appended(#[n(0)] Option<GroupEntryId>),
+    /// The receiver lacks the previous entry. Some of its own entries may follow, as a hint.
+    #[n(3)]
+    Conflict(#[n(0)] GroupEntryId, #[n(1)] Option<Vec<GroupEntryId>>),
+    /// The receiver's ballot: after a snapshot, or after entries of a deposed primary.
+    #[n(4)]
+    Ballot(#[n(0)] Ballot),
+    #[n(5)]
+    Vote {
+        #[n(0)]
+        ballot: Ballot,
+        #[n(1)]
+        is_granted: bool,
+        #[n(2)]
+        padding: Padding,
+    },
+    /// With the ops that the client's node must have before it replies.
+    #[n(6)]
+    Outcome(#[n(0)] VersionVector, #[n(1)] BatchOutcome),
+}
+
+pub fn encode_request(request: &GroupRequest) -> Vec<u8> {
+    dto::seal_with_room(VERSION, dto::length(request), request)
+}
+
+pub fn decode_request(bytes: &[u8]) -> Result<GroupRequest, FormatError> {
+    dto::open(REQUEST, VERSION, bytes)
+}
+
+pub fn encode_answer(answer: &GroupAnswer) -> Vec<u8> {
+    dto::seal_with_room(VERSION, dto::length(answer), answer)
+}
+
+pub fn decode_answer(bytes: &[u8]) -> Result<GroupAnswer, FormatError> {
+    dto::open(ANSWER, VERSION, bytes)
+}

@@ -1,0 +1,88 @@
+//! The journal: what a member of a consensus group must remember through a crash.
+//!
+//! The file is a sequence of records, and then perhaps zeros. Each record is
+//! `[length of the frame: u32][the same with all bits inverted][frame]`, with the lowest bytes first. The first record comes
+//! with the file, by a rename. A crash can tear only the last one.
+
+use minicbor::{Decode, Encode};
+
+use super::{Ballot, GroupEntry, GroupSnapshot, VoterId};
+use crate::format::{FormatError, dto};
+
+const WHAT: &str = "record of the group's journal";
+const VERSION: u8 = 1;
+const HEADER_BYTES: usize = 8;
+
+/// The group in the record of a node that is in none. Only its voter id counts.
+pub const NO_GROUP: u64 = 0;
+
+/// The whole state of a member, except for the entries that earlier records have.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct JournalRecord {
+    #[n(0)]
+    pub group: u64,
+    #[n(1)]
+    pub own: VoterId,
+    /// The member whose call made this node join.
+    #[n(2)]
+    pub inviter: VoterId,
+    #[n(3)]
+    pub ballot: Option<Ballot>,
+    /// The entries whose ops are durable in the store.
+    #[n(4)]
+    pub applied: GroupSnapshot,
+    /// The index from which `entries` replace those of earlier records.
+    #[n(5)]
+    pub first: u64,
+    #[n(6)]
+    pub entries: Vec<GroupEntry>,
+}
+
+pub fn encode(record: &JournalRecord) -> Vec<u8> {
+    let frame = dto::seal_with_room(VERSION, dto::length(record), record);
+    let length = u32::try_from(frame.len()).expect("no setting allows an entry of 4 GiB");
+    [&length.to_le_bytes()[..], &(!length).to_le_bytes(), &frame].concat()
+}
+
+/// Returns the last record, with the entries of all.
+/// Fails if a record before the last one can't be read, because the node has then forgotten what it has promised.
+pub fn decode(mut file: &[u8]) -> Result<JournalRecord, FormatError> {
+    let mut state: Option<JournalRecord> = None;
+    while !file.is_empty() {
+        let (mut record, rest) = match first_record(file) {
+            Ok(found) => found,
+            Err(error) if state.is_none() || has_later_record(file) => return Err(error),
+            Err(_) => break,
+        };
+        if let Some(JournalRecord { mut entries, first, .. }) = state {
+            let kept = entries.partition_point(|entry| entry.id.index < record.first);
+            entries.truncate(kept);
+            // A snapshot leaves a gap.
+            if entries.last().is_some_and(|last| last.id.index + 1 == record.first) {
+                entries.append(&mut record.entries);
+                record = JournalRecord { first, entries, ..record };
+            }
+        }
+        state = Some(record);
+        file = rest;
+    }
+    state.ok_or_else(|| FormatError::malformed(WHAT, "the file is empty"))
+}
+
+fn first_record(bytes: &[u8]) -> Result<(JournalRecord, &[u8]), FormatError> {
+    let (frame, rest) = split_frame(bytes).ok_or_else(|| FormatError::malformed(WHAT, "its length is damaged"))?;
+    Ok((dto::open(WHAT, VERSION, frame)?, rest))
+}
+
+fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
+    let header = u64::from_le_bytes(*header);
+    let (length, inverted) = (header as u32, (header >> 32) as u32);
+    rest.split_at_checked(length as usize).filter(|_| inverted == !length)
+}
+
+fn has_later_record(bytes: &[u8]) -> bool {
+    // The values in a torn record are no records, whatever they look like.
+    let later = split_frame(bytes).map_or(&bytes[1..], |(_, rest)| rest);
+    (0..later.len()).any(|start| split_frame(&later[start..]).is_some() && first_record(&later[start..]).is_ok())
+}

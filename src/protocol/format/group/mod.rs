@@ -1,0 +1,189 @@
+//! The consensus group of the ordered databases: the entries of its log, the [`calls`] between its members, the [`reports`] of
+//! each member, and the [`journal`] in a data directory. None of them depends on the types of the library for Raft.
+
+pub mod calls;
+pub mod journal;
+pub mod reports;
+
+use std::fmt;
+use std::sync::Arc;
+
+use minicbor::bytes::ByteVec;
+use minicbor::decode::{self, Decoder};
+use minicbor::encode::{self, Encoder, Write};
+use minicbor::{Decode, Encode};
+
+use super::forwarding::BatchOutcome;
+use crate::causality::{Dot, NodeId, VersionVector};
+
+/// A node with one journal. A node that has lost its journal is another voter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct VoterId {
+    #[n(0)]
+    pub node: NodeId,
+    /// Random bits.
+    #[n(1)]
+    pub identity: u64,
+}
+
+impl fmt::Display for VoterId {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(to, "{}#{:016x}", self.node, self.identity)
+    }
+}
+
+/// Of two logs, the one whose last entry has the greater id is more advanced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct GroupEntryId {
+    #[n(0)]
+    pub term: u64,
+    #[n(1)]
+    pub index: u64,
+}
+
+/// A vote in an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Ballot {
+    #[n(0)]
+    pub term: u64,
+    #[n(1)]
+    pub candidate: VoterId,
+    /// Whether the candidate is known to have won.
+    #[n(2)]
+    pub is_elected: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct GroupMembers {
+    /// One set of voters. While they change, there are two, and a decision needs a majority of each.
+    #[n(0)]
+    pub voters: Vec<Vec<VoterId>>,
+    /// The URLs of the voters and of the learners, which get the log and don't vote.
+    #[n(1)]
+    pub addresses: Vec<(VoterId, String)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct GroupEntry {
+    #[n(0)]
+    pub id: GroupEntryId,
+    #[n(1)]
+    pub payload: GroupPayload,
+}
+
+impl GroupEntry {
+    pub fn writes(&self) -> Option<&EntryWrites> {
+        if let GroupPayload::Writes(SharedWrites(writes)) = &self.payload { Some(writes) } else { None }
+    }
+
+    /// Returns about how many bytes it takes in memory.
+    pub fn size(&self) -> usize {
+        size_of::<Self>() + self.writes().map_or(0, EntryWrites::size)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum GroupPayload {
+    /// The first entry of a term.
+    #[n(0)]
+    Blank,
+    #[n(1)]
+    Writes(#[n(0)] SharedWrites),
+    #[n(2)]
+    Members(#[n(0)] GroupMembers),
+}
+
+/// What the primary has computed from some batches.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct EntryWrites {
+    #[n(0)]
+    pub primary: NodeId,
+    /// The ops that the batches could read.
+    #[n(1)]
+    pub vector: VersionVector,
+    /// Each in the format of [`op`](super::op).
+    #[n(2)]
+    pub ops: Vec<ByteVec>,
+    #[n(3)]
+    pub last_op: Option<Dot>,
+    #[n(4)]
+    pub outcomes: Vec<(BatchId, LoggedOutcome)>,
+}
+
+impl EntryWrites {
+    /// Returns the ops that a node has when it has applied the entry.
+    pub fn vector_after(&self) -> VersionVector {
+        self.vector.entries().chain(self.last_op).collect()
+    }
+
+    /// Returns about how many bytes it takes in memory.
+    pub fn size(&self) -> usize {
+        let outcomes = self.outcomes.iter().map(|(_, outcome)| outcome.size());
+        size_of::<Self>() + self.ops.iter().map(|op| op.len()).chain(outcomes).sum::<usize>()
+    }
+}
+
+/// The log, the journal and the calls to all members share one copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedWrites(pub Arc<EntryWrites>);
+
+impl fmt::Display for SharedWrites {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(to, "{} ops and {} outcomes", self.0.ops.len(), self.0.outcomes.len())
+    }
+}
+
+impl<C> Encode<C> for SharedWrites {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        self.0.encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for SharedWrites {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        Ok(Self(Arc::new(from.decode_with(context)?)))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct BatchId {
+    /// Random bits of the client's node, new for each start and each group.
+    #[n(0)]
+    pub sender: u64,
+    #[n(1)]
+    pub number: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum LoggedOutcome {
+    #[n(0)]
+    Final(#[n(0)] BatchOutcome),
+    /// A command that takes several ops has written some of them.
+    #[n(1)]
+    HalfDone,
+    /// The replies are too large for the log. The client's node fetches them from this voter.
+    #[n(2)]
+    KeptBy(#[n(0)] VoterId),
+}
+
+impl LoggedOutcome {
+    /// Returns about how many bytes it takes in memory.
+    pub fn size(&self) -> usize {
+        size_of::<(BatchId, Self)>() + if let Self::Final(outcome) = self { outcome.size() } else { 0 }
+    }
+}
+
+/// Stands for all entries up to one. The ops themselves come by replication.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct GroupSnapshot {
+    #[n(0)]
+    pub last: Option<GroupEntryId>,
+    /// The entry that has set the members.
+    #[n(1)]
+    pub members_since: Option<GroupEntryId>,
+    #[n(2)]
+    pub members: GroupMembers,
+    /// The ops of these entries, and all that they could read.
+    #[n(3)]
+    pub vector: VersionVector,
+}

@@ -1,0 +1,175 @@
+//! Turns the changes of a write into the entries of an op: for the replica's own ops, and for those of a [draft](super::draft).
+
+use std::collections::BTreeMap;
+
+use super::apply::{ApplyError, KeyBefore, OpBefore};
+use super::deferred::{Scans, add_scans, advance_scans, scans_for};
+use super::effect::{Replaces, Write, WriteError};
+use super::log::LogState;
+use super::own_ops::OwnOps;
+use super::staged_keys::{SiblingDots, StagedKeys};
+use super::{KeyStates, Replica, Unreadable, protocol};
+use crate::types::{Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes};
+
+/// The entries of an op that is not staged yet.
+pub(super) struct PreparedWrite {
+    pub(super) entries: Vec<Entry>,
+    pub(super) before: OpBefore,
+    /// For the keys that have bulk removals.
+    pub(super) notes: BTreeMap<Key, RemovalNotes>,
+    /// The new sum for each entry that adds.
+    pub(super) sums: Vec<i128>,
+    /// How many entries remove expired values.
+    pub(super) removals: u64,
+}
+
+/// The state on which a write is prepared.
+pub(super) struct Preparation<'a> {
+    /// Gives the limits and the time.
+    pub(super) replica: &'a Replica,
+    pub(super) log: &'a LogState,
+    pub(super) own: &'a OwnOps,
+    pub(super) keys: &'a StagedKeys,
+    /// For a draft, the replica's keys. `states` includes them.
+    pub(super) base: Option<&'a StagedKeys>,
+    /// The records below `keys`.
+    pub(super) states: &'a dyn KeyStates,
+}
+
+impl Preparation<'_> {
+    /// Prepares the `changes` of a write, or refuses them all. Changes nothing but `scans`.
+    /// Returns `None` if a write with a context must wait for further scans.
+    pub(super) fn prepare(
+        &self,
+        changes: Vec<(Key, Change)>,
+        write: &Write,
+        scans: &mut Scans,
+    ) -> Result<Option<PreparedWrite>, WriteError> {
+        let prepared = self.entries(changes, &write.replaces)?;
+        self.check_size(&prepared.entries, &write.messages)?;
+        Ok(self.scan(prepared, scans, matches!(write.replaces, Replaces::Seen(_)))?)
+    }
+
+    /// Refuses an empty op, and one that no peer would take.
+    fn check_size(&self, entries: &[Entry], messages: &[Message]) -> Result<(), WriteError> {
+        if entries.is_empty() && messages.is_empty() {
+            return Err(WriteError::NothingExpired);
+        }
+        let bytes: usize = entries.iter().map(Entry::max_encoded_bytes).chain(messages.iter().map(Message::size)).sum();
+        let limit = protocol::max_op_bytes(self.replica.writable, self.replica.options.max_op_bytes);
+        if bytes <= limit {
+            return Ok(());
+        }
+        let largest = entries.iter().max_by_key(|entry| entry.max_encoded_bytes());
+        Err(WriteError::OpTooLarge { key: largest.map(|entry| entry.key.clone()).unwrap_or_default(), limit })
+    }
+
+    /// Scans the bulk removals of a write. Returns `None` if the write must wait, with the scans that it has then.
+    fn scan(
+        &self,
+        mut prepared: PreparedWrite,
+        scans: &mut Scans,
+        may_wait: bool,
+    ) -> Result<Option<PreparedWrite>, ApplyError> {
+        *scans = scans_for(&prepared.entries, std::mem::take(scans), self.log.ancestry());
+        for scan in scans.iter_mut() {
+            if let Some(RemovalNotes { spared: Some(count), .. }) = prepared.notes.get(&scan.key) {
+                scan.skip_own_trim(count, &self.keys.over(self.states))?;
+            }
+        }
+        while !advance_scans(scans, &self.keys.over(self.states), self.replica.options.scan_limits())? {
+            if may_wait {
+                return Ok(None);
+            }
+        }
+        add_scans(&prepared.entries, &mut prepared.before, std::mem::take(scans), &self.keys.over(self.states))?;
+        Ok(Some(prepared))
+    }
+
+    /// Turns the changes into entries.
+    fn entries(&self, changes: Vec<(Key, Change)>, replaced: &Replaces) -> Result<PreparedWrite, WriteError> {
+        if self.log.is_read_only() {
+            return Err(WriteError::ReadOnly);
+        }
+        if self.own.is_out_of_incarnations(self.log) {
+            return Err(WriteError::TooManyIncarnations { limit: self.replica.options.max_incarnations });
+        }
+        let context = if let Replaces::Seen(context) = replaced { Some(context) } else { None };
+        let mut writer = EntryWriter {
+            next: self.own.next_op(self.log, self.replica.now.wall, self.replica.cluster_time()),
+            records: &self.keys.over(self.states),
+            seen: ClientKnowledge { context, held: &self.log.staged().vector, ancestry: self.log.ancestry() },
+            writable: self.replica.writable,
+            budgets: self.replica.options.removal_budgets,
+        };
+        let mut prepared = PreparedWrite {
+            entries: Vec::with_capacity(changes.len()),
+            before: OpBefore::new(changes.len(), self.replica.options.max_kept_bytes),
+            notes: BTreeMap::new(),
+            sums: Vec::new(),
+            removals: 0,
+        };
+        self.base.unwrap_or(self.keys).prefetch(changes.iter().map(|(key, _)| key));
+        for (key, change) in changes {
+            let (change, cause) = change.without_cause();
+            let is_removal = matches!(change, Change::RemoveExpired(_));
+            let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared)? else {
+                continue;
+            };
+            prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
+            prepared.entries.push(Entry { cause, ..entry });
+            prepared.before.keys.push(before);
+        }
+        Ok(prepared)
+    }
+
+    /// Returns the entry of a change, if it has one, and its key. Adds its sum and its notes to `write`.
+    fn entry(
+        &self,
+        writer: &mut EntryWriter<'_>,
+        key: Key,
+        change: Change,
+        write: &mut PreparedWrite,
+    ) -> Result<Option<(Entry, KeyBefore)>, WriteError> {
+        if let Change::Set(..) | Change::Delete = change {
+            let SiblingDots { mut dots, summary } = self.dots(&key)?;
+            let held = dots.len();
+            dots.retain(|dot| writer.seen.covers(*dot));
+            let (siblings, limit) = (summary.values, self.sibling_limit(&change));
+            if change != Change::Delete && dots.is_empty() && siblings >= limit {
+                return Err(WriteError::TooManySiblings { key, siblings, limit });
+            }
+            // Most writes need only the dots that they replace.
+            if !summary.has_new_forms {
+                let before = self.keys.before(&key, summary, dots.len() == held, self.states)?;
+                let entry = match change {
+                    Change::Set(value, expiry) => Entry { replaces: dots, ..writer.next.set(key, value, expiry) },
+                    _ => Entry::new(key, None, dots),
+                };
+                return Ok(Some((entry, before)));
+            }
+        }
+        let siblings = self.keys.siblings(&key, self.states)?;
+        let prepared = writer.entry(key, change, &siblings, || self.replica.horizon())?;
+        Ok(prepared.map(|PreparedEntry { entry, elements, notes, sum }| {
+            write.sums.extend(sum);
+            if !entry.removals.is_empty() {
+                write.notes.insert(entry.key.clone(), notes);
+            }
+            (entry, KeyBefore::new(siblings.summary(), siblings, elements))
+        }))
+    }
+
+    fn dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
+        // Only the replica's own keys have a dot cache.
+        let base = self.base.filter(|_| self.keys.overlay().get(key).is_none());
+        base.unwrap_or(self.keys).dots(key, self.states)
+    }
+
+    /// Returns how many siblings a write may leave. A node reads and sends a key with all its values, so a large value
+    /// counts once for each MiB.
+    fn sibling_limit(&self, change: &Change) -> usize {
+        let most = self.replica.options.max_siblings;
+        (most / change.size().div_ceil(1 << 20).max(1)).max(most.min(2))
+    }
+}

@@ -1,0 +1,79 @@
+//! The plan for a batch's next attempt: which steps it runs, where, and with what.
+
+use std::ops::Range;
+
+use super::ServerState;
+use super::batch;
+use super::commands::CommandSpec;
+use super::error::Need;
+use super::pipeline::Step;
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) range: Range<usize>,
+    pub(super) op_bytes: usize,
+    pub(super) reply_bytes: usize,
+    pub(super) is_long: bool,
+    pub(super) is_large: bool,
+    pub(super) is_forwarded: bool,
+    pub(super) has_own_bundle: bool,
+    has_had_second_chance: bool,
+    pub(super) lessons: Lessons,
+}
+
+/// What refusals have shown about the steps. It also holds for later batches.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Lessons {
+    /// The steps before this one run singly.
+    singly_until: usize,
+    /// The transaction that has run for too long.
+    pub(super) overdue: Option<usize>,
+}
+
+impl Lessons {
+    /// Returns the steps that can be one batch.
+    pub(super) fn batch_at(self, first: usize, steps: &[Step]) -> Range<usize> {
+        let end = first + if first < self.singly_until { 1 } else { batch::length(&steps[first..]) };
+        first..self.overdue.filter(|overdue| (first..end).contains(overdue)).map_or(end, |overdue| overdue + 1)
+    }
+}
+
+impl Plan {
+    /// Plans the first attempt of a batch.
+    pub(super) fn begin(&mut self, range: Range<usize>) {
+        *self = Self { range, lessons: self.lessons, ..Self::default() };
+    }
+
+    /// Gives the next attempt what the last one has lacked. A step that needs another turn, or the primary, gets it for itself.
+    pub(super) fn provide(&mut self, need: Need, steps: &[Step], server: &ServerState) {
+        let first = self.range.start;
+        match need {
+            Need::Admission(bytes) => self.op_bytes = bytes,
+            Need::Replies(bytes) => self.reply_bytes = bytes,
+            Need::EndBefore(step) => self.range.end = step,
+            Need::SingleSteps => {
+                self.lessons.singly_until = self.range.end;
+                self.begin(first..first + 1);
+            }
+            Need::Discard(step) => (self.lessons.overdue, self.range.end) = (Some(step), step + 1),
+            Need::OwnBundle => self.has_own_bundle = true,
+            Need::Primary if self.is_forwarded => {}
+            Need::Primary => {
+                self.begin(first..first + 1);
+                self.is_forwarded = true;
+            }
+            Need::LargeTurn => (self.is_large, self.range.end) = (true, first + 1),
+            Need::LongTurn => {
+                self.range.end = first + 1;
+                let is_script = steps[first].has(CommandSpec::is_about_scripts);
+                // A quick script runs out of time if its thread loses the CPU. It must not queue behind slow ones for that.
+                if is_script && !self.has_had_second_chance && server.turns.runs_long_script() {
+                    self.has_had_second_chance = true;
+                } else {
+                    server.options.metrics.slow_scripts.inc_by(is_script.into());
+                    self.is_long = true;
+                }
+            }
+        }
+    }
+}

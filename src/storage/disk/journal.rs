@@ -1,0 +1,83 @@
+//! The file `group`: the journal of a member of the consensus group. This module does not look into its records.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use super::DiskStorage;
+use super::directory::LockedDirectory;
+use crate::files::{self, FileResult};
+
+const JOURNAL: &str = "group";
+const UNFINISHED_JOURNAL: &str = "group.new";
+
+/// The file grows by so many zeros at a time. A sync that changes no length needs no commit of the file system.
+const GROWTH_BYTES: u64 = 64 << 10;
+
+pub struct JournalFile {
+    directory: Arc<LockedDirectory>,
+    /// `None` until this process has replaced the file.
+    open: Option<OpenJournal>,
+}
+
+struct OpenJournal {
+    file: File,
+    /// Where the next record goes. Zeros follow up to `length`.
+    end: u64,
+    length: u64,
+}
+
+impl DiskStorage {
+    /// A node must use only one at a time.
+    pub fn journal(&self) -> JournalFile {
+        JournalFile { directory: self.generations.directory.clone(), open: None }
+    }
+}
+
+impl JournalFile {
+    /// Returns `None` if there is no file.
+    pub fn read(&self) -> io::Result<Option<Vec<u8>>> {
+        let path = self.directory.path().join(JOURNAL);
+        match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            other => other.at(&path).map(Some),
+        }
+    }
+
+    /// Removes the file durably, if there is one. Returns whether there was.
+    pub fn remove(self) -> io::Result<bool> {
+        let directory = self.directory.path();
+        let path = directory.join(JOURNAL);
+        if !fs::exists(&path).at(&path)? {
+            return Ok(false);
+        }
+        files::remove_file(&path)?;
+        files::sync_dir(directory).map(|()| true)
+    }
+
+    /// Replaces the file atomically and durably.
+    pub fn replace(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.open = None;
+        self.directory.check_in_place()?;
+        self.directory.allow_journal()?;
+        let directory = self.directory.path();
+        let file = files::create(directory, UNFINISHED_JOURNAL, &directory.join(JOURNAL), bytes)?;
+        self.open = Some(OpenJournal { file, end: bytes.len() as u64, length: bytes.len() as u64 });
+        Ok(())
+    }
+
+    /// Appends durably to the file that [`replace`](Self::replace) has made.
+    pub fn append(&mut self, mut bytes: Vec<u8>) -> io::Result<()> {
+        let path = self.directory.path().join(JOURNAL);
+        let OpenJournal { file, end, length } = self.open.take().ok_or(io::ErrorKind::NotFound).at(&path)?;
+        let new_end = end + bytes.len() as u64;
+        let new_length = if new_end <= length { length } else { new_end + GROWTH_BYTES };
+        if new_length > length {
+            bytes.resize((new_length - end) as usize, 0);
+        }
+        file.write_all_at(&bytes, end).and_then(|()| file.sync_data()).at(&path)?;
+        self.open = Some(OpenJournal { file, end: new_end, length: new_length });
+        Ok(())
+    }
+}

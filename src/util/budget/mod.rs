@@ -1,0 +1,303 @@
+//! Byte budgets: each bounds the memory of one kind of buffer, over all requests and connections.
+//!
+//! Without room, a buffer's user either refuses its request, or [waits](Lease::take). Two rules keep the waiting fair:
+//!
+//! - **Small buffers pass large ones.** The smallest is served first, and each leaves a quarter of its size free for smaller ones.
+//! - **No buffer starves.** One at a time may stay outside of the budget, in the order of arrival. This *overdraft* also ends the
+//!   deadlock of unfinished buffers that fill the budget together.
+
+mod waitlist;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use self::waitlist::Waitlist;
+
+/// One user's access to a limit of bytes.
+#[derive(Debug)]
+pub struct Budget {
+    limit: usize,
+    own: Arc<BudgetUser>,
+    /// The other user of a [shared](Self::shared) limit.
+    other: Arc<BudgetUser>,
+    /// The bytes that stay for the other user, even if it needs none now.
+    reserve: usize,
+}
+
+#[derive(Debug, Default)]
+struct BudgetUser {
+    used: AtomicUsize,
+    /// Ranked by their size.
+    waiting_buffers: Waitlist,
+    waiting_conditions: Waitlist,
+    overdraft: Arc<Mutex<()>>,
+}
+
+impl Budget {
+    pub fn new(limit: usize) -> Arc<Self> {
+        Arc::new(Self { limit, own: Arc::default(), other: Arc::default(), reserve: 0 })
+    }
+
+    /// Returns budgets for two users that share a limit. Each leaves `reserve` bytes to the other, so neither can starve it.
+    pub fn shared(limit: usize, reserve: usize) -> [Arc<Self>; 2] {
+        let (one, other) = (Arc::default(), Arc::default());
+        [(Arc::clone(&one), Arc::clone(&other)), (other, one)]
+            .map(|(own, other)| Arc::new(Self { limit, own, other, reserve }))
+    }
+
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    pub fn used(&self) -> usize {
+        self.own.used.load(SeqCst)
+    }
+
+    /// The bytes that this user may have now, including those that it has.
+    pub fn capacity(&self) -> usize {
+        self.limit.saturating_sub(self.other.used.load(SeqCst).max(self.reserve))
+    }
+
+    pub fn is_half_free(&self) -> bool {
+        self.used() < self.capacity() / 2
+    }
+
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        self.admits(self.used(), bytes)
+    }
+
+    /// Whether a buffer that can't wait fits beside this user's others. Alone, one of any size fits: else it could never be served.
+    fn admits(&self, others: usize, bytes: usize) -> bool {
+        others == 0 || others + bytes <= self.capacity()
+    }
+
+    /// Returns an empty lease, whose first `allowance` bytes don't count.
+    pub fn lease(self: &Arc<Self>, allowance: usize) -> Lease {
+        Lease { budget: self.clone(), allowance, counted: 0, overdraft: None }
+    }
+
+    /// Counts a buffer if there is room for it. A buffer without room never counts, so it can't keep out another.
+    pub fn try_lease(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
+        let mut lease = self.lease(0);
+        (bytes == 0 || lease.count_if(bytes, |others| self.admits(others, bytes))).then_some(lease)
+    }
+
+    /// Returns how many buffers [wait](Lease::take).
+    pub fn waiting_buffers(&self) -> usize {
+        self.own.waiting_buffers.length()
+    }
+
+    /// Waits for earlier callers, and then until `condition` returns a value. It is asked again whenever a lease shrinks or ends.
+    pub async fn until<T>(&self, mut condition: impl FnMut() -> Option<T>) -> T {
+        let waiting = &self.own.waiting_conditions;
+        match waiting.would_be_first(0).then(&mut condition).flatten() {
+            Some(value) => value,
+            None => waiting.until(0, condition).await,
+        }
+    }
+
+    fn wake(&self) {
+        for user in [&self.own, &self.other] {
+            user.waiting_buffers.wake();
+            user.waiting_conditions.wake();
+        }
+    }
+}
+
+/// The memory of one buffer. It counts until the lease is dropped, even if it does not [fit](Self::fits).
+pub struct Lease {
+    pub budget: Arc<Budget>,
+    allowance: usize,
+    counted: usize,
+    /// Kept until the buffer is within its allowance again.
+    overdraft: Option<OwnedMutexGuard<()>>,
+}
+
+impl Lease {
+    /// The bytes beyond the allowance.
+    pub fn counted(&self) -> usize {
+        self.counted
+    }
+
+    /// The bytes that others could use without this buffer.
+    pub fn charged(&self) -> usize {
+        if self.is_overdraft() { 0 } else { self.counted }
+    }
+
+    pub fn is_within_allowance(&self) -> bool {
+        self.counted == 0
+    }
+
+    pub fn is_overdraft(&self) -> bool {
+        self.overdraft.is_some()
+    }
+
+    pub fn resize(&mut self, bytes: usize) {
+        let before = self.charged();
+        self.counted = bytes.saturating_sub(self.allowance);
+        self.overdraft.take_if(|_| self.counted == 0);
+        if self.charged() != before {
+            self.budget.own.used.fetch_add(self.charged().wrapping_sub(before), SeqCst);
+        }
+        if self.charged() < before {
+            self.budget.wake();
+        }
+    }
+
+    /// Counts more bytes. Returns all bytes that the budget's user has then.
+    pub fn grow(&mut self, bytes: usize) -> usize {
+        debug_assert!(!self.is_overdraft(), "a buffer that waits takes its room");
+        self.counted += bytes;
+        self.budget.own.used.fetch_add(bytes, SeqCst) + bytes
+    }
+
+    /// Whether the buffer may stay.
+    pub fn fits(&self) -> bool {
+        self.charged() == 0 || self.budget.admits(self.budget.used() - self.counted, self.counted)
+    }
+
+    /// Resizes the lease when there is room, or when it gets the overdraft. Can be cancelled.
+    pub async fn take(&mut self, bytes: usize) {
+        let (user, counted) = (self.budget.own.clone(), bytes.saturating_sub(self.allowance));
+        if self.try_take(bytes) {
+            return;
+        }
+        tokio::select! {
+            biased;
+            () = user.waiting_buffers.until(counted, || self.take_room(counted).then_some(())) => {}
+            overdraft = user.overdraft.clone().lock_owned() => self.overdraw(overdraft, bytes),
+        }
+    }
+
+    /// Like [`take`](Self::take), but only if the lease needs no new overdraft and no wait. Returns whether it was resized.
+    pub fn try_take(&mut self, bytes: usize) -> bool {
+        let counted = bytes.saturating_sub(self.allowance);
+        if counted == 0 || self.is_overdraft() {
+            self.resize(bytes);
+            return true;
+        }
+        self.budget.own.waiting_buffers.would_be_first(counted) && self.take_room(counted)
+    }
+
+    /// Resizes the lease if the overdraft is free. Returns whether it is.
+    pub fn try_overdraw(&mut self, bytes: usize) -> bool {
+        self.budget.own.overdraft.clone().try_lock_owned().map(|overdraft| self.overdraw(overdraft, bytes)).is_ok()
+    }
+
+    fn overdraw(&mut self, overdraft: OwnedMutexGuard<()>, bytes: usize) {
+        self.resize(0);
+        self.overdraft = Some(overdraft);
+        self.resize(bytes);
+    }
+
+    fn take_room(&mut self, counted: usize) -> bool {
+        let capacity = self.budget.capacity();
+        self.count_if(counted, |others| others + counted + counted / 4 <= capacity)
+    }
+
+    /// `fits` gets the bytes of the user's other buffers.
+    fn count_if(&mut self, counted: usize, fits: impl Fn(usize) -> bool) -> bool {
+        let resized = |used| Some(used - self.counted).filter(|others| fits(*others)).map(|others| others + counted);
+        let has_room = self.budget.own.used.fetch_update(SeqCst, SeqCst, resized).is_ok();
+        if has_room && counted < std::mem::replace(&mut self.counted, counted) {
+            self.budget.wake();
+        }
+        has_room
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if self.charged() > 0 {
+            self.budget.own.used.fetch_sub(self.charged(), SeqCst);
+        }
+        self.budget.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use tokio::task::{JoinHandle, yield_now};
+
+    use super::*;
+
+    fn fill(budget: &Arc<Budget>) -> Vec<Lease> {
+        (0..200).map_while(|_| budget.try_lease(1)).collect()
+    }
+
+    #[test]
+    fn two_users_share_a_limit_and_neither_starves() {
+        let [one, other] = Budget::shared(100, 10);
+        for (first, second) in [(&one, &other), (&other, &one)] {
+            let (mut flood, rest) = (fill(first), fill(second));
+            assert_eq!((flood.len(), rest.len()), (90, 10));
+            flood.truncate(30);
+            assert_eq!((second.capacity(), fill(second).len()), (70, 60));
+        }
+        assert_eq!((one.used(), other.used()), (0, 0));
+    }
+
+    /// Returns a task that has got its lease, or waits for it. Only a wake-up lets it go on.
+    async fn ask(budget: &Arc<Budget>, bytes: usize) -> JoinHandle<Lease> {
+        let mut lease = budget.lease(0);
+        let task = tokio::spawn(async move {
+            lease.take(bytes).await;
+            lease
+        });
+        yield_now().await;
+        task
+    }
+
+    #[tokio::test]
+    async fn small_buffers_pass_large_ones_and_find_room_beside_them() {
+        let budget = Budget::new(100);
+        let [first, overdraft] = [ask(&budget, 80).await.await.unwrap(), ask(&budget, 20).await.await.unwrap()];
+        assert!(!first.is_overdraft() && overdraft.is_overdraft());
+        let (large, medium) = (ask(&budget, 70).await, ask(&budget, 40).await);
+        let small = ask(&budget, 16).await.await.unwrap();
+        assert_eq!((budget.used(), budget.waiting_buffers()), (96, 2));
+
+        drop((first, small));
+        let medium = medium.await.unwrap();
+        assert!(!large.is_finished() && !medium.is_overdraft());
+        assert!(!budget.lease(0).try_take(70) && budget.lease(0).try_take(10));
+        drop(overdraft);
+        assert!(large.await.unwrap().is_overdraft());
+    }
+
+    #[tokio::test]
+    async fn waiters_are_woken_by_the_other_user_and_by_a_waiter_that_gives_up() {
+        let [budget, other] = Budget::shared(100, 10);
+        let (_overdraft, held) = (ask(&budget, 500).await.await.unwrap(), other.try_lease(90));
+        let waiters = [ask(&budget, 20).await, ask(&budget, 20).await, ask(&budget, 20).await];
+        let condition = budget.clone();
+        let condition =
+            tokio::spawn(async move { condition.until(|| (condition.capacity() > 50).then_some(())).await });
+        yield_now().await;
+        assert!(!condition.is_finished() && budget.waiting_buffers() == 3);
+
+        let [first, second, third] = waiters;
+        first.abort();
+        drop(held);
+        let _leases = (second.await.unwrap(), third.await.unwrap());
+        condition.await.unwrap();
+        assert_eq!((budget.used(), budget.waiting_buffers()), (40, 0));
+    }
+
+    #[test]
+    fn only_a_lone_buffer_may_exceed_the_limit() {
+        let budget = Budget::new(100);
+        let (mut large, mut small) = (budget.lease(0), budget.lease(10));
+        large.resize(500);
+        small.resize(10);
+        assert!(large.fits() && small.fits() && budget.try_lease(1).is_none());
+        small.resize(11);
+        assert!(!large.fits() && !small.fits());
+        drop(large);
+        assert!(small.fits() && budget.used() == 1);
+    }
+}

@@ -1,0 +1,160 @@
+//! A node's disk: its store and its journal. Writes take time, hang and fail, and a crash loses or tears those under way.
+
+use std::io;
+
+use causeway_consensus::JournalWrite;
+use causeway_protocol::format::group::{VoterId, journal};
+use parking_lot::{Mutex, RwLock};
+
+use crate::recorder::{self, Millis, count, count_if, now, say, sleep};
+use crate::volume::{Commit, Volume};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskFault {
+    Hung,
+    /// Writes fail, and may be on the disk. After a failed commit, the store is read-only until a restart.
+    Failing,
+    /// The node has reached its disk reserve, and takes no ops. The journal can still be written.
+    Full,
+    Slow,
+    SlowJournal,
+    /// Only commits wait, as for a compaction.
+    StoreStalled,
+}
+
+/// The voters that a journal shows as applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StoredVoters {
+    pub(crate) group: u64,
+    pub(crate) own: VoterId,
+    pub(crate) voters: Vec<Vec<VoterId>>,
+}
+
+/// The files beside the store.
+#[derive(Clone, Default)]
+pub(crate) struct Files {
+    pub(crate) journal: Option<Vec<u8>>,
+    pub(crate) voters: Option<StoredVoters>,
+    /// The term of the journal's ballot, and the index after its last entry.
+    pub(crate) term: u64,
+    pub(crate) next_index: u64,
+    pub(crate) has_caught_up: bool,
+}
+
+#[derive(Default)]
+struct OpenWrites {
+    commit: Option<Commit>,
+    journal: Option<JournalWrite>,
+}
+
+#[derive(Default)]
+pub(crate) struct Disk {
+    pub(crate) volume: RwLock<Volume>,
+    pub(crate) files: Mutex<Files>,
+    /// With its end.
+    fault: Mutex<Option<(DiskFault, Millis)>>,
+    open: Mutex<OpenWrites>,
+    usual_ms: Millis,
+}
+
+impl Disk {
+    pub(crate) fn new(usual_ms: Millis) -> Self {
+        Self { usual_ms, ..Self::default() }
+    }
+
+    pub(crate) fn set_fault(&self, fault: DiskFault, until: Millis) {
+        *self.fault.lock() = Some((fault, until));
+    }
+
+    pub(crate) fn fault(&self) -> Option<DiskFault> {
+        self.fault.lock().filter(|(_, until)| now() < *until).map(|(fault, _)| fault)
+    }
+
+    /// Returns whether the write succeeds.
+    async fn take_time(&self, slowed_by: &[DiskFault], stopped_by: &[DiskFault]) -> bool {
+        let has = |faults: &[DiskFault]| self.fault().is_some_and(|fault| faults.contains(&fault));
+        sleep(fastrand::u64(1..=if has(slowed_by) { 400 } else { self.usual_ms })).await;
+        while has(stopped_by) {
+            sleep(50).await;
+        }
+        !has(&[DiskFault::Failing])
+    }
+
+    /// Returns whether the commit is durable.
+    pub(crate) async fn commit(&self, commit: Commit) -> bool {
+        self.open.lock().commit = Some(commit);
+        let succeeds = self.take_time(&[DiskFault::Slow], &[DiskFault::Hung, DiskFault::StoreStalled]).await;
+        count_if(!succeeds, "commit failed");
+        // The next start decides about a commit that has failed.
+        if let Some(commit) = self.open.lock().commit.take_if(|_| succeeds) {
+            self.volume.write().apply(&commit, 0);
+        }
+        succeeds
+    }
+
+    pub(crate) async fn write_journal(&self, write: JournalWrite) -> io::Result<()> {
+        let earlier = self.open.lock().journal.replace(write);
+        assert!(earlier.is_none(), "the journal has one write at a time");
+        let succeeds = self.take_time(&[DiskFault::Slow, DiskFault::SlowJournal], &[DiskFault::Hung]).await;
+        let write = self.open.lock().journal.take().expect("it is under way");
+        if succeeds {
+            self.files.lock().write(write);
+            return Ok(());
+        }
+        count("journal write failed");
+        self.files.lock().interrupt(write);
+        Err(io::Error::other("the disk fails"))
+    }
+
+    /// Decides what is left of the writes under way.
+    pub(crate) fn lose_power(&self) {
+        let OpenWrites { commit, journal } = std::mem::take(&mut *self.open.lock());
+        match commit {
+            Some(commit) if fastrand::u32(..3) == 0 => self.volume.write().apply(&commit, 0),
+            Some(_) => count("commit lost"),
+            None => {}
+        }
+        if let Some(write) = journal {
+            self.files.lock().interrupt(write);
+        }
+    }
+}
+
+impl Files {
+    fn write(&mut self, write: JournalWrite) {
+        let (JournalWrite::Append(bytes) | JournalWrite::Replace(bytes)) = &write;
+        recorder::digest(bytes);
+        let record = journal::decode(bytes).expect("a write is one whole record");
+        self.term = record.ballot.map_or(0, |ballot| ballot.term);
+        let after_applied = record.applied.last.map_or(0, |last| last.index + 1);
+        self.next_index = after_applied.max(record.first + record.entries.len() as u64);
+        let voters = Some(StoredVoters { group: record.group, own: record.own, voters: record.applied.members.voters });
+        if voters != self.voters {
+            count_if(voters.as_ref().is_some_and(|stored| stored.voters.len() > 1), "joint voters applied");
+            say(|| format!("stores {voters:x?}"));
+            self.voters = voters;
+        }
+        match write {
+            JournalWrite::Append(bytes) => self.journal.as_mut().expect("the first write makes the file").extend(bytes),
+            JournalWrite::Replace(bytes) => self.journal = Some(bytes),
+        }
+    }
+
+    fn interrupt(&mut self, write: JournalWrite) {
+        match (fastrand::u32(..4), write, &mut self.journal) {
+            (0, write, _) => self.write(write),
+            (1 | 2, JournalWrite::Append(mut bytes), Some(file)) => {
+                count("journal torn");
+                // Any part of the record may be missing, and the file may have its new length all the same.
+                let place = fastrand::usize(..bytes.len());
+                match fastrand::u32(..3) {
+                    0 => bytes.truncate(place),
+                    1 => bytes[place..].fill(0),
+                    _ => bytes[..=place].fill(0),
+                }
+                file.extend(bytes);
+            }
+            _ => count("journal write lost"),
+        }
+    }
+}

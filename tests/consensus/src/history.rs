@@ -1,0 +1,209 @@
+//! What all clients have sent and got, for the checker of linearizability.
+//!
+//! The checker's search grows with the writes that have no reply. So a run has many *key sets*, each with a short history.
+
+use causeway_checker::linearizability::{self, Command, Keys, Operation, Reply, Tick};
+use causeway_consensus::RunMode;
+
+use crate::process::Process;
+use crate::recorder::{Millis, count, count_if, violate};
+use crate::schedule::MACHINES;
+
+const MAX_OPERATIONS: usize = 40;
+const MAX_WITHOUT_REPLY: usize = 4;
+
+/// One batch of a client.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(crate) number: usize,
+    pub(crate) key_set: usize,
+    /// Several stand for one command that takes several ops.
+    pub(crate) commands: Vec<Command>,
+    /// Whether the batch and its op need more than one packet.
+    pub(crate) is_large: bool,
+    pub(crate) has_large_reply: bool,
+    /// What the client has read of the local counter.
+    pub(crate) local_sum: u64,
+    /// The place of its first command in the history of its key set; `None` if it has no effect on those keys.
+    place: Option<usize>,
+    /// The node that has last begun to run it, and whether a part of it has been in a draft.
+    pub(crate) runner: Option<usize>,
+    pub(crate) is_drafted: bool,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct RunResult {
+    pub(crate) replies: Vec<Reply>,
+    /// What the batch could read of the local counter.
+    pub(crate) local_sum: u64,
+}
+
+#[derive(Default)]
+struct KeySet {
+    operations: Vec<Operation>,
+    /// Whether one of its writes ran where the design promises no order.
+    is_excused: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct History {
+    pub(crate) requests: Vec<Request>,
+    pub(crate) results: Vec<RunResult>,
+    key_sets: Vec<KeySet>,
+    /// Earlier key sets have ended with a restore of older backups.
+    first_open_set: usize,
+    ticks: Tick,
+    pub(crate) large_replies_percent: u32,
+    pub(crate) may_write_apart: bool,
+    /// Whether the setting is turned on node by node, and no group has answered a write yet.
+    pub(crate) may_write_unordered: bool,
+    /// Whether a fault has occurred that the design does not cover.
+    pub(crate) is_uncovered: bool,
+    /// For each node, when a client last got replies to a large batch through a primary.
+    pub(crate) last_answer: [Millis; MACHINES],
+    /// For each node, when the last write was sent that has got its replies.
+    pub(crate) last_success: [Millis; MACHINES],
+    /// For each node, until when it does not count as [with the majority](crate::availability).
+    pub(crate) apart_until: [Millis; MACHINES],
+}
+
+impl History {
+    fn tick(&mut self) -> Tick {
+        self.ticks += 1;
+        self.ticks
+    }
+
+    fn key_set_with_room(&mut self) -> usize {
+        let has_room = |set: &KeySet| {
+            let without_reply = set.operations.iter().filter(|operation| operation.reply.is_none());
+            !set.is_excused && set.operations.len() < MAX_OPERATIONS && without_reply.count() < MAX_WITHOUT_REPLY
+        };
+        (self.first_open_set..self.key_sets.len()).find(|set| has_room(&self.key_sets[*set])).unwrap_or_else(|| {
+            self.key_sets.push(KeySet::default());
+            self.key_sets.len() - 1
+        })
+    }
+
+    /// Begins a write with this command, or with a random one.
+    pub(crate) fn begin_write(&mut self, command: Option<Command>, local_sum: u64) -> Request {
+        let (key_set, sent) = (self.key_set_with_room(), self.tick());
+        let operations = &mut self.key_sets[key_set].operations;
+        let job = 2 * self.requests.len() as u64;
+        let holder = operations.iter().rev().find_map(|operation| operation.read.as_ref()?.1.lock);
+        let commands = match fastrand::u32(..13) {
+            _ if let Some(command) = command => vec![command],
+            0..3 => vec![Command::TakeId],
+            3 => vec![Command::Lock { token: job }],
+            4 => vec![Command::Unlock { token: holder.unwrap_or(job) }],
+            5 | 6 => vec![Command::Push { job }],
+            7 => vec![Command::PushWithId { job }],
+            8 | 9 => vec![Command::Pop],
+            10 => vec![Command::DeleteNothing],
+            _ => vec![Command::PushWithId { job }, Command::Push { job: job + 1 }],
+        };
+        let place = Some(operations.len());
+        operations.extend(commands.iter().map(|&command| Operation { command, sent, reply: None, read: None }));
+        let (is_large, has_large_reply) = (fastrand::u32(..8) == 0, fastrand::u32(..100) < self.large_replies_percent);
+        self.add(Request { key_set, commands, is_large, has_large_reply, place, ..self.probe(local_sum) })
+    }
+
+    /// Returns a write that only shows whether writes succeed.
+    pub(crate) fn begin_probe(&mut self, local_sum: u64) -> Request {
+        self.add(self.probe(local_sum))
+    }
+
+    fn probe(&self, local_sum: u64) -> Request {
+        Request {
+            number: self.requests.len(),
+            key_set: 0,
+            commands: vec![Command::DeleteNothing],
+            is_large: true,
+            has_large_reply: false,
+            local_sum,
+            place: None,
+            runner: None,
+            is_drafted: false,
+        }
+    }
+
+    fn add(&mut self, request: Request) -> Request {
+        self.requests.push(request.clone());
+        request
+    }
+
+    pub(crate) fn begin_run(&mut self, number: usize, process: &Process, mode: &RunMode) -> Request {
+        let request = &mut self.requests[number];
+        request.runner = Some(process.node);
+        let is_allowed = match mode {
+            RunMode::Proposed(_) => return request.clone(),
+            RunMode::Unordered if process.peers.is_empty() => {
+                count("write of a node without peers");
+                return request.clone();
+            }
+            RunMode::Unordered => {
+                count("write before the last node has the setting");
+                self.may_write_unordered || self.is_uncovered
+            }
+            RunMode::Direct => {
+                count("write apart");
+                self.may_write_apart
+            }
+        };
+        if !is_allowed {
+            violate("ordered", format!("node{} runs request {number} outside of the group", process.node));
+        }
+        if request.place.is_some() {
+            self.key_sets[request.key_set].is_excused = true;
+        }
+        request.clone()
+    }
+
+    pub(crate) fn note_draft(&mut self, number: usize) {
+        self.requests[number].is_drafted = true;
+    }
+
+    pub(crate) fn keep_result(&mut self, result: RunResult) -> usize {
+        self.results.push(result);
+        self.results.len() - 1
+    }
+
+    /// `read` returns what the client's node shows of a key set right after the replies.
+    pub(crate) fn note_replies(
+        &mut self,
+        request: &Request,
+        replies: &[Reply],
+        read: impl FnOnce(usize) -> Option<Keys>,
+    ) {
+        let Some(place) = request.place else { return };
+        let (replied, read_at) = (self.tick(), self.tick());
+        let operations = &mut self.key_sets[request.key_set].operations[place..][..request.commands.len()];
+        for (operation, reply) in operations.iter_mut().zip(replies) {
+            operation.reply = Some((replied, *reply));
+        }
+        operations[operations.len() - 1].read = read(request.key_set).map(|keys| (read_at, keys));
+    }
+
+    /// Ends all key sets, because their keys go back to an earlier state.
+    pub(crate) fn end_key_sets(&mut self) {
+        self.first_open_set = self.key_sets.len();
+    }
+
+    /// Judges all key sets. `read` returns the state on which the nodes have converged.
+    pub(crate) fn judge(&mut self, read: impl Fn(usize) -> Keys) {
+        let (sent, replied, read_at) = (self.tick(), self.tick(), self.tick());
+        for (number, set) in self.key_sets.iter_mut().enumerate() {
+            count_if(set.is_excused || self.is_uncovered, "history excused");
+            if set.is_excused || self.is_uncovered {
+                continue;
+            }
+            if number >= self.first_open_set {
+                let (reply, read) = (Some((replied, Reply::Changed(false))), Some((read_at, read(number))));
+                set.operations.push(Operation { command: Command::DeleteNothing, sent, reply, read });
+            }
+            count("history judged");
+            if let Err(violation) = linearizability::check(&set.operations) {
+                violate(violation.property, format!("in key set {number}, {}", violation.message));
+            }
+        }
+    }
+}

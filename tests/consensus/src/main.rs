@@ -1,0 +1,190 @@
+//! Simulates clusters with ordered databases: the real [`ConsensusGroup`](causeway_consensus::ConsensusGroup) with `openraft`, and the
+//! real replica and keyspace, on a simulated network, disks and clocks. A seed decides everything.
+//!
+//! - [`schedule`] generates the faults, [`cluster`] plays them, and [`faults`] carries them out.
+//! - A [`machine`] has a [`disk`] and a [`process`], whose [`owner`] feeds the replica. Processes meet on the [`network`].
+//! - [`clients`] send [`commands`], and the [`history`] of their replies must be linearizable.
+//! - [`availability`] judges how soon there is a primary. The [`recorder`] has the trace, the violation and the [`coverage`].
+//!
+//! This program must not use the machine's clock, a thread within a run, or the order of a hash map.
+
+mod availability;
+mod clients;
+mod cluster;
+mod commands;
+mod coverage;
+mod disk;
+mod faults;
+mod history;
+mod machine;
+mod network;
+mod owner;
+mod process;
+mod recorder;
+mod schedule;
+
+// These come from the other simulation. As a dependency, all of it would be built again with this package's flags.
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../simulation/src/records.rs"]
+mod records;
+#[allow(unreachable_pub)]
+#[path = "../../simulation/src/shrink.rs"]
+mod shrink;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../simulation/src/volume.rs"]
+mod volume;
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use clap::{Args, Parser};
+use parking_lot::Mutex;
+use recorder::Record;
+use schedule::Action;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The unit of time in [`volume`].
+type Micros = u64;
+
+/// One of so many seeds is played twice, and both runs must be equal.
+const REPEATED_SEEDS: u64 = 25;
+
+/// Simulates clusters with ordered databases, each from one seed, and checks what their clients saw.
+#[derive(Parser)]
+enum Arguments {
+    /// Plays many seeds. Fails at a violation, or if a rare situation never occurred.
+    Run(RunOptions),
+    /// Plays one seed, and prints all calls, replies and log lines.
+    Show {
+        /// The seed.
+        seed: u64,
+        /// Play only the faults with these numbers, separated by commas. Default: all.
+        #[arg(long, value_delimiter = ',', num_args = 0..)]
+        only: Option<Vec<usize>>,
+        /// Also print the log of openraft.
+        #[arg(long)]
+        library: bool,
+    },
+}
+
+#[derive(Args)]
+struct RunOptions {
+    /// How many seeds to play.
+    #[arg(default_value_t = 1_000)]
+    schedules: u64,
+    /// The first seed.
+    #[arg(long, default_value_t = 0)]
+    first: u64,
+    /// How many threads to use.
+    #[arg(long, default_value_t = 2)]
+    threads: usize,
+    /// Succeed even if some situations never occurred. Short runs don't contain them all.
+    #[arg(long)]
+    few: bool,
+    /// Don't search for a smaller schedule if one fails.
+    #[arg(long)]
+    no_shrink: bool,
+    /// Go on after a violation, and print a line for each.
+    #[arg(long)]
+    keep_going: bool,
+}
+
+#[derive(Default)]
+struct Totals {
+    coverage: BTreeMap<&'static str, u64>,
+    simulated_ms: u64,
+    failing: BTreeMap<u64, causeway_checker::Violation>,
+}
+
+fn main() -> ExitCode {
+    let succeeds = match Arguments::parse() {
+        Arguments::Run(options) => {
+            recorder::install(false);
+            run(&options)
+        }
+        Arguments::Show { seed, only, library } => {
+            recorder::install(library);
+            let Record { trace, violation, .. } = play(seed, only.as_deref(), true);
+            print!("{}", trace.unwrap_or_default());
+            violation.inspect(|violation| println!("breaks '{}': {}", violation.property, violation.message)).is_none()
+        }
+    };
+    if succeeds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// `only` has the numbers of the faults to play. The operator's steps always stay, because the end is judged by them.
+fn play(seed: u64, only: Option<&[usize]>, is_traced: bool) -> Record {
+    let mut schedule = schedule::generate(seed);
+    let mut numbers = 0..;
+    schedule.steps.retain(|step| {
+        let is_chosen = numbers.next().is_some_and(|number| only.is_none_or(|only| only.contains(&number)));
+        is_chosen || matches!(step.action, Action::Reconfigure | Action::Retire)
+    });
+    cluster::play(&schedule, is_traced)
+}
+
+fn run(options: &RunOptions) -> bool {
+    let (began, next, totals) = (std::time::Instant::now(), AtomicU64::new(options.first), Mutex::default());
+    std::thread::scope(|scope| {
+        for _ in 0..options.threads.max(1) {
+            scope.spawn(|| play_some(options, &next, &totals));
+        }
+    });
+    let Totals { coverage, simulated_ms, failing } = totals.into_inner();
+    if let Some((seed, violation)) = failing.first_key_value().filter(|_| !options.keep_going) {
+        println!("seed {seed} breaks '{}': {}", violation.property, violation.message);
+        if !options.no_shrink {
+            print_fewer_steps(*seed, violation.property);
+        }
+        return false;
+    }
+    let (hours, seconds) = (simulated_ms as f64 / 3.6e6, began.elapsed().as_secs_f64());
+    let RunOptions { schedules, few, .. } = options;
+    println!(
+        "{schedules} schedules, {hours:.1} simulated cluster-hours, in {seconds:.1} s: {} violations",
+        failing.len()
+    );
+    for situation in coverage::SITUATIONS {
+        println!("  {:>12}  {situation}", coverage.get(situation).unwrap_or(&0));
+    }
+    let missing = Vec::from_iter(coverage::SITUATIONS.iter().copied().filter(|it| !few && !coverage.contains_key(it)));
+    if !missing.is_empty() {
+        println!("these never occurred: {}", missing.join(", "));
+    }
+    missing.is_empty() && failing.is_empty()
+}
+
+fn play_some(options: &RunOptions, next: &AtomicU64, totals: &Mutex<Totals>) {
+    let end = options.first + options.schedules;
+    for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < end) {
+        let mut record = play(seed, None, false);
+        if seed.is_multiple_of(REPEATED_SEEDS) && play(seed, None, true).fingerprint() != record.fingerprint() {
+            let message = "a second run, with a trace, has other calls or other times".to_owned();
+            record.violation =
+                Some(causeway_checker::Violation { property: "repeatable", events: Vec::new(), message });
+        }
+        let mut totals = totals.lock();
+        totals.simulated_ms += record.length;
+        for (situation, count) in record.coverage {
+            *totals.coverage.entry(situation).or_default() += count;
+        }
+        let Some(violation) = record.violation else { continue };
+        if options.keep_going {
+            println!("seed {seed} breaks '{}': {:.200}", violation.property, violation.message.replace('\n', " "));
+        } else {
+            next.store(end, Ordering::Relaxed);
+        }
+        totals.failing.insert(seed, violation);
+    }
+}
+
+fn print_fewer_steps(seed: u64, property: &str) {
+    let steps = schedule::generate(seed).steps.len();
+    let fails = |only: &[usize]| play(seed, Some(only), false).violation.is_some_and(|it| it.property == property);
+    let needed = Vec::from_iter(shrink::shrink(steps, fails).iter().map(usize::to_string));
+    println!("{} of its {steps} steps are enough. To see it happen:", needed.len());
+    println!("  simulate-consensus show {seed} --only {}", needed.join(","));
+}

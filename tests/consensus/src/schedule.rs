@@ -1,0 +1,377 @@
+//! Schedules: the cluster and its faults, all generated from the seed before the run starts.
+
+use std::fmt;
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::disk::DiskFault;
+use crate::network::LinkFault;
+use crate::recorder::Millis;
+
+/// Node ids are below this.
+pub(crate) const MACHINES: usize = 6;
+
+/// A bit for each node.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct NodeSet(pub(crate) u8);
+
+impl NodeSet {
+    pub(crate) const ALL: Self = Self((1 << MACHINES) - 1);
+
+    pub(crate) fn has(self, node: usize) -> bool {
+        self.0 & 1 << node != 0
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = usize> {
+        (0..MACHINES).filter(move |node| self.has(*node))
+    }
+
+    pub(crate) fn len(self) -> usize {
+        self.0.count_ones() as usize
+    }
+
+    pub(crate) fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    pub(crate) fn includes(self, other: Self) -> bool {
+        other.without(self).0 == 0
+    }
+}
+
+impl FromIterator<usize> for NodeSet {
+    fn from_iter<I: IntoIterator<Item = usize>>(nodes: I) -> Self {
+        Self(nodes.into_iter().fold(0, |bits, node| bits | 1 << node))
+    }
+}
+
+impl fmt::Debug for NodeSet {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        to.debug_set().entries(self.iter()).finish()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) first_list: NodeSet,
+    /// Differs from the first if the operator changes the members.
+    pub(crate) last_list: NodeSet,
+    /// Whether the new configuration names the nodes that go as removed.
+    pub(crate) names_removed: bool,
+    pub(crate) starts_unordered: bool,
+    pub(crate) needs_majority: bool,
+    /// Whether the lists have node ids, or only addresses.
+    pub(crate) lists_ids: bool,
+    pub(crate) log_period: Duration,
+    pub(crate) log_bytes: usize,
+    /// The most that a message and a write to a disk take without a fault.
+    pub(crate) link_ms: Millis,
+    pub(crate) disk_ms: Millis,
+    pub(crate) large_replies_percent: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Target {
+    Primary,
+    /// The number chooses among the other nodes.
+    Follower(usize),
+    /// The node of the step before.
+    Previous,
+    Node(usize),
+}
+
+/// The links of a fault, seen from its target.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CutShape {
+    Around,
+    Outbound,
+    Inbound,
+    /// Between the target and these nodes.
+    Toward(NodeSet),
+    /// Between the target with these nodes, and the rest.
+    Sides(NodeSet),
+    /// For each node, the nodes to which it can't send.
+    Any([NodeSet; MACHINES]),
+}
+
+/// What a node has when it starts again. In each case it has lost its journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Loss {
+    Wiped,
+    Restored,
+    /// It runs without ordered databases for a while.
+    SettingOff,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Action {
+    Crash,
+    CrashAll,
+    Stop,
+    Freeze,
+    Drain,
+    /// The replica takes no input, as during a long script.
+    Busy,
+    Disk(DiskFault),
+    Cut(LinkFault, CutShape),
+    /// Only a crash, if the design does not cover one more lost disk.
+    Lose(Loss),
+    BackUp,
+    /// From the last backups, or from backups of this moment.
+    RestoreAll {
+        is_fresh: bool,
+    },
+    /// Restarts or starts the target with the last list and with ordered databases.
+    Reconfigure,
+    /// Stops the target for good.
+    Retire,
+    /// Replaces the directory by its older copy. The design promises only convergence after this, and after the next.
+    RollBack,
+    WipeMost,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Step {
+    pub(crate) at: Millis,
+    pub(crate) lasts: Millis,
+    pub(crate) target: Target,
+    pub(crate) action: Action,
+}
+
+pub(crate) struct Schedule {
+    pub(crate) seed: u64,
+    pub(crate) settings: Settings,
+    /// In the order of their times.
+    pub(crate) steps: Vec<Step>,
+}
+
+/// The number of nodes that stay, that come and that go.
+const CHANGES: [[usize; 3]; 12] = [
+    [1, 1, 0],
+    [1, 2, 0],
+    [2, 1, 0],
+    [3, 2, 0],
+    [3, 2, 0],
+    [3, 0, 2],
+    [2, 0, 1],
+    [1, 0, 1],
+    [2, 1, 1],
+    [4, 1, 1],
+    [1, 0, 2],
+    [1, 2, 2],
+];
+const SIZES: [usize; 20] = [1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 5];
+
+fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.usize(..choices.len())]
+}
+
+pub(crate) fn generate(seed: u64) -> Schedule {
+    let rng = &mut Rng::with_seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let story = rng.u32(..100);
+    let [staying, coming, going] = if story < 25 { pick(rng, &CHANGES) } else { [pick(rng, &SIZES), 0, 0] };
+    let mut nodes: [usize; MACHINES] = std::array::from_fn(|node| node);
+    rng.shuffle(&mut nodes);
+    let settings = Settings {
+        first_list: nodes[..going + staying].iter().copied().collect(),
+        last_list: nodes[going..going + staying + coming].iter().copied().collect(),
+        names_removed: going >= staying || rng.bool(),
+        starts_unordered: (25..31).contains(&story),
+        needs_majority: rng.u32(..4) > 0,
+        lists_ids: rng.bool(),
+        log_period: Duration::from_millis(pick(rng, &[300, 1_500, 30_000, 30_000])),
+        log_bytes: pick(rng, &[4 << 10, 32 << 20, 32 << 20, 32 << 20]),
+        link_ms: pick(rng, &[2, 10, 40, 80]),
+        disk_ms: pick(rng, &[2, 10, 30]),
+        large_replies_percent: pick(rng, &[3, 3, 3, 3, 3, 70]),
+    };
+    if story >= 70 {
+        let mut steps = lone_episode(rng, settings.first_list);
+        steps.sort_by_key(|step| step.at);
+        return Schedule { seed, settings, steps };
+    }
+    let mut steps = faults(rng, settings.first_list);
+    let end = steps.last().map_or(0, |last| last.at) + 2_000;
+    let mut add = |rng: &mut Rng, action| {
+        steps.push(Step { at: rng.u64(1_000..end.max(3_000)), lasts: length(rng), target: target(rng), action });
+    };
+    add(rng, Action::BackUp);
+    match story {
+        31..38 => add(rng, Action::RestoreAll { is_fresh: story > 32 }),
+        38..42 => add(rng, Action::RollBack),
+        42..44 => add(rng, Action::WipeMost),
+        _ => {}
+    }
+    if let Some(&Step { at, lasts, action: Action::RestoreAll { .. }, .. }) = steps.last() {
+        // One backup lacks ops, and its node is slow to get them.
+        let action = Action::Cut(LinkFault::Pushes, CutShape::Inbound);
+        steps.push(Step { at: at - 300, lasts: lasts + rng.u64(..2_500), target: target(rng), action });
+    }
+    if settings.starts_unordered || story < 25 {
+        steps.extend(operator_steps(rng, &settings));
+    }
+    steps.sort_by_key(|step| step.at);
+    Schedule { seed, settings, steps }
+}
+
+/// Each node gets its last configuration, in any order.
+fn operator_steps(rng: &mut Rng, settings: &Settings) -> Vec<Step> {
+    let mut nodes = Vec::from_iter(NodeSet(settings.first_list.0 | settings.last_list.0).iter());
+    rng.shuffle(&mut nodes);
+    let mut at = rng.u64(1_000..3_000);
+    let step = |node| {
+        at += pick(rng, &[0, 300, 1_000, 2_500]) + rng.u64(..300);
+        let action = if settings.last_list.has(node) { Action::Reconfigure } else { Action::Retire };
+        Step { at, lasts: rng.u64(20..800), target: Target::Node(node), action }
+    };
+    nodes.into_iter().map(step).collect()
+}
+
+/// Returns a few episodes, each of faults that overlap.
+fn faults(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let mut at = if rng.u32(..6) == 0 { rng.u64(..800) } else { rng.u64(1_000..2_000) };
+    for _ in 0..rng.u32(1..=3) {
+        if rng.u32(..4) == 0 {
+            steps.extend(narrow_majority(rng, at, list));
+            at = steps.last().map_or(at, |last| last.at) + rng.u64(2_000..4_000);
+            continue;
+        }
+        let lasts = length(rng);
+        steps.push(Step { at, lasts, target: target(rng), action: action(rng) });
+        let end = at + lasts;
+        for _ in 0..pick(rng, &[0, 1, 1, 2, 3]) {
+            let most = pick(rng, &[20, 300, 300, 2_500]);
+            at += rng.u64(..most);
+            let target = if rng.u32(..3) == 0 { Target::Previous } else { target(rng) };
+            steps.push(Step { at, lasts: length(rng), target, action: action(rng) });
+        }
+        at = at.max(end) + rng.u64(..2_000);
+    }
+    steps
+}
+
+/// Returns one episode for a cluster that is well. No later fault changes the term, which would hide a stuck primary or client.
+fn lone_episode(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
+    use LinkFault::{Answers, Calls, Large, Packets, Pushes, Refused};
+    let start = rng.u64(1_500..2_000);
+    let step = |after, lasts, target, action| Step { at: start + after, lasts, target, action };
+    let at_primary = |after, lasts, action| step(after, lasts, Target::Primary, action);
+    match rng.u32(..10) {
+        // A primary that must be replaced.
+        0..3 => {
+            let shape = pick(rng, &[CutShape::Around, CutShape::Inbound, CutShape::Outbound]);
+            let cut = Action::Cut(pick(rng, &[Packets, Calls, Answers, Large, Large, Pushes]), shape);
+            let disk = Action::Disk(pick(rng, &[DiskFault::Hung, DiskFault::Failing, DiskFault::Full]));
+            vec![at_primary(0, 7_500, pick(rng, &[cut, cut, cut, disk]))]
+        }
+        // Batches whose node does not know whether the primary has them.
+        3 => vec![
+            at_primary(0, 3_500, Action::Busy),
+            at_primary(0, 100, Action::Cut(Answers, CutShape::Outbound)),
+            at_primary(rng.u64(1_900..2_300), 400, Action::Cut(Refused, CutShape::Inbound)),
+        ],
+        // A successor that has entries left to apply.
+        4 if rng.bool() => {
+            let stall = |follower| step(0, 2_500, Target::Follower(follower), Action::Disk(DiskFault::StoreStalled));
+            (0..list.len() - 1).map(stall).chain([at_primary(200, 2_500, Action::Crash)]).collect()
+        }
+        // A primary that starts again before an election.
+        4 => vec![at_primary(0, 300, Action::Busy), at_primary(rng.u64(..400), rng.u64(20..500), Action::Crash)],
+        // A primary that comes back with work of its earlier term, or gets its late bundles.
+        5 => vec![
+            at_primary(0, 600, Action::Busy),
+            at_primary(100, 800, Action::Drain),
+            at_primary(1_500, 800, Action::Drain),
+            at_primary(2_000, 800, Action::Drain),
+            at_primary(10, pick(rng, &[0, 200]), Action::Cut(LinkFault::Flaky, CutShape::Inbound)),
+        ],
+        // A founder whose backup lacks ops.
+        6 => {
+            let founder = Target::Node(list.iter().next().unwrap_or(0));
+            vec![
+                step(0, 500, founder, Action::Disk(DiskFault::StoreStalled)),
+                step(0, 3_000, founder, Action::Cut(Pushes, CutShape::Inbound)),
+                at_primary(500, 200, Action::RestoreAll { is_fresh: true }),
+            ]
+        }
+        // Two sides that have never been a group.
+        7 if list.len() > 3 => {
+            let cut = Action::Cut(Packets, CutShape::Sides(list.iter().take(2).collect()));
+            vec![Step { at: 0, ..at_primary(0, 3_000, cut) }]
+        }
+        _ => narrow_majority(rng, start, list),
+    }
+}
+
+/// Faults that chance seldom lines up: a node lacks what the others have, and then those fail that have most of it.
+fn narrow_majority(rng: &mut Rng, at: Millis, list: NodeSet) -> Vec<Step> {
+    let choice = rng.usize(..60);
+    let (partner, bystander) = (Target::Follower(choice), Target::Follower(choice + 1));
+    let most = pick(rng, &[100, 700, 2_000]);
+    let end = at + rng.u64(50..most);
+    let (target, action) = match rng.u32(..6) {
+        0 => (Target::Primary, Action::Cut(LinkFault::Pushes, CutShape::Outbound)),
+        1 => (Target::Primary, Action::Disk(DiskFault::StoreStalled)),
+        2 | 3 => (partner, Action::Cut(LinkFault::Pushes, CutShape::Inbound)),
+        _ => (partner, Action::Disk(pick(rng, &[DiskFault::StoreStalled, DiskFault::StoreStalled, DiskFault::Hung]))),
+    };
+    let mut steps = vec![Step { at, lasts: end - at + pick(rng, &[20, 2_500]), target, action }];
+    if rng.u32(..3) > 0 && list.len() > 2 {
+        let (at, action) = (pick(rng, &[at, at.midpoint(end)]), Action::Cut(LinkFault::Packets, CutShape::Around));
+        steps.push(Step { at, lasts: end - at + 20, target: bystander, action });
+    }
+    let wipe = Action::Lose(Loss::Wiped);
+    if rng.bool() {
+        steps.push(Step {
+            at: end,
+            lasts: rng.u64(20..300),
+            target: partner,
+            action: pick(rng, &[Action::Crash, wipe]),
+        });
+    }
+    let action = pick(rng, &[Action::Crash, Action::Stop, wipe, wipe]);
+    steps.push(Step { at: end, lasts: pick(rng, &[100, 2_500]), target: Target::Primary, action });
+    steps
+}
+
+/// The three kinds end before an election, before a node is cut off, and after that.
+fn length(rng: &mut Rng) -> Millis {
+    let [least, most] = pick(rng, &[[20, 800], [20, 800], [1_000, 4_000], [1_000, 4_000], [5_500, 8_000]]);
+    rng.u64(least..most)
+}
+
+fn target(rng: &mut Rng) -> Target {
+    if rng.bool() { Target::Primary } else { Target::Follower(rng.usize(..60)) }
+}
+
+fn action(rng: &mut Rng) -> Action {
+    use DiskFault::{Failing, Full, Hung, Slow, SlowJournal, StoreStalled};
+    use LinkFault::{Answers, Calls, Flaky, Large, Packets, Pushes, Refused};
+    match rng.u32(..100) {
+        0..13 => Action::Crash,
+        13..16 => Action::CrashAll,
+        16..21 => Action::Stop,
+        21..29 => Action::Freeze,
+        29..32 => Action::Drain,
+        32..35 => Action::Busy,
+        35..50 => Action::Disk(pick(rng, &[Hung, Hung, Failing, Full, Slow, SlowJournal, StoreStalled])),
+        50..63 => Action::Lose(pick(rng, &[Loss::Wiped, Loss::Wiped, Loss::Wiped, Loss::Restored, Loss::SettingOff])),
+        _ => {
+            let fault = pick(rng, &[Packets, Packets, Packets, Refused, Calls, Answers, Large, Pushes, Pushes, Flaky]);
+            Action::Cut(fault, shape(rng))
+        }
+    }
+}
+
+fn shape(rng: &mut Rng) -> CutShape {
+    match rng.u32(..10) {
+        0..4 => CutShape::Around,
+        4 => CutShape::Outbound,
+        5 => CutShape::Inbound,
+        6 | 7 => CutShape::Toward(NodeSet(rng.u8(..))),
+        8 => CutShape::Sides(NodeSet(rng.u8(..) & rng.u8(..))),
+        _ => CutShape::Any(std::array::from_fn(|_| NodeSet(rng.u8(..) & rng.u8(..)))),
+    }
+}

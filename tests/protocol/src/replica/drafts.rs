@@ -1,0 +1,74 @@
+//! Drafts of the consensus group: they see their own ops, and no replica sees these before their commit.
+
+use std::sync::Arc;
+
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{EntryDraft, Input, Op, Seed, TermWriter, Write};
+use causeway_protocol::types::{Add, Change, Key};
+
+use crate::builders::options;
+use crate::node::TestNode;
+
+fn term(seed: u64) -> TermWriter {
+    TermWriter::new(Seed { boot: seed, random: seed })
+}
+
+fn add(amount: i64) -> Write {
+    Write::new(vec![(Key::from("n"), Change::Add(Add::new(amount, None)))])
+}
+
+/// Returns the ops of a draft with so many increments, and their [ids](causeway_protocol::types::OpSettings::id).
+fn draft(node: &mut TestNode, writer: &mut TermWriter, increments: usize) -> (Vec<Arc<Op>>, Vec<u64>) {
+    node.replica.set_time(node.now);
+    let mut draft = EntryDraft::new(&mut node.replica, &node.records, writer);
+    let mut ids = Vec::new();
+    for _ in 0..increments {
+        ids.push(draft.layers()[1].op().id);
+        draft.write(add(1)).unwrap();
+    }
+    (draft.take_ops(), ids)
+}
+
+fn commit(node: &mut TestNode, ops: &[Arc<Op>]) {
+    node.process(Input::Committed { primary: NodeId(0), ops: ops.to_vec() });
+}
+
+fn sum(node: &TestNode) -> Option<String> {
+    node.records.of("n").sum(node.now.wall).map(|sum| sum.to_string())
+}
+
+#[test]
+fn draft_changes_the_replica_only_when_it_is_committed() {
+    let mut primary = TestNode::new(options(0, 2), 1);
+    let (ops, _) = draft(&mut primary, &mut term(7), 3);
+    assert!(primary.staged.is_empty() && primary.replica.checkpoint().vector.is_empty());
+    commit(&mut primary, &ops);
+    commit(&mut primary, &ops);
+    assert_eq!((sum(&primary).as_deref(), primary.log.len()), (Some("3"), 3));
+}
+
+#[test]
+fn committed_op_waits_for_the_local_writes_that_its_draft_has_seen() {
+    let [mut primary, mut follower] = [0, 1].map(|id| TestNode::new(options(id, 2), id.into()));
+    primary.write(add(10));
+    let (ops, _) = draft(&mut primary, &mut term(7), 2);
+    commit(&mut follower, &ops);
+    assert_eq!(sum(&follower), None);
+    follower.receive(&primary);
+    assert_eq!(sum(&follower).as_deref(), Some("12"));
+}
+
+#[test]
+fn next_term_repeats_no_dot_and_no_id_of_a_lost_draft() {
+    let mut primary = TestNode::new(options(0, 2), 1);
+    let mut first = term(7);
+    let (kept, kept_ids) = draft(&mut primary, &mut first, 1);
+    commit(&mut primary, &kept);
+    let (lost, lost_ids) = draft(&mut primary, &mut first, 1);
+    let (next, next_ids) = draft(&mut primary, &mut term(8), 1);
+    assert_eq!(lost[0].dot, kept[0].dot.origin.dot(2));
+    assert_eq!((next[0].dot.origin.node, next[0].dot.counter), (NodeId::GROUP, 1));
+    assert_ne!(next[0].dot, kept[0].dot);
+    assert_eq!(next[0].parents, [kept[0].dot]);
+    assert!(kept_ids != lost_ids && lost_ids != next_ids && next_ids != kept_ids);
+}

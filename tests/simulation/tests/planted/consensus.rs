@@ -1,0 +1,68 @@
+//! The planted bugs of the consensus group, which the simulation in `tests/consensus` finds. Each breaks one rule of the design.
+
+use crate::bugs::{Bug, bug};
+
+const DRAFT: &str = "src/protocol/replica/draft.rs";
+const DRIVER: &str = "src/consensus/driver.rs";
+const FORMING: &str = "src/consensus/forming.rs";
+const GROUP: &str = "src/consensus/group.rs";
+const INBOUND: &str = "src/consensus/inbound.rs";
+const JOURNAL: &str = "src/consensus/journal.rs";
+const LEADERSHIP: &str = "src/consensus/leadership.rs";
+const MACHINE: &str = "src/consensus/machine.rs";
+const OPEN_BATCHES: &str = "src/consensus/open_batches.rs";
+const PROPOSER: &str = "src/consensus/proposer.rs";
+const SEAT: &str = "src/consensus/seat.rs";
+const STANDING: &str = "src/consensus/standing.rs";
+const STEERING: &str = "src/consensus/steering.rs";
+const SUBMISSION: &str = "src/consensus/submission.rs";
+const WATCHDOG: &str = "src/consensus/watchdog.rs";
+
+pub(crate) const CONSENSUS_BUGS: &[Bug] = &[
+    // Propose and apply. Two guards keep a draft in its term, and each covers the other.
+    bug("draft-proposed-in-a-later-term", PROPOSER).replace("«WriteOption::expect_leader(term)»", "WriteOption::default()"),
+    bug("draft-proposed-in-a-later-term", STEERING).replace(
+        "«term.map(|term| LedTerm { term, ..LedTerm::default() })»",
+        "self.led.iter_mut().for_each(|led| led.proposer.detach_all()); term.map(|term| LedTerm { term, ..LedTerm::default() })",
+    ),
+    bug("draft-before-the-blank-entry", STEERING).replace("«applied.is_some_and(|last| last.term == led.term)»", "true"),
+    bug("entry-applied-before-it-is-durable", MACHINE)
+        .replace("«timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok()»", "true"),
+    bug("vote-granted-before-it-is-durable", JOURNAL).replace("«self.0.flush().await»", "self.0.when_written(|| {}); Ok(())"),
+    bug("entry-taken-before-it-is-durable", JOURNAL).replace(
+        "«self.0.when_written(move || callback.io_completed(Ok(())))»",
+        "callback.io_completed(Ok(())); self.0.when_written(|| {})",
+    ),
+    // Origin.
+    bug("terms-share-an-incarnation", PROPOSER).replace("random: «context.random()» }", "7"),
+    bug("ops-of-a-term-share-an-id", DRAFT).replace("position: «self.writer.ops»", "0"),
+    // Dependencies.
+    bug("entry-taken-without-its-dependencies", INBOUND).replace("«has_dependencies(writes, before, view)»", "true"),
+    bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_has(&writes.vector).await»", "()"),
+    bug("snapshot-taken-without-its-ops", INBOUND)
+        .replace("«timeout(HOLD, seat.state.context.until_has(&snapshot.vector)).await.ok()?»", "()"),
+    bug("batch-runs-without-what-its-client-has-read", LEADERSHIP)
+        .replace("«timeout(HOLD, self.context.until_has(&vector)).await.is_err()»", "false"),
+    // Replies.
+    bug("batch-sent-again-after-a-snapshot", OPEN_BATCHES)
+        .replace("self.clear(&mut table, &«BatchOutcome::InDoubt»)", "BatchOutcome::Declined"),
+    bug("half-done-batch-sent-again", OPEN_BATCHES).replace("if «batch.is_half_done» {", "false"),
+    bug("batch-sent-again-without-a-primary", OPEN_BATCHES)
+        .replace("self.clear(&mut self.table.lock(), &«BatchOutcome::InDoubt»)", "BatchOutcome::Declined"),
+    bug("batch-sent-again-in-its-term", SUBMISSION).replace("if «attempt == 0» =>", "true"),
+    bug("bundle-runs-twice", LEADERSHIP).replace("«self.is_new(first, settled_before)»", "true"),
+    bug("batch-runs-in-a-later-term", SEAT).replace("«it.term == term»", "true"),
+    // Members, and forming a group.
+    bug("wiped-node-keeps-its-identity", GROUP).replace("identity: «context.random()»", "0"),
+    bug("group-founded-without-the-ops-of-others", FORMING)
+        .replace("«vectors.flat_map(VersionVector::entries).collect()»", "VersionVector::new()"),
+    bug("group-founded-without-all-nodes", FORMING).replace("«roll.peers.len() < roll.options.peers.len()»", "false"),
+    bug("rest-of-a-doomed-log-dropped", DRIVER).replace("if «applies_rest» {", "false"),
+    bug("majority-setting-ignored", STANDING).replace("«roll.options.needs_majority»", "false"),
+    // Liveness.
+    bug("unreachable-primary-stays", STEERING).replace("«led.unreached_since.is_some_and(is_lasting)»", "false"),
+    bug("lost-bundles-not-reported", SUBMISSION).replace("«answer == Err(CallFailure::Unanswered)»", "false"),
+    bug("hung-disk-not-noticed", JOURNAL).replace("«deadline < Instant::now()»", "false"),
+    bug("hung-disk-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
+    bug("lost-entries-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
+];
