@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from nodes import ROOT, Cluster, Node, free_ports, until
+from nodes import ROOT, WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
@@ -108,6 +108,11 @@ def running(command: Sequence[str | Path], **options: Any) -> Iterator[subproces
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGTERM)
+            try:
+                process.wait(WAIT_LIMIT_SECONDS)
+            except subprocess.TimeoutExpired:
+                os.killpg(process.pid, signal.SIGKILL)
+                raise
 
 
 def until_listening(process: subprocess.Popen[str], port: int) -> None:

@@ -24,7 +24,10 @@ async def work() -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     worker = Worker("jobs", record, {"connection": URL})
     await stop.wait()
-    await worker.close()
+    # `worker.close()` can hang if it meets the start of a blocking pop, also with a real Redis.
+    while worker.jobs:
+        await asyncio.sleep(0.01)
+    os._exit(0)
 
 
 async def produce(names: list[str]) -> None:
