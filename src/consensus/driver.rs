@@ -52,6 +52,9 @@ impl<'a> GroupDriver<'a> {
             self.take_seat(joining).await;
         }
         let (condition, is_stopping) = (context.host.condition(), is_stopping.load(Ordering::Relaxed));
+        if condition.is_serving {
+            *self.group.last_served.lock() = Some(Instant::now());
+        }
         let mut roll = context.peers.lock().roll_call(&context.options, self.group.report());
         roll.own.is_fit = condition.is_serving && !is_stopping;
         let facts = match &mut self.steering {

@@ -13,9 +13,9 @@ use causeway_protocol::format::group::reports::{GroupPosition, VoterReport};
 use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use crate::context::{GroupContext, HOLD, compute};
+use crate::context::{FRESH, GroupContext, HOLD, compute};
 use crate::direct::DirectWrites;
 use crate::driver::GroupDriver;
 use crate::seat::Seat;
@@ -32,6 +32,8 @@ pub struct ConsensusGroup {
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
     pub(crate) is_stopping: AtomicBool,
+    /// The last tick at which this node took all writes.
+    pub(crate) last_served: Mutex<Option<Instant>>,
     /// The content of the journal, until the driver takes it.
     stored: Mutex<Option<JournalRecord>>,
 }
@@ -60,6 +62,7 @@ impl ConsensusGroup {
             invitation: Mutex::default(),
             direct: DirectWrites::new(),
             is_stopping: AtomicBool::new(false),
+            last_served: Mutex::default(),
             stored: Mutex::new(stored),
         }
     }
@@ -131,10 +134,12 @@ impl ConsensusGroup {
         self.context.wake.notify_one();
     }
 
-    /// Whether a peer could take the role of the primary from this node.
-    pub fn has_fit_peer(&self) -> bool {
+    /// Whether a peer may take the role of the primary from this node. Reports are a moment old, so for the first second in which
+    /// this node does not serve, any peer that answers counts.
+    pub fn may_have_successor(&self) -> bool {
+        let has_just_served = self.last_served.lock().is_some_and(|at| at.elapsed() < FRESH);
         let roll = self.context.peers.lock().roll_call(&self.context.options, self.report());
-        roll.peers().any(|peer| peer.is_fit && peer.is_current)
+        roll.peers().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
     }
 
     /// Whether the clients of other nodes would notice if this node stopped now.

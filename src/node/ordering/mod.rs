@@ -160,9 +160,9 @@ impl OrderedWrites {
         self.group().is_some_and(|group| group.views().borrow().is_unavailable)
     }
 
-    /// Whether the disk is full, and a peer with room will be the primary in a moment.
+    /// Whether the disk is full, and a peer with room may be the primary in a moment.
     pub fn gives_way_for_room(&self) -> bool {
-        self.health.has_room().is_err() && self.group().is_some_and(ConsensusGroup::has_fit_peer)
+        self.health.has_room().is_err() && self.group().is_some_and(ConsensusGroup::may_have_successor)
     }
 
     pub fn tenures(&self) -> &TenureWrites {
