@@ -160,6 +160,8 @@ async fn one_node_of_two_writes_apart_until_the_other_has_a_new_disk() {
 
     let (history, primary) = (bed.histories.begin(), bed.primary_among(&[0, 1]).await);
     bed.histories.client(redis_port(primary)).take_ids(history, 5).await;
+    // A node that writes apart repeats an id of whose commit it has not heard.
+    bed.until_converged().await;
     bed.wipe(&[primary]);
     bed.histories.client(redis_port(1 - primary)).take_ids(history, 5).await;
     bed.node(1 - primary).until_logged(WROTE_APART).await;
