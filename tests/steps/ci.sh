@@ -120,5 +120,5 @@ check_python() ( # check_python DIRECTORY [TESTS...]: checks style and types, an
   ruff check
   ruff format --check
   mypy
-  timeout --verbose 3600 pytest --durations 5 "${@:2}"
+  timeout --verbose "${pytest_seconds:-3600}" pytest --durations 5 "${@:2}"
 )

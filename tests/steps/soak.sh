@@ -25,7 +25,7 @@ step_many_groups() {
 }
 
 step_many_jobs() {
-  CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-100} step_redis
+  pytest_seconds=10800 CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-100} step_redis
 }
 
 step_many_readmes() {
