@@ -120,7 +120,11 @@ impl<'b, C> Decode<'b, C> for Entry {
         let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause } =
             from.decode_with(context)?;
         let (expiry, touches) = (expiry.unwrap_or(Expiry::UNSET), touches.unwrap_or_default());
-        let (meta, elements) = (meta.map(Into::into), elements.map(List::into_vec).unwrap_or_default());
+        let (meta, mut elements) = (meta.map(Into::into), elements.map(List::into_vec).unwrap_or_default());
+        // Most elements have the times of their head, and need no copy of them.
+        for element in elements.iter_mut().filter(|element| element.meta == meta) {
+            element.meta.clone_from(&meta);
+        }
         let removals = removals.map(List::into_vec).unwrap_or_default();
         let known = |number| KeyCause::of_number(number).ok_or(decode::Error::message("a cause is unknown"));
         let cause = cause.map(known).transpose()?;

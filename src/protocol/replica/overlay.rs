@@ -119,6 +119,7 @@ impl BuildHasher for SeededHasher {
 impl Overlay {
     /// The capacity that stays after a large commit. Each commit takes time in proportion to it.
     const KEPT_CAPACITY: usize = 4_096;
+    const FEW_ELEMENTS: usize = 64;
 
     pub(super) fn new(seed: u64) -> Self {
         Self(IndexMap::with_hasher(SeededHasher(seed)))
@@ -143,7 +144,13 @@ impl Overlay {
             for window in staged.windows.get_mut() {
                 window.write(name, after);
             }
-            staged.elements.insert(name.clone(), (position, after.clone()));
+        }
+        let records = update.elements.iter().map(|change| (change.name.clone(), (position, change.after.clone())));
+        if update.elements.len() > Self::FEW_ELEMENTS.max(staged.elements.len()) {
+            // Inserts in order would leave the nodes of the map half empty.
+            staged.elements.append(&mut records.collect());
+        } else {
+            staged.elements.extend(records);
         }
     }
 

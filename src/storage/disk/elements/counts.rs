@@ -27,6 +27,8 @@ use crate::disk::record::{self, RecordKey};
 const MIN_BLOCKS: u64 = 2;
 /// A write walks over the records of so many blocks of a collection, and over two more records for each that it changes.
 const WALKED_BLOCKS: u64 = 4;
+/// A write that changes more leaves the whole walk. It would sort the write buffer, while the op still takes its memory.
+const MAX_WALKED_CHANGES: usize = 65_536;
 /// Reading so many bytes of a value counts as one more record.
 const BYTES_PER_RECORD: usize = 4 << 10;
 
@@ -118,7 +120,12 @@ impl Engine {
             for RecordChange { name, before, after } in &records {
                 counts.change(name, before, after);
             }
-            self.walk_and_store(id, counts, 2 * records.len() as u64);
+            if records.len() > MAX_WALKED_CHANGES {
+                self.counts.unfinished.lock().insert(id.clone());
+                self.store_counts(id, counts);
+            } else {
+                self.walk_and_store(id, counts, 2 * records.len() as u64);
+            }
         }
     }
 
@@ -164,6 +171,10 @@ impl Engine {
                 break;
             }
         }
+        self.store_counts(id, counts);
+    }
+
+    fn store_counts(&self, id: CountsId, counts: BlockCounts) {
         // Without the counts of a life, the next write would count its hidden elements again.
         let few = if counts.life().is_some() { 0 } else { counts.capacity() };
         self.versions.change_elements(|state| {
