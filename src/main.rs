@@ -28,6 +28,7 @@ use causeway_protocol::types::RemovalBudgets;
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use causeway_util::background::{self, watched};
+use causeway_util::budget::Account;
 use futures_util::future::join_all;
 use prometheus::Registry;
 use tokio::runtime::{Handle, Runtime};
@@ -251,6 +252,7 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             bytes: config.waiting.bytes,
             wait: Duration::from_millis(config.waiting.ms),
         },
+        account: Account::new(config.account_bytes),
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
@@ -262,6 +264,7 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     let identity = StoreIdentity { cluster: config.cluster.clone(), node: config.node };
     let cache_bytes = config.cache_bytes - options.replica.dot_cache_bytes;
     let disk = DiskOptions::with_caches(cache_bytes).with_log_limit(config.max_log_bytes);
+    let disk = disk.with_write_buffer(config.memory.write_buffer_bytes());
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
     let running = causeway_node::start(options, Arc::new(storage), recovered, observer);
     let running = running.map_err(system("can't start the node's threads"))?;
@@ -300,6 +303,7 @@ fn banner(config: &Config) {
         sentinel_listen = config.sentinel_listen.map(tracing::field::display),
         peer_listen = %config.peer_listen,
         peers = peers.join(","),
+        memory_bytes = config.memory.0,
         data_dir = %absolute(&config.data_dir).display(),
         "causeway runs",
     );

@@ -90,8 +90,9 @@ pub(super) fn serve(
     roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
     let ServerParts { node, registry, mut api, guard, tls, stop, workers } = parts;
-    let [bodies, redis_bodies] = port_budgets(config, config.max_bodies_bytes, api.limits.largest_request_bytes());
-    let [answers, redis_answers] = port_budgets(config, config.max_answers_bytes, 0);
+    let [bodies, redis_bodies] =
+        port_budgets(config, node, config.max_bodies_bytes, api.limits.largest_request_bytes());
+    let [answers, redis_answers] = port_budgets(config, node, config.max_answers_bytes, 0);
     (api.bodies, api.answers) = (bodies, answers);
     let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
     let redis =
@@ -156,9 +157,9 @@ pub(super) fn serve(
 
 /// Returns the budgets of the HTTP port and of the Redis port, which share `limit`. If both are open, each leaves an eighth
 /// to the other. Each can get at least `least` bytes.
-fn port_budgets(config: &Config, limit: usize, least: usize) -> [Arc<Budget>; 2] {
+fn port_budgets(config: &Config, node: &NodeHandle, limit: usize, least: usize) -> [Arc<Budget>; 2] {
     let reserve = if config.redis_listen.is_some() { limit / 8 } else { 0 };
-    Budget::shared(limit.max(least + reserve), reserve)
+    node.account().shared_budgets(limit.max(least + reserve), reserve)
 }
 
 /// Open files reserved for the data, for connections to peers, and for connections that are being refused.

@@ -11,6 +11,7 @@ use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::group::calls::{self, GroupAnswer, GroupRequest};
 use causeway_protocol::format::group::reports::GroupStatus;
 use causeway_protocol::replica::View;
+use causeway_util::budget::Account;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
@@ -43,6 +44,8 @@ pub struct GroupOptions {
     /// The log keeps the entries of one to two such periods, or of this many bytes each.
     pub log_period: Duration,
     pub log_bytes: usize,
+    /// Committed ops claim their memory here.
+    pub account: Arc<Account>,
     /// Random bits, new for every start.
     pub seed: u64,
 }
@@ -58,6 +61,7 @@ impl GroupOptions {
             needs_majority: false,
             log_period: Duration::from_secs(30),
             log_bytes: 32 << 20,
+            account: Account::unlimited(),
             seed,
         }
     }

@@ -53,6 +53,7 @@ impl ConsensusGroup {
             address: context.options.address.clone(),
             group: group.map(|id| GroupPosition { id, last: None, is_doomed: false }),
             was_member: journal.is_some(),
+            largest_write: context.options.account.largest_write(),
             ..VoterReport::default()
         };
         Self {
@@ -138,8 +139,12 @@ impl ConsensusGroup {
     /// this node does not serve, any peer that answers counts.
     pub fn may_have_successor(&self) -> bool {
         let has_just_served = self.last_served.lock().is_some_and(|at| at.elapsed() < FRESH);
-        let roll = self.context.peers.lock().roll_call(&self.context.options, self.report());
-        roll.peers().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
+        self.context.peers.lock().answering().any(|peer| has_just_served || (peer.is_fit && peer.is_current))
+    }
+
+    /// Returns the weight of the largest write that each peer has the memory for. A member can't refuse a committed op.
+    pub fn largest_write(&self) -> usize {
+        self.context.peers.lock().largest_write()
     }
 
     /// Whether the clients of other nodes would notice if this node stopped now.

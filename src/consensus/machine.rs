@@ -45,6 +45,8 @@ pub(crate) async fn deliver(
             lacking.push((writes.primary, compute(writes.size(), move || decode_ops(&shared)).await?));
         }
     }
+    let heaviest = lacking.iter().flat_map(|(_, ops)| ops).map(|op| op.weight()).max();
+    let _claim = context.options.account.claim_for_write(heaviest.unwrap_or(0), 0).await;
     let wanted = last.vector_after();
     loop {
         note_taken(lacking.iter().all(|(primary, ops)| context.host.deliver(*primary, ops.clone())));

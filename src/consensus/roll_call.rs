@@ -23,6 +23,12 @@ pub enum PeerNews {
     Outsider(NodeId),
 }
 
+impl PeerNews {
+    fn report(&self) -> Option<&VoterReport> {
+        if let Self::Voter(report) = self { Some(report) } else { None }
+    }
+}
+
 #[derive(Clone, Default)]
 struct HeardPeer {
     node: Option<NodeId>,
@@ -62,6 +68,16 @@ impl HeardPeers {
             Some(PeerNews::Outsider(_)) => true,
             None => false,
         }
+    }
+
+    pub(crate) fn answering(&self) -> impl Iterator<Item = &VoterReport> {
+        self.0.iter().filter_map(|peer| peer.answer()?.report())
+    }
+
+    /// A peer that is away counts with its last report.
+    pub(crate) fn largest_write(&self) -> usize {
+        let reports = self.0.iter().filter_map(|peer| peer.last.as_ref()?.report());
+        reports.map(|report| report.largest_write).min().unwrap_or(usize::MAX)
     }
 
     /// `own` is this node's last report. The result has it with the present list and peers.

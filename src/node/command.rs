@@ -48,10 +48,14 @@ impl Command {
         self.is_write() || matches!(self, Self::Draft(_) | Self::Push(..) | Self::Input(Input::Committed { .. }))
     }
 
+    pub(super) fn is_digest(&self) -> bool {
+        matches!(self, Self::Push(push, _) if push.ops.is_empty())
+    }
+
     /// Whether the command may [wait for others](super::gathering). A digest may not, because it measures the round trip.
     pub(super) fn may_gather(&self) -> bool {
         match self {
-            Self::Push(push, _) => !push.ops.is_empty(),
+            Self::Push(..) => !self.is_digest(),
             Self::Input(Input::Answered { .. }) => true,
             _ => self.is_write(),
         }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{AcceptedWrite, Input, LinkId, Push, PushAnswer, Rejection, View, Write, WriteError};
+use causeway_protocol::types::OpSize;
 use causeway_storage::{DiskStorage, Snapshot, Storage, StorageError};
+use causeway_util::budget::Account;
 use tokio::sync::oneshot;
 
 use super::admission::Admission;
@@ -50,6 +52,7 @@ pub struct NodeHandle {
 pub(super) struct NodeParts {
     pub(super) members: ConfiguredMembers,
     pub(super) started: WallMs,
+    pub(super) account: Arc<Account>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) writes: Arc<Admission>,
@@ -106,6 +109,10 @@ pub enum PushError {
 impl NodeHandle {
     pub fn members(&self) -> &ConfiguredMembers {
         &self.shared.members
+    }
+
+    pub fn account(&self) -> &Arc<Account> {
+        &self.shared.account
     }
 
     pub fn views(&self) -> &Views {
@@ -169,6 +176,8 @@ impl NodeHandle {
         self.versions().wait_for_versions(&write).await;
         self.versions().check_peers_can_read(&write)?;
         let bytes = write.size();
+        let weight = OpSize { bytes, keys: write.entries.len(), elements: 0 }.weight();
+        let _claim = self.account().claim_for_write(weight, bytes).await;
         let permit = self.reserve(bytes)?;
         self.shared.disk_reserve.take(bytes, Spender::of_write(&write))?;
         let outcome = self.submit(bytes, permit, |request| Command::Write(write, request))?;

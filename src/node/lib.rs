@@ -13,6 +13,7 @@
 mod accept_times;
 mod admission;
 mod apart;
+mod backlog;
 mod catch_up;
 mod command;
 mod committer;
@@ -52,7 +53,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
 pub use catch_up::{CatchUp, StalledJoin};
-pub use causeway_consensus::{Proposal, RunMode};
+pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};
 use causeway_protocol::causality::WallMs;
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use causeway_protocol::roles::{Directory, ListedPeer};

@@ -1,7 +1,6 @@
 //! The owner: takes commands, passes them to the replica and carries out its effects. It waits for the disk only
 //! to read key states. The committer makes all changes to the store, one at a time.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +14,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::apart::ApartCounter;
+use super::backlog::Backlog;
 use super::catch_up::CatchUpTracker;
 use super::command::{AdmittedRequest, Command, OpenRequests, WorkOutcome, WriteReply};
 use super::committer::Work;
@@ -29,6 +29,7 @@ use super::state_transfer::{TransferProgress, TransferReceiver};
 use super::trimming::{CHECK_INTERVAL, TrimPolicy};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
+use super::writers::STEP_TIME;
 use super::{views, wall_now};
 
 pub(super) struct Owner {
@@ -62,8 +63,7 @@ pub(super) struct OwnerState {
     committing: bool,
     /// A peer's state, to be installed as soon as nothing is staged and the committer is idle.
     installation: Option<Installation>,
-    /// Writes and pushes that arrived during an installation: their effect depends on the installed state.
-    held_back: VecDeque<Command>,
+    backlog: Backlog,
     /// The known damage of the store at the last check.
     damage: Damage,
     is_directory_check_due: bool,
@@ -84,7 +84,7 @@ impl Owner {
     /// Carries out commands. Returns the next change of the store, unless one is under way.
     pub(super) fn step(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
         for command in commands {
-            self.take(command);
+            if self.must_hold(&command) { self.state.backlog.hold(command) } else { self.take(command) }
         }
         if self.next_tick().is_some_and(|at| at <= Instant::now()) {
             self.feed(Input::Tick);
@@ -93,12 +93,40 @@ impl Owner {
             self.update_writable();
             self.feed(Input::Resume);
         }
+        if self.may_release() {
+            self.release();
+        }
         self.next_work()
     }
 
-    /// Deferred work stages ops, so it waits whenever writes and pushes do.
+    /// During an installation, the effect of writes and pushes depends on the installed state.
+    fn may_stage(&self) -> bool {
+        self.state.installation.is_none() && !self.state.backlog.is_full()
+    }
+
+    fn must_hold(&self, command: &Command) -> bool {
+        if command.is_digest() {
+            return self.state.installation.is_some();
+        }
+        command.uses_keys() && (!self.may_stage() || self.state.backlog.holds_commands())
+    }
+
+    fn may_release(&self) -> bool {
+        self.state.backlog.holds_commands() && self.may_stage()
+    }
+
+    fn release(&mut self) {
+        let began = Instant::now();
+        while self.may_stage()
+            && began.elapsed() < STEP_TIME
+            && let Some(command) = self.state.backlog.release()
+        {
+            self.take(command);
+        }
+    }
+
     fn may_resume(&self) -> bool {
-        self.replica.has_deferred_work() && !self.state.stopping && self.state.installation.is_none()
+        self.replica.has_deferred_work() && !self.state.stopping && self.may_stage()
     }
 
     /// Returns how many writes of clients wait for their commit.
@@ -112,7 +140,7 @@ impl Owner {
 
     /// Returns how long the next step can wait. Even without commands, the owner checks the log and the store for damage.
     pub(super) fn timeout(&self) -> Duration {
-        if self.may_resume() {
+        if self.may_resume() || self.may_release() {
             return Duration::ZERO;
         }
         self.next_tick().map_or(CHECK_INTERVAL, |at| at.saturating_duration_since(Instant::now()).min(CHECK_INTERVAL))
@@ -129,7 +157,6 @@ impl Owner {
             // If a stopping node took more requests, a busy one would never stop. Dropping the command tells the
             // requester that the node is stopping.
             _ if self.state.stopping && (command.uses_keys() || matches!(command, Command::Install { .. })) => {}
-            _ if self.state.installation.is_some() && command.uses_keys() => self.state.held_back.push_back(command),
             Command::Write(write, waiting) => {
                 self.update_writable();
                 self.write(self.now(), write, waiting);
@@ -192,6 +219,7 @@ impl Owner {
     }
 
     fn committed(&mut self, outcome: Result<u64, StorageError>) {
+        self.state.backlog.end_commit();
         match outcome {
             Ok(through) => {
                 self.history.visible(through, wall_now());
@@ -205,6 +233,7 @@ impl Owner {
         tracing::error!(%error, "commits fail: this node is READ-ONLY until it is restarted");
         self.state.staged = CommitBatch::default();
         self.state.staged_own = None;
+        self.state.backlog.note_failure();
         self.feed(Input::PersistFailed);
         self.lose_messages();
     }
@@ -233,9 +262,6 @@ impl Owner {
             }
         };
         let _ = reply.send(outcome);
-        for command in std::mem::take(&mut self.state.held_back) {
-            self.take(command);
-        }
     }
 
     fn next_work(&mut self) -> Option<Work> {
@@ -323,6 +349,7 @@ impl Owner {
             self.history.accepted(ops, since);
         }
         let batch = std::mem::take(&mut self.state.staged);
+        self.state.backlog.begin_commit();
         let checkpoint = self.replica.checkpoint();
         debug_assert!(
             batch.appends().iter().map(|append| append.position).eq(self.history.durable() + 1..=checkpoint.position),
@@ -391,6 +418,7 @@ impl Owner {
                 self.note_own(append.op.dot);
                 // A transaction sees staged ops, so a waiter need not wait for their commit.
                 self.waiters.changed(&append.op.entries);
+                self.state.backlog.note_staged(&append);
                 self.state.staged.push(append);
             }
             Effect::Written { request, outcome } => self.state.writes.answer(request, outcome, &mut self.state.batches),

@@ -8,6 +8,7 @@ use std::time::Instant;
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
 use causeway_protocol::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
 use causeway_storage::Storage;
+use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::admission::{Admission, AdmissionLimit};
@@ -34,6 +35,7 @@ pub struct NodeOptions {
     pub replica: ReplicaOptions,
     pub seed: Seed,
     pub admission: AdmissionLimit,
+    pub account: Arc<Account>,
     /// The addresses of the peers, in the order of `replica.peers`, for people to see.
     pub addresses: Vec<String>,
     /// The disk reserve: with fewer free bytes the node takes only deletes from clients. 0: there is none.
@@ -43,9 +45,10 @@ pub struct NodeOptions {
 }
 
 impl NodeOptions {
-    /// Returns options without addresses and without a disk reserve, for a log of 1 GiB.
+    /// Returns options without addresses, a disk reserve or a limit of memory, for a log of 1 GiB.
     pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
-        Self { replica, seed, admission, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
+        let account = Account::unlimited();
+        Self { replica, seed, admission, account, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
     }
 }
 
@@ -144,6 +147,7 @@ fn parts(
         versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
         members: ConfiguredMembers { cluster, own, count: peers.len() + 1, addresses, removed: removed.into() },
         started: wall_now(),
+        account: options.account.clone(),
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),

@@ -132,7 +132,8 @@ impl CommandBatch {
         let Self { server, steps, range, session, reply_memory, permits, write_refusal, order, .. } = self;
         let is_ordered = order.is_some();
         let limits = &server.options.limits;
-        let mut turn = Turn::new(&server.turns, limits, &permits);
+        let mut turn = Turn::new(&server.turns, limits, &permits, reader.op().is_some());
+        turn.group = server.node.ordering().group().filter(|_| is_ordered);
         turn.write_refusal = write_refusal;
         turn.queues_waiters = !is_ordered;
         let keys = Keyspace::new(records, limits.of_keyspace(), reader.now).for_op(reader.op().unwrap_or_default());

@@ -7,7 +7,7 @@ use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
 
-use super::limits::{NO_SETTING, RESULT_SETTING};
+use super::limits::{MEMORY_SETTING, NO_SETTING, RESULT_SETTING};
 
 pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
 
@@ -164,6 +164,9 @@ impl From<KeyspaceError> for CommandError {
                 "ERR",
                 "the key has an element whose name has the same beginning and the same hash: use another name",
             ),
+            KeyspaceError::TooLargeForMember(most) => {
+                over_limit(most, "bytes in an ordered write, at the node with the least memory", MEMORY_SETTING)
+            }
             KeyspaceError::OverLimit(limit, most) => match limit {
                 Limit::KeyBytes => over_limit(most, "bytes in a key", "CAUSEWAY_MAX_KEY_BYTES"),
                 Limit::ValueBytes => over_limit(most, "bytes in a value", "CAUSEWAY_MAX_VALUE_BYTES"),

@@ -25,7 +25,7 @@ use super::plan::Plan;
 use super::slow_log::SlowLog;
 use super::socket::Socket;
 use super::telemetry::BatchTelemetry;
-use super::turn::TurnPermits;
+use super::turn::{TurnPermits, large_turn_bytes};
 
 /// How an attempt to run a batch ends.
 #[expect(clippy::large_enum_variant, reason = "the large one is the usual one")]
@@ -255,7 +255,7 @@ impl<'a> Executor<'a> {
         }
         permits.is_long = plan.is_long;
         if plan.is_large {
-            turns.wait_for_large(&mut permits).await;
+            turns.wait_for_large(&mut permits, large_turn_bytes(&options.limits, place == Place::Writer)).await;
         }
         if place == Place::Reader {
             turns.wait_for_reader(&mut permits).await;

@@ -147,11 +147,11 @@ impl RedisServer {
         let broker = Broker::start(options.pubsub_bytes, options.metrics.dropped_subscribers.clone());
         let state = Arc::new(ServerState {
             forwarding: Forwarding::new(&node, &options.metrics.ordered_batches),
+            turns: Turns::new(node.account().clone()),
             node,
             slow_readers: SlowReaders::new(options.answers.clone()),
             options,
             cursors: ScanCursors::new(),
-            turns: Turns::new(),
             slow_log: SlowLog::new(),
             missing: Arc::default(),
             scripts: Scripts::default(),

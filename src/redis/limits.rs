@@ -12,11 +12,12 @@ use super::error::{CommandError, LimitRefusal};
 use super::scripts::ScriptLimits;
 
 pub(super) const RESULT_SETTING: &str = "CAUSEWAY_MAX_RESULT_BYTES";
+pub(super) const MEMORY_SETTING: &str = "CAUSEWAY_MEMORY_BYTES";
 /// Stands for the setting of a limit that has none.
 pub(super) const NO_SETTING: &str = "fixed";
 
 /// All that a refusal can name.
-pub(super) const SETTINGS: [&str; 10] = [
+pub(super) const SETTINGS: [&str; 11] = [
     "CAUSEWAY_MAX_BODIES_BYTES",
     "CAUSEWAY_MAX_ENTRIES",
     "CAUSEWAY_MAX_KEY_BYTES",
@@ -26,6 +27,7 @@ pub(super) const SETTINGS: [&str; 10] = [
     "CAUSEWAY_MAX_SCRIPT_BYTES",
     "CAUSEWAY_MAX_SCRIPT_MS",
     "CAUSEWAY_MAX_VALUE_BYTES",
+    MEMORY_SETTING,
     NO_SETTING,
 ];
 

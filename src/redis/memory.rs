@@ -7,12 +7,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::{Budget, Lease, ORDINARY_BYTES};
 use tokio::time::timeout;
 
 use super::ServerState;
 use super::error::{Need, Result};
-use super::turn::ORDINARY_BYTES;
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 

@@ -9,14 +9,15 @@
 //! | long, for a script | the whole time limit | 1, and 1 for the group's drafts |
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
-//! A turn can be both long and large. It becomes large on the spot if no other is.
+//! A turn can be both long and large. It becomes large on the spot if no other is, and the [account](Account) has the memory.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use causeway_node::{Growth, OrderedSettings};
+use causeway_node::{ConsensusGroup, Growth, OrderedSettings};
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit, OpSize, Supervisor};
+use causeway_util::budget::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
@@ -27,19 +28,13 @@ use super::limits::{RESULT_SETTING, RedisLimits};
 pub(super) const SHORT_STEPS: u64 = 1_024;
 /// The time of a script in a short turn. A rate limiter needs a hundredth of it.
 const SHORT_SCRIPT: Duration = Duration::from_millis(2);
-/// A write or a reply of more bytes needs a large turn.
-pub(super) const ORDINARY_BYTES: usize = 16 << 20;
 /// The memory of a script without a large turn.
 const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 
-/// A write of many small things takes much more memory than their bytes, so each counts so much more.
-pub(super) const KEY_OVERHEAD_BYTES: usize = 320;
-const ELEMENT_OVERHEAD_BYTES: usize = 128;
-
 /// How many long reads run at once, and how many scans in short turns.
 const READERS: usize = 4;
-/// After a script's long turn, the next one waits for as long as that one ran beyond this. So a peer's push, which needs the
-/// owner before and after its commit, meets only one very long turn.
+/// If a script has run for longer than this, the next long one waits for the difference. A peer's push needs the owner before and
+/// after its commit, and should wait for only one such script.
 const WITHOUT_PAUSE: Duration = Duration::from_millis(100);
 /// A script waits for its long turn at most so many times the time limit.
 const WAIT_FACTOR: u32 = 10;
@@ -53,6 +48,7 @@ pub(super) struct Turns {
     /// A draft waits for as long as its primary is cut off. Scripts in local databases must not wait with it.
     long_drafted_script: Arc<Mutex<Option<Instant>>>,
     large: Arc<Mutex<()>>,
+    account: Arc<Account>,
 }
 
 /// What a batch has waited for. It keeps that until its write is durable.
@@ -61,7 +57,7 @@ pub(super) struct TurnPermits {
     pub(super) is_long: bool,
     reader: Option<OwnedSemaphorePermit>,
     script: Option<LongScriptPermit>,
-    large: OnceCell<OwnedMutexGuard<()>>,
+    large: OnceCell<(OwnedMutexGuard<()>, Claim)>,
 }
 
 struct LongScriptPermit {
@@ -86,7 +82,7 @@ impl Drop for LongScriptPermit {
 }
 
 impl Turns {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(account: Arc<Account>) -> Self {
         let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
         Self {
             scans,
@@ -94,6 +90,7 @@ impl Turns {
             long_script: Arc::default(),
             long_drafted_script: Arc::default(),
             large: Arc::default(),
+            account,
         }
     }
 
@@ -102,8 +99,12 @@ impl Turns {
     }
 
     /// Call before the other waits. Their permits' holders never wait for this one, so there is no deadlock.
-    pub(super) async fn wait_for_large(&self, permits: &mut TurnPermits) {
-        permits.large = self.large.clone().lock_owned().await.into();
+    pub(super) async fn wait_for_large(&self, permits: &mut TurnPermits, bytes: usize) {
+        permits.large = (self.large.clone().lock_owned().await, self.account.claim(bytes).await).into();
+    }
+
+    fn take_large(&self, bytes: usize) -> Option<(OwnedMutexGuard<()>, Claim)> {
+        Some((self.large.clone().try_lock_owned().ok()?, self.account.try_claim(bytes)?))
     }
 
     pub(super) async fn wait_for_reader(&self, permits: &mut TurnPermits) {
@@ -130,11 +131,19 @@ impl Turns {
     }
 }
 
+/// Returns the memory of a large turn. A reply is there twice, as values and encoded.
+pub(super) fn large_turn_bytes(limits: &RedisLimits, may_write: bool) -> usize {
+    (limits.result_bytes * if may_write { WRITE_FACTOR } else { 2 }).max(limits.scripts.memory_bytes)
+}
+
 /// The turn of a running batch.
 pub(super) struct Turn<'a> {
     turns: &'a Turns,
     limits: &'a RedisLimits,
     permits: &'a TurnPermits,
+    may_write: bool,
+    /// Set at the primary, whose ops every member must have the memory for.
+    pub(super) group: Option<&'a ConsensusGroup>,
     /// Why the node takes no writes, if scripts run on a snapshot for that reason.
     pub(super) write_refusal: Option<CommandError>,
     /// The number of the keyspace's steps at which the running read needs a long turn.
@@ -152,11 +161,13 @@ pub(super) struct Turn<'a> {
 }
 
 impl<'a> Turn<'a> {
-    pub(super) fn new(turns: &'a Turns, limits: &'a RedisLimits, permits: &'a TurnPermits) -> Self {
+    pub(super) fn new(turns: &'a Turns, limits: &'a RedisLimits, permits: &'a TurnPermits, may_write: bool) -> Self {
         Self {
             turns,
             limits,
             permits,
+            may_write,
+            group: None,
             write_refusal: None,
             last_step: Cell::default(),
             deadline: Cell::default(),
@@ -187,7 +198,8 @@ impl<'a> Turn<'a> {
     /// Returns whether the turn is large afterwards.
     fn become_large(&self) -> bool {
         let own = &self.permits.large;
-        own.get().is_some() || self.turns.large.clone().try_lock_owned().is_ok_and(|permit| own.set(permit).is_ok())
+        let take = || self.turns.take_large(large_turn_bytes(self.limits, self.may_write));
+        own.get().is_some() || take().is_some_and(|permit| own.set(permit).is_ok())
     }
 
     pub(super) fn script_time(&self) -> Duration {
@@ -229,10 +241,14 @@ impl Supervisor for Turn<'_> {
     }
 
     fn check_op(&self, size: OpSize) -> Result<(), KeyspaceError> {
-        let bytes = size.bytes + size.keys * KEY_OVERHEAD_BYTES + size.elements * ELEMENT_OVERHEAD_BYTES;
-        if bytes > self.limits.result_bytes {
+        let weight = size.weight();
+        let of_members =
+            self.group.filter(|_| weight > ORDINARY_BYTES).map_or(usize::MAX, ConsensusGroup::largest_write);
+        if weight > self.limits.result_bytes {
             Err(KeyspaceError::OverLimit(Limit::OpBytes, self.limits.result_bytes))
-        } else if bytes <= ORDINARY_BYTES || self.become_large() {
+        } else if weight > of_members {
+            Err(KeyspaceError::TooLargeForMember(of_members))
+        } else if weight <= ORDINARY_BYTES || self.become_large() {
             Ok(())
         } else {
             Err(KeyspaceError::Interrupted(Interruption::Memory))
@@ -250,7 +266,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_run_of_a_script_makes_a_pause_and_only_up_to_the_limit() {
-        let turns = Turns::new();
+        let turns = Turns::new(Account::unlimited());
         let [mut waiting, mut frozen] = [(); 2].map(|()| TurnPermits::default());
         turns.wait_for_long_script(&mut waiting, LIMIT, true).await.unwrap();
         turns.wait_for_long_script(&mut frozen, LIMIT, false).await.unwrap();

@@ -17,9 +17,9 @@ use causeway_node::{NodeHandle, PushError};
 use causeway_protocol::format::group::calls;
 use causeway_protocol::format::{FormatError, forwarding, message, state_transfer};
 use causeway_protocol::replica::Rejection;
+use causeway_util::budget::{Budget, Lease};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
@@ -32,18 +32,23 @@ const ENVELOPE_BYTES: usize = 1 << 20;
 /// What a call of the group may have besides its largest op: earlier entries, and earlier ops and replies of that entry.
 const ENTRY_ENVELOPE_BYTES: usize = 64 << 20;
 
-/// Every node has so much [room](Endpoint::room), whatever its settings.
-const MIN_ROOM_BYTES: usize = 128 << 20;
+/// Every node takes a chunk of so many bytes, whatever its settings. It has at least one key with all its siblings.
+const COMMON_BODY_BYTES: usize = 128 << 20;
 
-/// The unit in which room is counted. Each request takes at least one, even a digest.
-const ROOM_UNIT_BYTES: usize = 1 << 10;
+/// From this version on, a sender whose push is too large begins a state transfer, whose chunks have parts of a collection.
+/// An older one would send the push for ever.
+const FIRST_PROTOCOL_WITH_FALLBACK: u32 = 5;
+
+/// A push or a chunk takes about so many times its length: as a body, decoded, and encoded again.
+const COPIES: usize = 4;
 
 /// How long a push may wait for room, and for more of its body. This is longer than a sender waits, so that the sender
 /// gives up first and reports it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Larger pushes are not decoded on the threads that serve requests.
-const MAX_DECODED_INLINE_BYTES: usize = 32 << 10;
+/// A longer body is not decoded on the threads that serve requests. A shorter one needs no room, so digests, heartbeats and votes
+/// pass large ops; the limit of connections bounds their memory.
+const SHORT_BYTES: usize = 32 << 10;
 
 /// How many kinds of refusals are remembered and logged. Strangers must not be able to use up memory or fill the log.
 const MAX_LOGGED: usize = 64;
@@ -52,10 +57,9 @@ const MAX_LOGGED: usize = 64;
 struct Endpoint {
     node: NodeHandle,
     max_push_bytes: usize,
-    /// For all pushes and chunks together, from when they are read until they are answered. One chunk may take all of it,
-    /// because it has at least one key with all its siblings.
-    room: Arc<Semaphore>,
-    room_bytes: usize,
+    max_body_bytes: usize,
+    /// For all bodies together, from when they are read until they are answered.
+    room: Arc<Budget>,
     /// The refusals of messages of other versions that were logged.
     logged: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -63,16 +67,15 @@ struct Endpoint {
 /// The routes of the replication endpoint.
 pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router {
     let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
-    let room_bytes = max_push_bytes.max(MIN_ROOM_BYTES);
-    let room = Arc::new(Semaphore::new(room_bytes / ROOM_UNIT_BYTES));
+    let max_body_bytes = max_push_bytes.max(COMMON_BODY_BYTES);
+    // Commands wait for pushes, so they must not take their room.
+    let [room, room_of_commands] = [(); 2].map(|()| node.account().budget(node.account().size() / 4));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
-    let endpoint = Endpoint { node, max_push_bytes, room, room_bytes, logged: Arc::default() };
-    // Commands wait for pushes, so they must not take their room.
-    let room = Arc::new(Semaphore::new(room_bytes / ROOM_UNIT_BYTES));
+    let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, room, logged: Arc::default() };
     let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).route(GROUP_CALL, post(group_call));
-    let bundles = bundles.with_state(Endpoint { room, ..endpoint.clone() });
+    let bundles = bundles.with_state(Endpoint { room: room_of_commands, ..endpoint.clone() });
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(bundles);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
@@ -80,23 +83,29 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
 
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.max_push_bytes)?;
-    let _room = endpoint.room(length).await?;
+    let room = endpoint.wait_for_room(length).await?;
     let body = read(request.into_body(), length).await?;
     let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
+    let (account, weight) = (endpoint.node.account(), push.ops.iter().map(|op| op.weight()).max().unwrap_or(0));
+    if weight > account.largest_write() && push.sender.protocol.newest >= FIRST_PROTOCOL_WITH_FALLBACK {
+        let limit = format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", account.largest_write());
+        return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
+    }
+    let _claim = account.claim_for_write(weight, room.charged()).await;
     Ok(respond(message::encode_answer(&endpoint.node.push(push).await?)))
 }
 
 async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let length = check(request.headers(), endpoint.room_bytes)?;
-    let _room = endpoint.room(length).await?;
+    let length = check(request.headers(), endpoint.max_body_bytes)?;
+    let _room = endpoint.wait_for_room(length).await?;
     let body = read(request.into_body(), length).await?;
     let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
     Ok(respond(state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?)))
 }
 
 async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let length = check(request.headers(), endpoint.room_bytes)?;
-    let Ok(_room) = endpoint.room.try_acquire_many(endpoint.units(length)) else {
+    let length = check(request.headers(), endpoint.max_body_bytes)?;
+    let Some(_room) = endpoint.take_room(length) else {
         skip(request.into_body()).await;
         return Ok(respond(forwarding::encode_answer(&forwarding::BundleAnswer::Declined)));
     };
@@ -105,10 +114,8 @@ async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Result<Re
 }
 
 async fn group_call(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let length = check(request.headers(), endpoint.room_bytes + ENTRY_ENVELOPE_BYTES)?;
-    // Heartbeats and votes must pass large entries. The limit of connections bounds their memory.
-    let units = if length <= MAX_DECODED_INLINE_BYTES { 0 } else { endpoint.units(length) };
-    let (Some(group), Ok(_room)) = (endpoint.node.ordering().group(), endpoint.room.try_acquire_many(units)) else {
+    let length = check(request.headers(), endpoint.max_body_bytes + ENTRY_ENVELOPE_BYTES)?;
+    let (Some(group), Some(_room)) = (endpoint.node.ordering().group(), endpoint.take_room(length)) else {
         skip(request.into_body()).await;
         return Ok(respond(calls::encode_answer(&calls::GroupAnswer::Declined)));
     };
@@ -122,14 +129,16 @@ async fn skip(body: Body) {
 }
 
 impl Endpoint {
-    fn units(&self, bytes: usize) -> u32 {
-        (bytes / ROOM_UNIT_BYTES + 1).min(self.room_bytes / ROOM_UNIT_BYTES) as u32
+    fn take_room(&self, length: usize) -> Option<Lease> {
+        let mut lease = self.room.lease(SHORT_BYTES);
+        (lease.try_take(length) || lease.try_overdraw(length)).then_some(lease)
     }
 
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, CallRefusal> {
-        match timeout(PUSH_TIMEOUT, self.room.clone().acquire_many_owned(self.units(bytes))).await {
-            Ok(Ok(permit)) => Ok(permit),
-            _ => Err(CallRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
+    async fn wait_for_room(&self, length: usize) -> Result<Lease, CallRefusal> {
+        let mut lease = self.room.lease(COPIES * SHORT_BYTES);
+        match timeout(PUSH_TIMEOUT, lease.take(COPIES * length)).await {
+            Ok(()) => Ok(lease),
+            Err(_) => Err(CallRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
         }
     }
 
@@ -257,7 +266,7 @@ async fn decode<T: Send + 'static>(
     body: Vec<u8>,
     decode: fn(&[u8]) -> Result<T, FormatError>,
 ) -> Result<Result<T, FormatError>, CallRefusal> {
-    if body.len() <= MAX_DECODED_INLINE_BYTES {
+    if body.len() <= SHORT_BYTES {
         return Ok(decode(&body));
     }
     tokio::task::spawn_blocking(move || decode(&body)).await.map_err(CallRefusal::internal)

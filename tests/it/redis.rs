@@ -20,6 +20,7 @@ mod key_names;
 mod limit_refusals;
 mod limiters;
 mod lost_updates;
+mod memory;
 mod node;
 mod pubsub;
 mod ranked;

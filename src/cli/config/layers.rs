@@ -9,8 +9,8 @@ use std::path::Path;
 use causeway_util::text;
 use config::{Environment, File, FileFormat, Map, Source, Value, ValueKind};
 
-use super::parse;
 use super::problem::{ConfigProblem, ConfigProblems, nearest};
+use super::{memory, parse};
 use crate::NodeArguments;
 
 /// The prefix of all variables. In the file, the names have no prefix and are in lower case.
@@ -102,6 +102,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
     setting("log_format", None, "pretty or json [default: pretty on a terminal]"),
     setting("traces_url", None, "URL for the console's links to traces, with {trace_id} as a placeholder"),
+    setting(
+        "memory_bytes",
+        None,
+        "Memory that the node may use; the defaults of its caches and budgets follow [default: the container's limit, or 1Gi]",
+    ),
     setting("max_key_bytes", Some("8192"), "Longest key"),
     setting("max_value_bytes", Some("8388608"), "Longest value"),
     setting(
@@ -112,7 +117,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting(
         "max_result_bytes",
         None,
-        "Largest write or reply of a Redis command, transaction or script; by default five times the longest request, and at least 83886080",
+        "Largest write or reply of a Redis command, transaction or script; by default 83886080, or five times a longest request that was raised",
     ),
     setting(
         "resolve",
@@ -184,11 +189,18 @@ pub struct ConfigSources {
     pub(crate) arguments: Option<NodeArguments>,
     /// Whether the log goes to a terminal.
     pub(crate) terminal: bool,
+    /// The memory limit of the container, if there is one.
+    pub(crate) container_bytes: Option<u64>,
 }
 
 impl ConfigSources {
     pub fn of_process(arguments: Option<NodeArguments>) -> Self {
-        Self { environment: std::env::vars_os().collect(), arguments, terminal: std::io::stderr().is_terminal() }
+        Self {
+            environment: std::env::vars_os().collect(),
+            arguments,
+            terminal: std::io::stderr().is_terminal(),
+            container_bytes: memory::container_limit(Path::new("/")),
+        }
     }
 }
 
@@ -264,6 +276,10 @@ impl MergedValues {
     /// Parses a number on which no other check depends. An invalid value yields 0, and [`Self::finish`] then fails.
     pub(super) fn limit(&mut self, key: &str, range: RangeInclusive<u64>) -> u64 {
         self.number(key, range).unwrap_or(0)
+    }
+
+    pub(super) fn is_default(&self, key: &str) -> bool {
+        self.merged.get(key).is_none_or(|value| value.origin().is_none())
     }
 
     pub(super) fn optional_limit(&mut self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {

@@ -5,6 +5,7 @@
 //! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error.
 
 mod layers;
+mod memory;
 mod parse;
 mod peers;
 mod problem;
@@ -30,6 +31,7 @@ use ipnet::IpNet;
 pub use layers::ConfigSources;
 use layers::MergedValues;
 pub(crate) use layers::{SETTINGS, Setting};
+pub use memory::Memory;
 pub(crate) use peers::MAX_MEMBERS;
 pub use peers::PeerAddress;
 pub use problem::{ConfigProblem, ConfigProblems};
@@ -67,6 +69,9 @@ pub struct Config {
     pub logs_json: bool,
     /// The address of a page that shows a trace; `{trace_id}` in it stands for the trace's id.
     pub traces_url: Option<String>,
+    pub memory: Memory,
+    /// The part of the memory for all requests, replies and ops under way.
+    pub account_bytes: usize,
     pub limits: Limits,
     pub replication: Replication,
     pub waiting: AdmissionBounds,
@@ -177,11 +182,11 @@ pub struct Replication {
 /// Reads and checks the whole configuration, including the file that `CAUSEWAY_CONFIG` names.
 pub fn load(input: &ConfigSources) -> Result<Config, ConfigProblems> {
     let mut values = MergedValues::collect(input);
-    let config = take_config(&mut values, input.terminal);
+    let config = take_config(&mut values, input);
     values.finish(config)
 }
 
-fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
+fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Config> {
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::name);
     let listen = take_listen(values);
@@ -204,14 +209,20 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
     let removed = peers::take_removed(values, node, peers.as_deref());
     let hosts = peers::take_hosts(values, node, peer_listen.as_ref());
     let data_dir = values.optional_text("data_dir", parse::path);
-    let limits = take_limits(values);
+    let memory = Memory::take(values, input.container_bytes);
+    let limits = take_limits(values, memory);
+    let max_result_bytes = memory.result_bytes(values, limits.request_bytes);
+    let max_bodies_bytes = memory.share(values, "max_bodies_bytes", 1 << 20..=1 << 36);
+    let max_answers_bytes = memory.share(values, "max_answers_bytes", 1 << 20..=1 << 36);
     Some(Config {
         log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
-        logs_json: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(!terminal),
+        logs_json: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(!input.terminal),
         traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
+        memory,
+        account_bytes: memory.account_bytes(limits, max_result_bytes, max_bodies_bytes + max_answers_bytes),
         limits,
-        replication: take_replication(values),
-        waiting: take_waiting(values),
+        replication: take_replication(values, memory),
+        waiting: take_waiting(values, memory),
         shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
@@ -226,15 +237,15 @@ fn take_config(values: &mut MergedValues, terminal: bool) -> Option<Config> {
             .flatten()
             .unwrap_or_default(),
         redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
-        max_result_bytes: take_result_bytes(values, limits),
+        max_result_bytes,
         max_script_ms: values.limit("max_script_ms", 10..=60_000),
-        max_script_bytes: values.limit("max_script_bytes", 1 << 20..=1 << 30) as usize,
-        max_bodies_bytes: values.limit("max_bodies_bytes", 1 << 20..=1 << 36) as usize,
-        max_answers_bytes: values.limit("max_answers_bytes", 1 << 20..=1 << 36) as usize,
-        max_pubsub_bytes: values.limit("max_pubsub_bytes", 1 << 20..=1 << 36) as usize,
+        max_script_bytes: memory.limit(values, "max_script_bytes", 1 << 20..=1 << 30),
+        max_bodies_bytes,
+        max_answers_bytes,
+        max_pubsub_bytes: memory.share(values, "max_pubsub_bytes", 1 << 20..=1 << 36),
         min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
         max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
-        cache_bytes: values.limit("cache_bytes", 1 << 20..=1 << 40),
+        cache_bytes: memory.share(values, "cache_bytes", 1 << 20..=1 << 40) as u64,
         own_url: peers::own_url(values, node, own_port, tls.as_ref()).unwrap_or_default(),
         warnings: std::mem::take(&mut values.warnings),
         // Read every setting before the first `?`, so that the user sees all problems at once.
@@ -277,37 +288,31 @@ fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {
     }
 }
 
-/// The default has room for all that the longest request can ask to write.
-fn take_result_bytes(values: &mut MergedValues, limits: Limits) -> usize {
-    let configured = values.optional_limit("max_result_bytes", 1 << 16..=640 << 20);
-    configured.map_or((5 * limits.request_bytes).max(80 << 20), |bytes| bytes as usize)
-}
-
-fn take_limits(values: &mut MergedValues) -> Limits {
+fn take_limits(values: &mut MergedValues, memory: Memory) -> Limits {
     Limits {
         key_bytes: values.limit("max_key_bytes", 1..=MAX_KEY_BYTES as u64) as usize,
         value_bytes: values.limit("max_value_bytes", 1..=32 << 20) as usize,
         request_bytes: values.limit("max_request_bytes", 1 << 10..=128 << 20) as usize,
-        entries: values.limit("max_entries", 1..=4_000_000) as usize,
+        entries: memory.limit(values, "max_entries", 1..=4_000_000),
         siblings: values.limit("max_siblings", 1..=10_000) as usize,
     }
 }
 
-fn take_waiting(values: &mut MergedValues) -> AdmissionBounds {
+fn take_waiting(values: &mut MergedValues, memory: Memory) -> AdmissionBounds {
     AdmissionBounds {
         requests: values.limit("max_waiting", 1..=1_000_000) as usize,
-        bytes: values.limit("max_waiting_bytes", 1 << 20..=1 << 36) as usize,
+        bytes: memory.limit(values, "max_waiting_bytes", 1 << 20..=1 << 36),
         ms: values.limit("max_waiting_ms", 1..=600_000),
     }
 }
 
-fn take_replication(values: &mut MergedValues) -> Replication {
+fn take_replication(values: &mut MergedValues, memory: Memory) -> Replication {
     Replication {
         forward_after_ms: values.limit("forward_after_ms", 1..=600_000),
         digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
         max_message_age_ms: values.limit("max_message_age_ms", 1..=86_400_000),
         delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,
-        delivery_buffer_bytes: values.limit("max_delivery_buffer_bytes", 1 << 20..=1 << 36) as usize,
+        delivery_buffer_bytes: memory.share(values, "max_delivery_buffer_bytes", 1 << 20..=1 << 36),
         state_bytes_per_second: values.limit("state_max_bytes_per_second", 0..=1 << 40),
     }
 }

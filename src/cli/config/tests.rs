@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+mod memory;
 mod protection;
 mod redis;
 mod spelling;
@@ -18,7 +19,7 @@ const TWO_NODES: (&str, &str) = ("CAUSEWAY_PEERS", "0=http://node0.replication:7
 
 fn environment(variables: &[(&str, &str)]) -> ConfigSources {
     let environment = variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
-    ConfigSources { environment, arguments: None, terminal: false }
+    ConfigSources { environment, ..ConfigSources::default() }
 }
 
 /// Node 0 of two, with more variables.

@@ -12,7 +12,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::response::Response;
 use causeway_util::budget::{Budget, Lease};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use super::blocking;
 use super::metrics::HttpMetrics;
@@ -45,7 +45,11 @@ impl AnswerMemory {
 
     /// Counts the memory of a body until the body is dropped.
     pub(crate) fn hold(&self, body: Bytes) -> Result<Bytes, Problem> {
-        self.try_hold(body).map_err(|_| self.full())
+        if body.len() <= SHORT_BYTES {
+            return Ok(body);
+        }
+        let lease = self.budget.try_lease(body.len()).ok_or_else(|| self.full())?;
+        Ok(Bytes::from_owner(CountedBody { body, _lease: lease }))
     }
 
     /// Counts the memory of a complete answer until the answer is dropped.
@@ -82,28 +86,13 @@ impl AnswerMemory {
     }
 
     /// Counts the memory of a piece of a stream. Waits up to `max_wait` for room.
-    pub(crate) async fn hold_in(&self, max_wait: Duration, mut piece: Bytes) -> Option<Bytes> {
-        const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-        let deadline = Instant::now() + max_wait;
-        loop {
-            match self.try_hold(piece) {
-                Ok(held) => return Some(held),
-                Err(_) if Instant::now() >= deadline => return None,
-                Err(back) => piece = back,
-            }
-            sleep(CHECK_INTERVAL).await;
+    pub(crate) async fn hold_in(&self, max_wait: Duration, piece: Bytes) -> Option<Bytes> {
+        if piece.len() <= SHORT_BYTES {
+            return Some(piece);
         }
-    }
-
-    fn try_hold(&self, body: Bytes) -> Result<Bytes, Bytes> {
-        let bytes = body.len();
-        if bytes <= SHORT_BYTES {
-            return Ok(body);
-        }
-        match self.budget.try_lease(bytes) {
-            Some(_lease) => Ok(Bytes::from_owner(CountedBody { body, _lease })),
-            None => Err(body),
-        }
+        let mut lease = self.budget.lease(0);
+        timeout(max_wait, lease.take(piece.len())).await.ok()?;
+        Some(Bytes::from_owner(CountedBody { body: piece, _lease: lease }))
     }
 
     /// Waits for permission to make an answer with up to `bytes` of values.

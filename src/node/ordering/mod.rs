@@ -106,6 +106,7 @@ impl NodeHandle {
             peers: ids.into_iter().zip(members.addresses.iter().cloned()).collect(),
             removed: (*members.removed).clone(),
             needs_majority: settings.needs_majority,
+            account: self.account().clone(),
             ..GroupOptions::new(members.own, seed[0])
         };
         let journal = self.disk().journal();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::causality::{Dot, Hlc, Parents, WallMs};
-use crate::types::{ElementEntry, Entry, Message, Value};
+use crate::types::{ElementEntry, Entry, Message, OpSize, Value};
 
 /// One accepted write, as the log stores it and peers receive it. It never changes once it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +73,11 @@ impl Op {
     /// Returns the bytes of the op's entries and messages, for limits of memory.
     pub fn size(&self) -> usize {
         self.entries.iter().map(Entry::size).chain(self.messages().iter().map(Message::size)).sum()
+    }
+
+    /// Returns its [weight](OpSize::weight).
+    pub fn weight(&self) -> usize {
+        OpSize::of_entries(&self.entries).weight() + self.messages().iter().map(Message::size).sum::<usize>()
     }
 
     /// Returns about the memory that the op's entries and messages take.

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
-use causeway_protocol::types::{DataType, Key, Keyspace, Outline, Siblings};
+use causeway_protocol::types::{DataType, Key, Keyspace, OpSize, Outline, Siblings};
 use causeway_storage::{Snapshot, StoredKeys};
 use itertools::Itertools;
 
@@ -14,7 +14,6 @@ use crate::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
 use crate::error::{CommandError, Result, SYNTAX, error};
 use crate::glob::Glob;
 use crate::reply::{OK, Reply};
-use crate::turn::KEY_OVERHEAD_BYTES;
 
 const DEFAULT_COUNT: usize = 10;
 /// `SCAN` counts so many expired keys as one, so that a client needs few requests to get past them.
@@ -215,7 +214,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
         } else {
             call.keys.delete(&key)?;
         }
-        op_bytes += KEY_OVERHEAD_BYTES + key.len();
+        op_bytes += OpSize::KEY_WEIGHT + key.len();
         let is_full = call.keys.is_full() || op_bytes > call.server.options.limits.part_bytes();
         if call.transaction.is_none() && (is_full || walk.read_bytes > MAX_READ_BYTES) {
             call.session.unfinished = Some(UnfinishedCommand::Flush(key));

@@ -200,7 +200,7 @@ pub(crate) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
     if script.is_none() {
         let mut permits = TurnPermits::default();
         if source.len() > MAX_ORDINARY_SOURCE_BYTES {
-            server.turns.wait_for_large(&mut permits).await;
+            server.turns.wait_for_large(&mut permits, server.options.limits.scripts.memory_bytes).await;
         }
         let source = source.to_vec();
         let compiled = server.scripts.thread.run(move || Script::compile(sha, &source, true).ok()).await;

@@ -44,7 +44,7 @@ impl CommitState {
     ) -> Result<(), StorageError> {
         let Self { value_file_gc, appender, keys, checkpoint: before, ancestry, floor, .. } = self;
         let (engine, appends) = (keys.engine(), &batch.appends);
-        engine.compactor.wait_for_room()?;
+        engine.wait_for_room()?;
         let needed = appends.iter().map(|append| append.op.min_protocol()).max().unwrap_or_default();
         engine.directory.allow(needed)?;
         let durable = appender.append(&batch.ops, checkpoint, || base(keys, before, floor))?;
@@ -70,7 +70,7 @@ impl CommitState {
     /// Does a part of the work that frees value files.
     pub(super) fn free_value_files(&mut self, log: &OpLog, remover: &FileRemover) -> Result<(), StorageError> {
         let engine = self.keys.engine();
-        engine.compactor.wait_for_room()?;
+        engine.wait_for_room()?;
         self.value_file_gc.plan(engine, log.start(), &self.checkpoint, remover);
         if engine.has_room_to_flush() {
             self.value_file_gc.advance(engine, GC_READ_PER_TRIM_BYTES);

@@ -78,8 +78,10 @@ pub struct DiskOptions {
     pub hot_bytes: u64,
     /// Cache for the elements of small collections.
     pub collection_bytes: u64,
-    /// Buffer for changes that are not in a table yet. Sustained writes take up to five times as much.
+    /// Buffer for changes that are not in a table yet.
     pub write_buffer_bytes: u64,
+    /// Commits wait while the full buffers that are not flushed yet have so many bytes. One large op can overfill a buffer.
+    pub sealed_bytes: u64,
     /// Buffer for the newest ops, which peers need next.
     pub tail_bytes: usize,
     /// The size at which the op log begins a new file.
@@ -97,10 +99,16 @@ impl DiskOptions {
             hot_bytes: bytes / 3,
             collection_bytes: bytes / 6,
             write_buffer_bytes: 32 << 20,
+            sealed_bytes: 128 << 20,
             tail_bytes: 8 << 20,
             segment_bytes: 64 << 20,
             block_elements: BlockCounts::DEFAULT_CAPACITY,
         }
+    }
+
+    /// Sets the size of a write buffer. Sustained writes take up to five times as much.
+    pub fn with_write_buffer(self, bytes: u64) -> Self {
+        Self { write_buffer_bytes: bytes, sealed_bytes: 4 * bytes, ..self }
     }
 
     /// Sets the file size for a log that is trimmed to about `bytes`.

@@ -37,7 +37,7 @@ impl DiskStorage {
         }
         let Some(mut step) = SweepStep::begin(engine) else { return Ok(has_counted) };
         drop(commits);
-        engine.compactor.wait_for_room()?;
+        engine.wait_for_room()?;
         if !engine.has_room_to_flush() {
             return Ok(has_counted);
         }
@@ -75,7 +75,7 @@ impl DiskStorage {
         let mut commits = self.lock_commits()?;
         if self.open_section_bytes() > 0 {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
-            keys.engine().compactor.wait_for_room()?;
+            keys.engine().wait_for_room()?;
             if keys.engine().seal_if_room(checkpoint) {
                 let (position, base) = (checkpoint.position, base(keys, checkpoint, floor));
                 commits.rotate(position, base)?;

@@ -1,4 +1,5 @@
-//! Byte budgets: each bounds the memory of one kind of buffer, over all requests and connections.
+//! Byte budgets: each bounds the memory of one kind of buffer, over all requests and connections. The budgets for requests and
+//! replies draw from one [`Account`].
 //!
 //! Without room, a buffer's user either refuses its request, or [waits](Lease::take). Two rules keep the waiting fair:
 //!
@@ -6,6 +7,7 @@
 //! - **No buffer starves.** One at a time may stay outside of the budget, in the order of arrival. This *overdraft* also ends the
 //!   deadlock of unfinished buffers that fill the budget together.
 
+mod account;
 mod waitlist;
 
 use std::sync::Arc;
@@ -13,14 +15,16 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
+pub use self::account::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
 use self::waitlist::Waitlist;
 
 /// One user's access to a limit of bytes.
 #[derive(Debug)]
 pub struct Budget {
+    account: Arc<Account>,
     limit: usize,
     own: Arc<BudgetUser>,
-    /// The other user of a [shared](Self::shared) limit.
+    /// The other user of a [shared](Account::shared_budgets) limit.
     other: Arc<BudgetUser>,
     /// The bytes that stay for the other user, even if it needs none now.
     reserve: usize,
@@ -35,16 +39,17 @@ struct BudgetUser {
     overdraft: Arc<Mutex<()>>,
 }
 
-impl Budget {
-    pub fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { limit, own: Arc::default(), other: Arc::default(), reserve: 0 })
+impl BudgetUser {
+    fn wake(&self) {
+        self.waiting_buffers.wake();
+        self.waiting_conditions.wake();
     }
+}
 
-    /// Returns budgets for two users that share a limit. Each leaves `reserve` bytes to the other, so neither can starve it.
-    pub fn shared(limit: usize, reserve: usize) -> [Arc<Self>; 2] {
-        let (one, other) = (Arc::default(), Arc::default());
-        [(Arc::clone(&one), Arc::clone(&other)), (other, one)]
-            .map(|(own, other)| Arc::new(Self { limit, own, other, reserve }))
+impl Budget {
+    /// Returns a budget that no claim reduces.
+    pub fn new(limit: usize) -> Arc<Self> {
+        Account::unlimited().budget(limit)
     }
 
     pub fn limit(&self) -> usize {
@@ -57,7 +62,7 @@ impl Budget {
 
     /// The bytes that this user may have now, including those that it has.
     pub fn capacity(&self) -> usize {
-        self.limit.saturating_sub(self.other.used.load(SeqCst).max(self.reserve))
+        self.limit.saturating_sub(self.other.used.load(SeqCst).max(self.reserve)).min(self.account.left_to(self))
     }
 
     pub fn is_half_free(&self) -> bool {
@@ -99,10 +104,9 @@ impl Budget {
     }
 
     fn wake(&self) {
-        for user in [&self.own, &self.other] {
-            user.waiting_buffers.wake();
-            user.waiting_conditions.wake();
-        }
+        self.own.wake();
+        self.other.wake();
+        self.account.note_freed();
     }
 }
 
@@ -231,7 +235,7 @@ mod tests {
 
     #[test]
     fn two_users_share_a_limit_and_neither_starves() {
-        let [one, other] = Budget::shared(100, 10);
+        let [one, other] = Account::unlimited().shared_budgets(100, 10);
         for (first, second) in [(&one, &other), (&other, &one)] {
             let (mut flood, rest) = (fill(first), fill(second));
             assert_eq!((flood.len(), rest.len()), (90, 10));
@@ -271,7 +275,7 @@ mod tests {
 
     #[tokio::test]
     async fn waiters_are_woken_by_the_other_user_and_by_a_waiter_that_gives_up() {
-        let [budget, other] = Budget::shared(100, 10);
+        let [budget, other] = Account::unlimited().shared_budgets(100, 10);
         let (_overdraft, held) = (ask(&budget, 500).await.await.unwrap(), other.try_lease(90));
         let waiters = [ask(&budget, 20).await, ask(&budget, 20).await, ask(&budget, 20).await];
         let condition = budget.clone();

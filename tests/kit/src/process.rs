@@ -126,8 +126,11 @@ impl Launch {
         let program = self.program.as_ref().map_or_else(under_test, |program| program.into());
         // The kernel spends a third of a node's start on clearing huge pages.
         let without_huge_pages = (!crate::is_full_size()).then_some(("MIMALLOC_ALLOW_THP", "0"));
+        // The tests may run in a container with any limit. Earlier releases don't know the setting.
+        let usual_memory = self.program.is_none().then_some(("CAUSEWAY_MEMORY_BYTES", "1Gi"));
         let child = node(program, &self.wrapper)
             .envs(without_huge_pages)
+            .envs(usual_memory)
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .current_dir(&self.directory)

@@ -1,9 +1,9 @@
-//! Nodes with 1 GiB of memory each. They run in containers of the image `CAUSEWAY_IMAGE`.
+//! Nodes with a limit of memory, which no setting tells them. They run in containers of the image `CAUSEWAY_IMAGE`.
 
 use std::process::Command;
 use std::time::Duration;
 
-use causeway_testkit::redis::Client;
+use causeway_testkit::redis::{Client, info};
 use causeway_testkit::{Api, free_ports, setting};
 use serde_json::json;
 
@@ -17,7 +17,7 @@ fn docker(arguments: &str) -> String {
     causeway_testkit::docker(&Vec::from_iter(arguments.split(' ')))
 }
 
-/// A node that the kernel kills if it needs more than 1 GiB. Its container and volume are removed on drop.
+/// A node that the kernel kills if it needs more than its limit. Its container and volume are removed on drop.
 pub(super) struct CappedNode {
     container: String,
     pub(super) api: Api,
@@ -25,33 +25,42 @@ pub(super) struct CappedNode {
 }
 
 impl CappedNode {
+    /// Starts nodes with 1 GiB each.
     pub(super) async fn cluster() -> [Self; 3] {
+        Self::cluster_with(1 << 30).await
+    }
+
+    pub(super) async fn cluster_with(memory_bytes: usize) -> [Self; 3] {
         let peer_ports = free_ports();
-        let nodes = [0, 1, 2].map(|id| Self::start(id, peer_ports));
+        let nodes = [0, 1, 2].map(|id| Self::start(id, peer_ports, memory_bytes));
         for node in &nodes {
             node.api.until_ready().await;
         }
         nodes
     }
 
-    fn start(id: usize, peer_ports: [u16; 3]) -> Self {
+    fn start(id: usize, peer_ports: [u16; 3], memory_bytes: usize) -> Self {
         let [http_port, redis_port] = free_ports();
         let peers = [0, 1, 2].map(|peer| format!("{peer}=http://127.0.0.1:{}", peer_ports[peer])).join(",");
         let container = docker(&format!(
-            "run --detach --memory 1g --memory-swap 1g --network host --volume /data --no-healthcheck \
-            --env CAUSEWAY_MAX_SCRIPT_MS={MAX_SCRIPT_MS} --env CAUSEWAY_NODE_ID={id} \
+            "run --detach --memory {memory_bytes} --memory-swap {memory_bytes} --network host --volume /data \
+            --no-healthcheck --env CAUSEWAY_MAX_SCRIPT_MS={MAX_SCRIPT_MS} --env CAUSEWAY_NODE_ID={id} \
             --env CAUSEWAY_PEERS={peers} --env CAUSEWAY_LISTEN=127.0.0.1:{http_port} \
             --env CAUSEWAY_REDIS_LISTEN=127.0.0.1:{redis_port} --env CAUSEWAY_PEER_LISTEN=127.0.0.1:{} {}",
             peer_ports[id],
             setting("CAUSEWAY_IMAGE")
         ));
         let node = Self { container, api: Api::new(http_port), redis_port };
-        assert_eq!(node.inspect("{{.HostConfig.Memory}}"), (1 << 30).to_string(), "Docker can't limit memory here");
+        assert_eq!(node.inspect("{{.HostConfig.Memory}}"), memory_bytes.to_string(), "Docker can't limit memory here");
         node
     }
 
     fn inspect(&self, template: &str) -> String {
         docker(&format!("inspect --format {template} {}", self.container))
+    }
+
+    pub(super) fn peak_bytes(&self) -> usize {
+        info(&mut self.client(), "INFO memory")["used_memory_peak"].parse().unwrap()
     }
 
     pub(super) fn client(&self) -> Client {

@@ -1,9 +1,11 @@
 //! The large commands of real programs pass with the default limits on sizes, on nodes with 1 GiB of memory.
 
+mod storms;
+
 use std::thread;
 use std::time::Instant;
 
-use causeway_testkit::redis::{Client, DELETE_SCANNED, encode, fill, info, read_long_array};
+use causeway_testkit::redis::{Client, DELETE_SCANNED, encode, fill, read_long_array};
 use serde_json::{Value, json};
 
 use super::capped_node::{CappedNode, check_nodes_survive};
@@ -36,8 +38,7 @@ fn measured<T>(node: &CappedNode, command: &str, read: impl FnOnce(&mut Client) 
     client.send(&encode(command));
     let reply = read(&mut client);
     let took = began.elapsed();
-    let peak = info(&mut client, "INFO memory")["used_memory_peak"].parse::<usize>().unwrap();
-    eprintln!("{command}: {took:.1?}, peak {} MiB", peak >> 20);
+    eprintln!("{command}: {took:.1?}, peak {} MiB", node.peak_bytes() >> 20);
     reply
 }
 

@@ -81,6 +81,9 @@ pub struct VoterReport {
     /// Its ops, if it has no primary and no write runs outside of a group. A new group begins with these.
     #[n(9)]
     pub vector: Option<VersionVector>,
+    /// The [weight](crate::types::OpSize::weight) of the largest write that it has the memory for.
+    #[n(10)]
+    pub largest_write: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

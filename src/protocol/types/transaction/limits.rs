@@ -12,6 +12,8 @@ pub enum KeyspaceError {
     WrongType,
     /// With the value of the limit.
     OverLimit(Limit, usize),
+    /// With the weight of the largest ordered write that all members have the memory for.
+    TooLargeForMember(usize),
     Unreadable(String),
     Interrupted(Interruption),
     /// No position is left between two elements of a list.

@@ -3,8 +3,10 @@
 
 use std::ops::{AddAssign, SubAssign};
 
+use super::collection_draft::ELEMENT_BYTES;
 use super::keyspace::Keyspace;
 use super::limits::Result;
+use crate::types::record::{Entry, Value};
 
 /// Reading so many bytes of a value counts as one more step.
 const BYTES_PER_STEP: usize = 4 << 10;
@@ -25,6 +27,34 @@ pub struct OpSize {
     pub bytes: usize,
     pub keys: usize,
     pub elements: usize,
+}
+
+impl OpSize {
+    /// A write of many small things takes much more memory than their bytes, so each weighs so much more.
+    pub const KEY_WEIGHT: usize = 320;
+    const ELEMENT_WEIGHT: usize = 128;
+
+    /// Returns the size that a transaction has counted for these entries, but without the resets and parts that the node has added.
+    pub fn of_entries(entries: &[Entry]) -> Self {
+        let string_bytes =
+            |value: &Option<Value>| value.as_ref().and_then(Value::string).map_or(0, |it| it.as_bytes().len());
+        let mut size = Self { keys: entries.len(), ..Self::default() };
+        for entry in entries {
+            size.bytes += entry.key.len() + string_bytes(&entry.value);
+            size.elements += entry.elements.len();
+            for element in &entry.elements {
+                let long_name = element.meta.as_ref().and_then(|meta| meta.name.as_deref());
+                size.bytes +=
+                    ELEMENT_BYTES + long_name.unwrap_or(element.name.as_bytes()).len() + string_bytes(&element.value);
+            }
+        }
+        size
+    }
+
+    /// Returns the bytes that limits of memory count.
+    pub fn weight(self) -> usize {
+        self.bytes + self.keys * Self::KEY_WEIGHT + self.elements * Self::ELEMENT_WEIGHT
+    }
 }
 
 impl AddAssign for OpSize {

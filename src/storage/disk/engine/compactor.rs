@@ -28,9 +28,8 @@ use crate::damage::DamageTracker;
 use crate::disk::directory;
 use crate::disk::record::Section;
 
-/// Writers wait when so many write buffers are not flushed yet, or so many bytes. One large op can overfill a buffer.
+/// Writers wait when so many write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
-const MAX_SEALED_BYTES: u64 = 128 << 20;
 
 /// Level 0 is compacted when it has so many tables, two or three of each flush. That may rewrite all of the next level, which has
 /// room for as many.
@@ -195,11 +194,10 @@ impl Compactor {
         self.wait_until(|_, state| state.sealed.is_empty())
     }
 
-    /// Waits until there is room for a write. Fails if there never will be.
-    pub(crate) fn wait_for_room(&self) -> Result<(), StorageError> {
+    pub(super) fn wait_for_room(&self, max_sealed_bytes: u64) -> Result<(), StorageError> {
         self.wait_until(|tree, state| {
             let has_room = state.is_stuck || state.awaits_space || tree.l0_run_count() < MAX_L0_DEPTH;
-            has_room && state.sealed.len() < MAX_SEALED_BUFFERS && state.sealed_bytes() < MAX_SEALED_BYTES
+            has_room && state.sealed.len() < MAX_SEALED_BUFFERS && state.sealed_bytes() < max_sealed_bytes
         })
     }
 

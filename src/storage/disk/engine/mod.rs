@@ -77,6 +77,7 @@ pub(crate) struct Engine {
     pub(super) sweeps: SweepQueue,
     pub(super) counts: CountsUpkeep,
     write_buffer_bytes: u64,
+    sealed_bytes: u64,
     /// The bytes of the values that the write buffer points to. They count as its own, because a start replays them, too.
     pointed_bytes: AtomicU64,
     pub(super) files: ValueFiles,
@@ -155,6 +156,7 @@ impl Engine {
             sweeps: SweepQueue::default(),
             counts: CountsUpkeep::new(options.block_elements),
             write_buffer_bytes,
+            sealed_bytes: options.sealed_bytes,
             pointed_bytes,
             files,
             directory,
@@ -196,6 +198,11 @@ impl Engine {
         self.correct_counts(&states, &removals, &elements);
         self.pointed_bytes.fetch_add(pointers.values().map(|pointer| u64::from(pointer.length)).sum(), Relaxed);
         Ok(())
+    }
+
+    /// Waits until there is room for a write. Fails if there never will be.
+    pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
+        self.compactor.wait_for_room(self.sealed_bytes)
     }
 
     /// Whether the write buffer should be sealed.

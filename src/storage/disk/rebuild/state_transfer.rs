@@ -206,7 +206,7 @@ impl<'a> PendingKeys<'a> {
             changes.states.push((key, siblings));
         }
         changes.elements.extend(self.elements.iter().map(|(key, change)| (&**key, std::slice::from_ref(change))));
-        self.engine.compactor.wait_for_room()?;
+        self.engine.wait_for_room()?;
         self.engine.write(changes)?;
         *self = Self::new(self.engine);
         seal_if_full(self.engine)

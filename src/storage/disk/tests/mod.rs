@@ -40,6 +40,7 @@ const IN_CHUNKS: DiskOptions = DiskOptions {
     collection_bytes: 1 << 20,
     block_elements: 4,
     write_buffer_bytes: 1,
+    sealed_bytes: 128 << 20,
     tail_bytes: 0,
     segment_bytes: 1,
 };

@@ -109,6 +109,7 @@ pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
         group: Some(GroupPosition { id: 42, last: Some(id(9)), is_doomed: true }),
         was_member: true,
         vector: Some(vector()),
+        largest_write: 100 << 20,
     };
     Standing::ALL.map(|it| RoleReport { voter: Some(voter(it)), order: order.clone(), ..report.clone() }).into()
 }

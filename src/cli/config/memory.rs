@@ -1,0 +1,102 @@
+//! The memory of a node, and the settings that derive from it. Their defaults in [`SETTINGS`](super::SETTINGS) are those for 1 GiB.
+
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use causeway_protocol::types::OpSize;
+use causeway_util::budget::WRITE_FACTOR;
+
+use super::Limits;
+use super::layers::MergedValues;
+
+const USUAL_BYTES: u64 = 1 << 30;
+/// With less, the longest request would not fit.
+const MIN_BYTES: u64 = 256 << 20;
+const MAX_BYTES: u64 = 1 << 40;
+
+const USUAL_REQUEST_BYTES: usize = 16 << 20;
+const USUAL_PORT_BYTES: u64 = 160 << 20;
+const USUAL_WRITE_BUFFER_BYTES: u64 = 32 << 20;
+
+/// The bytes that a node may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Memory(pub u64);
+
+impl Memory {
+    pub(super) fn take(values: &mut MergedValues, container: Option<u64>) -> Self {
+        let configured = values.optional_limit("memory_bytes", MIN_BYTES..=MAX_BYTES);
+        let bytes = configured.or(container).unwrap_or(USUAL_BYTES).clamp(MIN_BYTES, MAX_BYTES);
+        if let Some(container) = container.filter(|container| *container < bytes) {
+            values.warnings.push(format!(
+                "the container's memory limit is {container} bytes, but the node plans with {bytes} (CAUSEWAY_MEMORY_BYTES): \
+                 under load, the kernel may kill it"
+            ));
+        }
+        Self(bytes)
+    }
+
+    fn scale(self, usual: u64) -> u64 {
+        (u128::from(usual) * u128::from(self.0) / u128::from(USUAL_BYTES)) as u64
+    }
+
+    /// Reads the size of a cache or a budget. Its default is in proportion to the memory.
+    pub(super) fn share(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
+        let value = values.limit(key, range);
+        (if values.is_default(key) { self.scale(value) } else { value }) as usize
+    }
+
+    /// Like [`share`](Self::share), for a limit on writes. More memory does not raise it, because peers may have less.
+    pub(super) fn limit(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
+        self.at_most_usual().share(values, key, range)
+    }
+
+    fn at_most_usual(self) -> Self {
+        Self(self.0.min(USUAL_BYTES))
+    }
+
+    /// The default has room for all that a request can ask to write, unless the memory is small.
+    pub(super) fn result_bytes(self, values: &mut MergedValues, request_bytes: usize) -> usize {
+        match values.optional_limit("max_result_bytes", 1 << 16..=640 << 20) {
+            Some(configured) => configured as usize,
+            None if request_bytes > USUAL_REQUEST_BYTES => 5 * request_bytes,
+            None => self.at_most_usual().scale(5 * USUAL_REQUEST_BYTES as u64) as usize,
+        }
+    }
+
+    /// A larger buffer would make the start after a crash slower.
+    pub fn write_buffer_bytes(self) -> u64 {
+        self.at_most_usual().scale(USUAL_WRITE_BUFFER_BYTES)
+    }
+
+    /// Returns the size of the [account](causeway_util::budget::Account): half of the memory, and more if settings ask for more.
+    /// `port_bytes` is the sum of the limits for bodies and answers.
+    pub(super) fn account_bytes(self, limits: Limits, result_bytes: usize, port_bytes: usize) -> usize {
+        let largest_request = OpSize { bytes: limits.request_bytes, keys: limits.entries, elements: 0 }.weight();
+        // The ops of a peer with the same limits must fit, and a node adds a little to what a command writes.
+        let largest_write = largest_request.max(result_bytes + result_bytes / 4);
+        let raised = port_bytes.saturating_sub(self.scale(USUAL_PORT_BYTES) as usize);
+        (WRITE_FACTOR * largest_write).max(self.0 as usize / 2) + raised
+    }
+}
+
+/// Returns the memory limit of this process's control group, if it has one. `root` is that of the file system.
+pub(super) fn container_limit(root: &Path) -> Option<u64> {
+    /// Version 1 shows no limit as a number near 2⁶³, and version 2 as `max`.
+    const UNLIMITED: u64 = 1 << 60;
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
+    let limit_of = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (mount, file) = match controllers {
+            "" => ("sys/fs/cgroup", "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        // A container may have its own group at the mount point, and still see the host's name for it.
+        let read = |group: &str| fs::read_to_string(root.join(mount).join(group).join(file));
+        read(group).or_else(|_| read("")).ok()?.trim().parse().ok()
+    };
+    groups.lines().filter_map(limit_of).find(|bytes| *bytes < UNLIMITED)
+}
