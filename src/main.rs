@@ -252,7 +252,7 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             bytes: config.waiting.bytes,
             wait: Duration::from_millis(config.waiting.ms),
         },
-        account: Account::new(config.account_bytes),
+        account: Account::new(config.account_bytes()),
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,

@@ -90,9 +90,7 @@ pub(super) fn serve(
     roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
     let ServerParts { node, registry, mut api, guard, tls, stop, workers } = parts;
-    let [bodies, redis_bodies] =
-        port_budgets(config, node, config.max_bodies_bytes, api.limits.largest_request_bytes());
-    let [answers, redis_answers] = port_budgets(config, node, config.max_answers_bytes, 0);
+    let [[bodies, redis_bodies], [answers, redis_answers]] = port_budgets(config, node, &api);
     (api.bodies, api.answers) = (bodies, answers);
     let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
     let redis =
@@ -155,11 +153,15 @@ pub(super) fn serve(
     servers
 }
 
-/// Returns the budgets of the HTTP port and of the Redis port, which share `limit`. If both are open, each leaves an eighth
-/// to the other. Each can get at least `least` bytes.
-fn port_budgets(config: &Config, node: &NodeHandle, limit: usize, least: usize) -> [Arc<Budget>; 2] {
-    let reserve = if config.redis_listen.is_some() { limit / 8 } else { 0 };
-    node.account().shared_budgets(limit.max(least + reserve), reserve)
+/// Returns the budgets for bodies and for answers. The HTTP port and the Redis port share each limit; if both are open, each
+/// leaves an eighth to the other. Each can get the largest request.
+fn port_budgets(config: &Config, node: &NodeHandle, api: &HttpOptions) -> [[Arc<Budget>; 2]; 2] {
+    [(config.max_bodies_bytes, api.limits.largest_request_bytes()), (config.max_answers_bytes, 0)].map(
+        |(limit, least)| {
+            let reserve = if config.redis_listen.is_some() { limit / 8 } else { 0 };
+            node.account().shared_budgets(limit.max(least + reserve), reserve)
+        },
+    )
 }
 
 /// Open files reserved for the data, for connections to peers, and for connections that are being refused.

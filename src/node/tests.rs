@@ -125,6 +125,42 @@ async fn writes_during_a_commit_form_the_next_group() {
 }
 
 #[tokio::test]
+async fn nothing_is_staged_beside_many_records_or_a_large_op() {
+    let keys =
+        |count| Write::new((0..count).map(|key: u32| (key.to_string().into(), Some("v".into()).into())).collect());
+    let weighing = |bytes: usize| write("0", &"v".repeat(bytes - 321));
+    let cases =
+        [(keys(32_767), false), (keys(32_768), true), (weighing(16 << 20), false), (weighing((16 << 20) + 1), true)];
+    for (first, is_full) in cases {
+        let node = TestNode::start(options(ROOMY));
+        let held = node.storage.gate.lock().await;
+        let handle = node.handle.clone();
+        let first = tokio::spawn(async move { handle.write(first).await });
+        node.until_waiting(1).await;
+        let (handle, (running, ran)) = (node.handle.clone(), tokio::sync::oneshot::channel());
+        let decide = move |keys: &KeyReader<'_>| {
+            let _ = running.send(());
+            Ok::<_, AnyError>((!keys.snapshot.siblings("0")?.is_empty(), write("k", "v")))
+        };
+        let second = tokio::spawn(async move { handle.transact(64 << 10, None, decide).await });
+        node.until_waiting(2).await;
+        if is_full {
+            // The owner takes commands in order, so it has met the transaction when it has published this.
+            let mut views = node.views().subscribe();
+            views.mark_unchanged();
+            node.shared.inbox.feed(Input::WantsState(false));
+            views.changed().await.unwrap();
+        } else {
+            ran.await.unwrap();
+        }
+        drop(held);
+        first.await.unwrap().unwrap();
+        let (first_was_durable, _) = second.await.unwrap().unwrap();
+        assert_eq!(first_was_durable, is_full);
+    }
+}
+
+#[tokio::test]
 async fn large_write_is_staged_during_a_commit() {
     let node = TestNode::start(options(ROOMY));
     let held = node.storage.gate.lock().await;

@@ -70,8 +70,6 @@ pub struct Config {
     /// The address of a page that shows a trace; `{trace_id}` in it stands for the trace's id.
     pub traces_url: Option<String>,
     pub memory: Memory,
-    /// The part of the memory for all requests, replies and ops under way.
-    pub account_bytes: usize,
     pub limits: Limits,
     pub replication: Replication,
     pub waiting: AdmissionBounds,
@@ -108,6 +106,13 @@ pub struct Config {
     pub hosts: Vec<String>,
     /// Problems that do not prevent the start; `main` logs them.
     pub warnings: Vec<String>,
+}
+
+impl Config {
+    /// Returns the part of the memory for all requests, replies and ops under way.
+    pub fn account_bytes(&self) -> usize {
+        self.memory.account_bytes(self.limits, self.max_result_bytes, self.max_bodies_bytes + self.max_answers_bytes)
+    }
 }
 
 /// Where this node serves peers.
@@ -211,15 +216,11 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
     let data_dir = values.optional_text("data_dir", parse::path);
     let memory = Memory::take(values, input.container_bytes);
     let limits = take_limits(values, memory);
-    let max_result_bytes = memory.result_bytes(values, limits.request_bytes);
-    let max_bodies_bytes = memory.share(values, "max_bodies_bytes", 1 << 20..=1 << 36);
-    let max_answers_bytes = memory.share(values, "max_answers_bytes", 1 << 20..=1 << 36);
     Some(Config {
         log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
         logs_json: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(!input.terminal),
         traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
         memory,
-        account_bytes: memory.account_bytes(limits, max_result_bytes, max_bodies_bytes + max_answers_bytes),
         limits,
         replication: take_replication(values, memory),
         waiting: take_waiting(values, memory),
@@ -232,16 +233,13 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         sentinel_listen,
         sentinel_advertise,
         sentinel_aliases: redis::take_aliases(values).unwrap_or_default(),
-        event_flags: values
-            .optional_text("redis_notify_keyspace_events", parse::event_flags)
-            .flatten()
-            .unwrap_or_default(),
+        event_flags: take_event_flags(values),
         redis_max_connections: values.limit("redis_max_connections", 16..=1_000_000) as usize,
-        max_result_bytes,
+        max_result_bytes: memory.result_bytes(values, limits.request_bytes),
         max_script_ms: values.limit("max_script_ms", 10..=60_000),
         max_script_bytes: memory.limit(values, "max_script_bytes", 1 << 20..=1 << 30),
-        max_bodies_bytes,
-        max_answers_bytes,
+        max_bodies_bytes: memory.share(values, "max_bodies_bytes", 1 << 20..=1 << 36),
+        max_answers_bytes: memory.share(values, "max_answers_bytes", 1 << 20..=1 << 36),
         max_pubsub_bytes: memory.share(values, "max_pubsub_bytes", 1 << 20..=1 << 36),
         min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
         max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
@@ -286,6 +284,10 @@ fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {
             values.invalid("peer_subnet", "that CAUSEWAY_PEER_LISTEN is set too, to ADDRESS:PORT")
         }
     }
+}
+
+fn take_event_flags(values: &mut MergedValues) -> EventFlags {
+    values.optional_text("redis_notify_keyspace_events", parse::event_flags).flatten().unwrap_or_default()
 }
 
 fn take_limits(values: &mut MergedValues, memory: Memory) -> Limits {

@@ -1,0 +1,88 @@
+//! The owner's work between commits: it trims the log, and reacts to damage and to a full disk.
+
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::replica::{DiskShortage, Input};
+use causeway_storage::{Damage, StorageError};
+
+use super::Owner;
+use crate::committer::Work;
+use crate::wall_now;
+
+impl Owner {
+    pub(super) fn upkeep(&mut self) -> Option<Work> {
+        if self.catch_up.take_joined() {
+            return Some(Work::NoteJoined);
+        }
+        let work = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
+        work.or_else(|| std::mem::take(&mut self.state.is_directory_check_due).then_some(Work::CheckDirectory))
+    }
+
+    /// Reacts to newly found damage, and to its repair.
+    pub(super) fn note_damage(&mut self) {
+        let damage = self.storage.damage();
+        let before = std::mem::replace(&mut self.state.damage, damage);
+        let Damage { keys, log, .. } = damage;
+        if log && !before.log {
+            tracing::error!(
+                "ops in the log are DAMAGED: the node drops the log up to the damage; peers that lack these ops get a state transfer"
+            );
+        }
+        if keys == before.keys {
+            return;
+        }
+        if keys {
+            tracing::error!("stored keys are DAMAGED: reads of them fail until a state transfer replaces them");
+        } else {
+            tracing::info!("the damaged keys were replaced by a peer's state: no key is known to be damaged any more");
+        }
+        self.trimming.keeps_what_peers_lack = keys;
+        self.feed(Input::WantsState(keys));
+    }
+
+    /// Tells the parts that free space how urgent that is.
+    pub(super) fn note_shortage(&mut self) {
+        let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
+        let is_low = shortage != DiskShortage::Nothing;
+        self.replica.set_disk_shortage(shortage);
+        self.storage.disk().set_low_on_space(is_low);
+        self.trimming.low_on_space = is_low.then(|| self.storage.disk().key_bytes());
+    }
+
+    fn trim(&mut self) -> Option<Work> {
+        if !self.trimming.is_due() {
+            return None;
+        }
+        self.note_damage();
+        self.note_shortage();
+        // An idle node without peers gets no inputs, but the times in its view must advance.
+        self.replica.set_time(self.now());
+        self.publish();
+        let view = self.view.borrow().clone();
+        self.peer_versions.warn_of_older(&view, self.storage.disk().versions().held);
+        // An unfinished state transfer keeps ops in the log.
+        self.transfer_receiver.end_if_over(&view);
+        // A store that failed accepts no more changes.
+        if view.read_only {
+            return None;
+        }
+        self.state.is_directory_check_due = true;
+        if self.state.damage.log {
+            return Some(Work::DropDamagedLog);
+        }
+        if self.trimming.closes(self.storage.disk().open_section_bytes(), self.replica.checkpoint().hlc, wall_now()) {
+            return Some(Work::CloseLogSection);
+        }
+        let through = self.trimming.through(&self.storage.disk().log_sections(), &view, wall_now());
+        let is_worth_it = through.is_some() || self.storage.disk().has_garbage();
+        is_worth_it.then(|| Work::Trim { through: through.unwrap_or_default() })
+    }
+
+    pub(super) fn trimmed(&mut self, outcome: Result<VersionVector, StorageError>) {
+        let is_news = self.trimming.is_news(outcome.is_err());
+        match outcome {
+            Ok(floor) => self.feed(Input::Trimmed { floor }),
+            Err(error) if is_news => tracing::error!(%error, "old ops could not be dropped from the log"),
+            Err(_) => {}
+        }
+    }
+}
