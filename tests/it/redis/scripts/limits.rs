@@ -163,9 +163,10 @@ async fn constants_do_not_multiply_in_the_compiler() {
 #[ignore = "takes 15 s"]
 async fn hostile_scripts_stop_neither_peers_nor_other_clients() {
     const CLIENTS: usize = 200;
-    /// Two scripts, the cache, the idle interpreters and the connections; and as much for what the allocator keeps.
+    /// Two scripts, the cache, the idle interpreters and the connections; and as much for half-used pages.
     const MAX_GROWTH: usize = 2 * 48 * MIB;
-    let (cluster, ports) = cluster(&[(TIME, "1000"), (MEMORY, "12582912")]).await;
+    // By default the allocator keeps all that was freed in the last second, so a faster machine would need more.
+    let (cluster, ports) = cluster(&[(TIME, "1000"), (MEMORY, "12582912"), ("MIMALLOC_PURGE_DELAY", "0")]).await;
     let (mut client, mut peer) = (Client::connect(ports[0]), Client::connect(ports[1]));
     client.call(&format!("SET large {}", "v".repeat(MIB)));
     let hostile = BOMBS.into_iter().chain(RECURSIONS).map(|script| client.loaded(script)).collect::<Vec<_>>();
