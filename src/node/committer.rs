@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use causeway_protocol::replica::Checkpoint;
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
+use causeway_util::budget::ORDINARY_BYTES;
 
 use super::command::WorkOutcome;
 use super::keyspace_events::KeyspaceEvents;
@@ -46,6 +47,12 @@ impl Committer {
                 let outcome = attempt(|| self.events.commit(&batch, &checkpoint));
                 if outcome.is_ok() {
                     self.observer.committed(batch.len(), began.elapsed());
+                }
+                let is_large = batch.appends().iter().any(|append| append.op.weight() > ORDINARY_BYTES);
+                drop(batch);
+                if is_large && outcome.is_ok() {
+                    // The op has overfilled a write buffer, and the next large one needs that memory. A failure shows at the next commit.
+                    let _ = self.storage.disk().free_write_buffers();
                 }
                 WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }

@@ -83,8 +83,7 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
 
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.max_push_bytes)?;
-    let room = endpoint.wait_for_room(length).await?;
-    let body = read(request.into_body(), length).await?;
+    let (body, room) = endpoint.receive(request.into_body(), length).await?;
     let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
     let (account, weight) = (endpoint.node.account(), push.ops.iter().map(|op| op.weight()).max().unwrap_or(0));
     if weight > account.largest_write() && push.sender.protocol.newest >= FIRST_PROTOCOL_WITH_FALLBACK {
@@ -97,8 +96,7 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
 
 async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.max_body_bytes)?;
-    let _room = endpoint.wait_for_room(length).await?;
-    let body = read(request.into_body(), length).await?;
+    let (body, _room) = endpoint.receive(request.into_body(), length).await?;
     let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
     Ok(respond(state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?)))
 }
@@ -134,12 +132,14 @@ impl Endpoint {
         (lease.try_take(length) || lease.try_overdraw(length)).then_some(lease)
     }
 
-    async fn wait_for_room(&self, length: usize) -> Result<Lease, CallRefusal> {
+    /// Reads a body, and waits for the room to decode it. A sender takes a body that nobody reads for a cut, so the read comes first.
+    async fn receive(&self, body: Body, length: usize) -> Result<(Vec<u8>, Lease), CallRefusal> {
         let mut lease = self.room.lease(COPIES * SHORT_BYTES);
-        match timeout(PUSH_TIMEOUT, lease.take(COPIES * length)).await {
-            Ok(()) => Ok(lease),
-            Err(_) => Err(CallRefusal::Busy("other pushes use all the memory for pushes".to_owned())),
-        }
+        let busy = |_| CallRefusal::Busy("other pushes use all the memory for pushes".to_owned());
+        timeout(PUSH_TIMEOUT, lease.take(length)).await.map_err(busy)?;
+        let body = read(body, length).await?;
+        lease.take(COPIES * length).await;
+        Ok((body, lease))
     }
 
     /// Logs why a message was refused, if its version is the cause and this was not logged yet.

@@ -1,4 +1,4 @@
-//! What a node asks and tells its store in order to get disk space back.
+//! What a node asks and tells its store in order to get disk space and memory back.
 
 use std::sync::Arc;
 
@@ -52,6 +52,14 @@ impl DiskStorage {
             self.publish(&commits);
         }
         Ok(true)
+    }
+
+    /// Waits until the full write buffers are flushed, and replaces the snapshot that keeps them in memory. Call only between commits.
+    pub fn free_write_buffers(&self) -> Result<(), StorageError> {
+        let commits = self.lock_commits()?;
+        commits.keys.engine().compactor.wait_for_flush()?;
+        self.publish(&commits);
+        Ok(())
     }
 
     /// Sets whether the node refuses writes for lack of space. The store then rewrites much to free a little.
