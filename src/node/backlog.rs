@@ -8,8 +8,10 @@ use std::collections::VecDeque;
 
 use causeway_protocol::replica::Append;
 use causeway_util::budget::ORDINARY_BYTES;
+use tokio::sync::oneshot;
 
 use super::command::Command;
+use super::inbox::Inbox;
 
 /// A large op counts as so many records.
 const FULL_RECORDS: usize = 32_768;
@@ -18,6 +20,9 @@ const FULL_RECORDS: usize = 32_768;
 pub(super) struct Backlog {
     staged_records: usize,
     committing_records: usize,
+    has_staged_large_op: bool,
+    /// Whether a [`StagingPause`] lasts.
+    pub(super) is_paused: bool,
     /// Transactions, and all other commands. The two take turns, so that neither clients nor peers can keep the others out.
     held: [VecDeque<Command>; 2],
     next_queue: usize,
@@ -26,11 +31,14 @@ pub(super) struct Backlog {
 impl Backlog {
     pub(super) fn note_staged(&mut self, Append { op, states, .. }: &Append) {
         let records = states.iter().map(|update| 1 + update.elements.len()).sum();
-        self.staged_records += if op.weight() > ORDINARY_BYTES { FULL_RECORDS } else { records };
+        self.has_staged_large_op |= op.weight() > ORDINARY_BYTES;
+        self.staged_records += if self.has_staged_large_op { FULL_RECORDS } else { records };
     }
 
-    pub(super) fn begin_commit(&mut self) {
+    /// Returns whether the commit has a large op.
+    pub(super) fn begin_commit(&mut self) -> bool {
         self.committing_records = std::mem::take(&mut self.staged_records);
+        std::mem::take(&mut self.has_staged_large_op)
     }
 
     pub(super) fn end_commit(&mut self) {
@@ -39,11 +47,11 @@ impl Backlog {
 
     /// Call this when the staged ops are dropped.
     pub(super) fn note_failure(&mut self) {
-        self.staged_records = 0;
+        (self.staged_records, self.has_staged_large_op) = (0, false);
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.staged_records + self.committing_records >= FULL_RECORDS
+        self.is_paused || self.staged_records + self.committing_records >= FULL_RECORDS
     }
 
     pub(super) fn holds_commands(&self) -> bool {
@@ -58,5 +66,24 @@ impl Backlog {
         let queue = if self.held[self.next_queue].is_empty() { 1 - self.next_queue } else { self.next_queue };
         self.next_queue = 1 - queue;
         self.held[queue].pop_front()
+    }
+}
+
+/// Stands for a large op that is applied outside of the owner. The backlog counts as full until this is dropped.
+pub(super) struct StagingPause<'a>(&'a Inbox);
+
+impl<'a> StagingPause<'a> {
+    /// Blocks until the backlog has no large op, or the node stops.
+    pub(super) fn begin(inbox: &'a Inbox) -> Self {
+        let (begin, begun) = oneshot::channel();
+        let _ = inbox.send(Command::Pause(begin));
+        let _ = begun.blocking_recv();
+        Self(inbox)
+    }
+}
+
+impl Drop for StagingPause<'_> {
+    fn drop(&mut self) {
+        let _ = self.0.send(Command::EndPause);
     }
 }

@@ -33,6 +33,9 @@ pub(super) enum Command {
         progress: TransferProgress,
         reply: oneshot::Sender<Result<(), StorageError>>,
     },
+    /// See [`StagingPause`](super::backlog::StagingPause).
+    Pause(oneshot::Sender<()>),
+    EndPause,
     /// The committer has finished its work and is idle.
     Done(WorkOutcome),
     Stop,
@@ -43,9 +46,10 @@ impl Command {
         matches!(self, Self::Write(..) | Self::Transaction(..))
     }
 
-    /// Whether its effect depends on the keys, or changes them.
+    /// Whether its effect depends on the keys, or it takes the place of a write.
     pub(super) fn uses_keys(&self) -> bool {
-        self.is_write() || matches!(self, Self::Draft(_) | Self::Push(..) | Self::Input(Input::Committed { .. }))
+        self.is_write()
+            || matches!(self, Self::Draft(_) | Self::Push(..) | Self::Pause(_) | Self::Input(Input::Committed { .. }))
     }
 
     pub(super) fn is_digest(&self) -> bool {

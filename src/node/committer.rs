@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use causeway_protocol::replica::Checkpoint;
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
-use causeway_util::budget::ORDINARY_BYTES;
 
 use super::command::WorkOutcome;
 use super::keyspace_events::KeyspaceEvents;
@@ -16,7 +15,7 @@ use super::observer::Observer;
 /// A change of the store. The committer reports the outcome of each to the owner.
 pub(super) enum Work {
     /// Make these ops durable in one commit, with the checkpoint after the last of them.
-    Commit { batch: CommitBatch, checkpoint: Checkpoint },
+    Commit { batch: CommitBatch, checkpoint: Checkpoint, has_large_op: bool },
     /// Drop the log up to a position.
     Trim { through: u64 },
     /// End the section of the log that ops are appended to.
@@ -42,15 +41,14 @@ pub(super) struct Committer {
 impl Committer {
     pub(super) fn carry_out(&self, work: Work) -> WorkOutcome {
         match work {
-            Work::Commit { batch, checkpoint } => {
+            Work::Commit { batch, checkpoint, has_large_op } => {
                 let began = Instant::now();
                 let outcome = attempt(|| self.events.commit(&batch, &checkpoint));
                 if outcome.is_ok() {
                     self.observer.committed(batch.len(), began.elapsed());
                 }
-                let is_large = batch.appends().iter().any(|append| append.op.weight() > ORDINARY_BYTES);
                 drop(batch);
-                if is_large && outcome.is_ok() {
+                if has_large_op && outcome.is_ok() {
                     // The op has overfilled a write buffer, and the next large one needs that memory. A failure shows at the next commit.
                     let _ = self.storage.disk().free_write_buffers();
                 }

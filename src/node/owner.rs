@@ -197,6 +197,8 @@ impl Owner {
                     WorkOutcome::Identity(Err(error)) => tracing::warn!(%error, "can't store what the peers have told"),
                 }
             }
+            Command::Pause(begun) => self.state.backlog.is_paused = begun.send(()).is_ok(),
+            Command::EndPause => self.state.backlog.is_paused = false,
             Command::Stop => self.state.stopping = true,
         }
     }
@@ -274,13 +276,13 @@ impl Owner {
             self.history.accepted(ops, since);
         }
         let batch = std::mem::take(&mut self.state.staged);
-        self.state.backlog.begin_commit();
+        let has_large_op = self.state.backlog.begin_commit();
         let checkpoint = self.replica.checkpoint();
         debug_assert!(
             batch.appends().iter().map(|append| append.position).eq(self.history.durable() + 1..=checkpoint.position),
             "a commit has all ops between the last commit and its checkpoint"
         );
-        Some(Work::Commit { batch, checkpoint })
+        Some(Work::Commit { batch, checkpoint, has_large_op })
     }
 
     /// The installation of a peer's state. It comes last, so that everything staged is durable first.

@@ -35,6 +35,8 @@ impl NodeHandle {
             Ok(()) => ChunkSpace::InReserve,
             Err(_) => ChunkSpace::Lacking,
         };
+        // After the last chunk, the node replays its recent ops on the new state. Any of them may be a large write.
+        let _claim = if chunk.is_last { Some(self.account().claim(self.account().size() / 5 * 4).await) } else { None };
         let shared = self.shared.clone();
         let step = tokio::task::spawn_blocking(move || {
             let view = shared.views.latest().clone();
@@ -43,7 +45,7 @@ impl NodeHandle {
                 // This answer ends the transfer. After a failure the peer would keep its snapshot, and the space of that.
                 return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with: own }));
             }
-            shared.transfer_receiver.take(chunk, bytes as u64, own, &view, storage)
+            shared.transfer_receiver.take(chunk, bytes as u64, own, &view, storage, &shared.inbox)
         });
         let failed = |error: StorageError| PushError::Rejected(Rejection::Unreadable(error.to_string()));
         match step.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {

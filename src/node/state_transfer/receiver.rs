@@ -20,6 +20,8 @@ use causeway_storage::{MergeBase, PeerState, StateBuilder, Storage, StorageError
 use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
+use crate::backlog::StagingPause;
+use crate::inbox::Inbox;
 use crate::wall_now;
 
 /// How long a silent sender keeps others from taking over.
@@ -130,6 +132,7 @@ impl TransferReceiver {
         own: NodeId,
         view: &View,
         storage: &dyn Storage,
+        inbox: &Inbox,
     ) -> Result<ReceiveStep, StorageError> {
         let sender = chunk.push.sender.node;
         let open = self.try_open().filter(|_| !self.is_installing.load(Ordering::SeqCst));
@@ -147,7 +150,7 @@ impl TransferReceiver {
             return Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(incoming.through.clone())));
         }
         let keys = count_keys(&chunk.keys);
-        let is_last = incoming.put(chunk, bytes);
+        let is_last = incoming.put(chunk, bytes, inbox);
         if is_last.is_ok() {
             self.transfers.note_received(keys, bytes);
             self.transfers.set_incoming(Some(incoming.progress));
@@ -271,7 +274,7 @@ impl TransferReceiver {
 
 impl OpenTransfer {
     /// Takes the next chunk. Returns whether it was the last.
-    fn put(&mut self, chunk: TransferChunk, bytes: u64) -> Result<bool, StorageError> {
+    fn put(&mut self, chunk: TransferChunk, bytes: u64, inbox: &Inbox) -> Result<bool, StorageError> {
         let TransferChunk { keys, is_last, .. } = chunk;
         let count = count_keys(&keys);
         let through = keys.last().map(|(key, _)| key.clone()).or_else(|| self.through.clone());
@@ -283,7 +286,7 @@ impl OpenTransfer {
             return Ok(false);
         }
         for _ in 0..MAX_ROUNDS {
-            if self.builder.replay_log()? <= FEW_OPS {
+            if self.builder.replay_log(|| StagingPause::begin(inbox))? <= FEW_OPS {
                 break;
             }
         }

@@ -235,7 +235,7 @@ pub(super) fn a_state_transfer_needs_all_keys_in_order(options: DiskOptions) {
     assert!(builder.put(vec![keys[1].clone()], Some(&"a".into())).is_err(), "behind what it says");
     builder.put(vec![keys[0].clone()], Some(&"a".into())).unwrap();
     assert!(builder.put(vec![keys[0].clone()], Some(&"b".into())).is_err(), "twice");
-    assert!(builder.replay_log().is_err(), "not all are there");
+    assert!(builder.replay_log(|| ()).is_err(), "not all are there");
     assert!(store.install(builder).is_err());
     let mut builder = begin();
     builder.put(vec![], Some(&"a".into())).unwrap();
@@ -253,7 +253,7 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
     let (store, _) = subject.open();
     let mut builder = store.begin_state_transfer(peer.state(), MergeBase::State).unwrap();
     builder.put(peer.keys(), None).unwrap();
-    assert_eq!(builder.replay_log().unwrap(), 0);
+    assert_eq!(builder.replay_log(|| ()).unwrap(), 0);
     let installed = store.install(builder).unwrap();
     assert_eq!((&installed.floor, &installed.ancestry), (&peer.checkpoint.vector, &peer.ancestry));
     assert_eq!((installed.checkpoint.totals, installed.checkpoint.hlc), (peer.checkpoint.totals, peer.checkpoint.hlc));

@@ -25,6 +25,8 @@ use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, Stor
 
 /// Ops of the log that are read at once, and records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
+/// The replay of a longer op can take as much memory as a large write: a short element takes thirty times its encoding.
+const LONG_OP_BYTES: usize = 2 << 20;
 
 /// A new state that is being built and that no reader sees. If it is dropped before it is installed, it leaves nothing
 /// behind.
@@ -89,12 +91,16 @@ impl StateBuilder {
     }
 
     /// Replays the log up to a position. Returns the number of ops.
-    fn replay_to(&mut self, to: u64) -> Result<u64, StorageError> {
+    fn replay_to<P>(&mut self, to: u64, pause_writes: impl Fn() -> P) -> Result<u64, StorageError> {
         let mut replayed = 0;
         while self.incoming.position() < to {
             let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
             let Some(last) = ops.last().map(|op| op.position) else { break };
+            let pause = ops.iter().any(|op| op.bytes.len() > LONG_OP_BYTES).then(&pause_writes);
             self.redo(&ops)?;
+            if pause.is_some() {
+                self.generation.engine().compactor.wait_for_flush()?;
+            }
             self.incoming.reached(last);
             replayed += ops.len() as u64;
         }
@@ -134,7 +140,7 @@ impl StateBuilder {
         floor: &VersionVector,
     ) -> Result<(Generation, InstalledState, Checkpoint), StorageError> {
         self.incoming.check_whole()?;
-        self.replay_to(own.position)?;
+        self.replay_to(own.position, || ())?;
         let installed = self.incoming.installed(own, floor)?;
         let stored = Checkpoint { hlc: own.hlc, ..installed.checkpoint.clone() };
         let engine = self.generation.engine();
@@ -165,10 +171,12 @@ impl StateBuilder {
 
     /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
     /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
-    pub fn replay_log(&mut self) -> Result<u64, StorageError> {
+    ///
+    /// A long op calls `pause_writes` first, and keeps the result for as long as it takes much memory.
+    pub fn replay_log<P>(&mut self, pause_writes: impl Fn() -> P) -> Result<u64, StorageError> {
         self.check(&self.shared)?;
         self.incoming.check_whole()?;
-        let replayed = self.replay_to(self.shared.published.load().position())?;
+        let replayed = self.replay_to(self.shared.published.load().position(), pause_writes)?;
         // Flush now, so that the installation, which blocks commits, has little left to flush.
         self.generation.engine().seal_without_checkpoint();
         self.generation.engine().compactor.wait_for_flush()?;

@@ -65,7 +65,7 @@ fn damaged_keys_are_repaired_from_peer_and_log() {
     let (state, had) = peer(&["first key", "second key"]);
     let mut builder = store.begin_state_transfer(state, MergeBase::Log).unwrap();
     builder.put(had, None).unwrap();
-    while builder.replay_log().unwrap() > 0 {}
+    while builder.replay_log(|| ()).unwrap() > 0 {}
     store.write(OWN, &[("last", Some("last"))]);
     let installed = store.install(builder).unwrap();
     assert!(installed.ancestry.includes(&installed.checkpoint.vector, &store.checkpoint.vector));
@@ -88,7 +88,7 @@ fn repair_is_refused_if_it_would_lose_ops() {
     let mut builder = store.begin_state_transfer(state, MergeBase::Log).unwrap();
     builder.put(had, None).unwrap();
     flip_in_files(&path(&store.directory).join("store/log"), "third key");
-    assert!(matches!(builder.replay_log(), Err(StorageError::Damaged { .. })));
+    assert!(matches!(builder.replay_log(|| ()), Err(StorageError::Damaged { .. })));
     for _ in 0..2 {
         store.drop_damaged_log().unwrap();
     }

@@ -31,7 +31,7 @@ impl Images {
         before_installation.push(image());
         builder.put(theirs()[..1].to_vec(), Some(&"k".into())).unwrap();
         builder.put(theirs()[1..].to_vec(), None).unwrap();
-        builder.replay_log().unwrap();
+        builder.replay_log(|| ()).unwrap();
         before_installation.push(image());
         let _old = store.snapshot().unwrap();
         store.install(builder).unwrap();
@@ -142,4 +142,17 @@ fn old_generation_is_deleted_after_its_last_reader() {
     drop(old);
     store.generations.remover.wait();
     assert_eq!(generations(&store), ["keys.2"]);
+}
+
+#[test]
+fn only_the_replay_of_a_long_op_pauses_writes() {
+    for (bytes, expected) in [((2 << 20) - 1_000, 0), (2 << 20, 1)] {
+        let mut store = old_store();
+        let mut builder = store.begin_state_transfer(peer(), MergeBase::State).unwrap();
+        store.write(OWN, &[("long", Some(&"v".repeat(bytes)))]);
+        builder.put(theirs(), None).unwrap();
+        let pauses = std::cell::Cell::new(0);
+        assert_eq!(builder.replay_log(|| pauses.set(pauses.get() + 1)).unwrap(), 1);
+        assert_eq!(pauses.get(), expected);
+    }
 }
