@@ -38,6 +38,9 @@ struct InboxState {
     commands: VecDeque<QueuedCommand>,
     /// The sum of their bytes.
     bytes: usize,
+    /// The writes that have joined the queued transactions, and those that the writers have taken since the last commit.
+    queued_joins: usize,
+    taken_joins: usize,
     is_closed: bool,
     /// The last one is woken first, because it has the warmest caches.
     sleepers: Vec<Thread>,
@@ -51,7 +54,7 @@ impl InboxState {
 
     /// Counts the queued writes of clients, up to a full group.
     fn writes(&self) -> usize {
-        self.commands.iter().filter(|(command, _)| command.is_write()).take(FULL_WRITES).count()
+        self.commands.iter().filter(|(command, _)| command.is_write()).take(FULL_WRITES).count() + self.queued_joins
     }
 
     /// Returns how much longer the queued writes wait for more.
@@ -90,10 +93,20 @@ impl Inbox {
         })
     }
 
+    /// Counts a further client's write in a transaction that is queued.
+    pub(super) fn note_join(&self) {
+        // A stopping node waits for nothing.
+        let _ = self.change(|state| {
+            state.queued_joins += 1;
+            !state.commands.is_empty() && state.needs_writer()
+        });
+    }
+
     /// Puts the outcome of a writer's work first. That writer goes on to take commands, so no other is woken.
     /// `writes`: how many writes of clients have waited for that work.
     pub(super) fn send_outcome(&self, outcome: WorkOutcome, writes: usize) -> Result<(), InboxClosed> {
         self.change(|state| {
+            let writes = writes + std::mem::take(&mut state.taken_joins);
             if matches!(outcome, WorkOutcome::Commit(_))
                 && state.commands.iter().all(|(command, _)| command.may_gather())
             {
@@ -128,6 +141,7 @@ impl Inbox {
             return taken;
         }
         state.gathering.end();
+        state.taken_joins += std::mem::take(&mut state.queued_joins);
         let before = state.bytes;
         while taken.len() < MAX_COMMANDS_IN_A_ROW
             && before - state.bytes < GROUP_BYTES

@@ -145,6 +145,11 @@ impl NodeHandle {
         Ok((result, Some(TransactionOp { dot: accepted.dot, staged })))
     }
 
+    /// Call this when a further client's write has joined a transaction that has not begun. It [counts](super::gathering) like any other.
+    pub fn note_joined_write(&self) {
+        self.shared.inbox.note_join();
+    }
+
     /// Like [`transact`](Self::transact), as one op of a draft. It needs no permit, because only one entry is under way.
     pub fn transact_on<T, W, E>(
         &self,

@@ -1,11 +1,11 @@
-//! A batch: consecutive steps of a connection that run on one keyspace, and so become at most one op.
+//! A batch: consecutive steps of a connection that run on one keyspace, and so write to at most one op.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use causeway_node::{Growth, KeyReader, OrderedSettings, TransactionOp, TransactionWrite};
+use causeway_node::{Growth, KeyReader, OrderedSettings, RunMode, TransactionOp, TransactionWrite};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::key_name::database_of;
@@ -15,7 +15,6 @@ use super::ServerState;
 use super::call::{Call, ClientSession};
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Need, Result, refusal};
-use super::executor::OrderedTerms;
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
 use super::reply::{Reply, ReplyBuffer};
@@ -35,12 +34,31 @@ pub(super) struct CommandBatch {
     pub(super) permits: TurnPermits,
     /// See [`Turn::write_refusal`].
     pub(super) write_refusal: Option<CommandError>,
-    /// Set if it runs at the primary, as an ordered write.
-    pub(super) order: Option<OrderedTerms>,
+    pub(super) order: BatchOrder,
     /// Whether it may leave a step half done. The batches of other clients must not wait for the rest.
     pub(super) may_take_parts: bool,
     /// The transaction that has run for too long in an earlier attempt.
     pub(super) overdue: Option<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum BatchOrder {
+    /// It runs at its client's node, and must not write to an ordered database.
+    Local,
+    /// It runs at the primary, and its op says that it is [ordered](causeway_protocol::replica::Op::is_ordered).
+    Ordered,
+    /// It was meant for the primary, but the nodes don't agree on having one.
+    Unordered,
+}
+
+impl BatchOrder {
+    pub(super) fn of(mode: Option<&RunMode>) -> Self {
+        match mode {
+            None => Self::Local,
+            Some(RunMode::Proposed(_) | RunMode::Direct) => Self::Ordered,
+            Some(RunMode::Unordered) => Self::Unordered,
+        }
+    }
 }
 
 pub(super) struct BatchResult {
@@ -80,14 +98,24 @@ impl BatchResult {
 pub(super) struct BatchRun {
     pub(super) result: BatchResult,
     pub(super) permits: TurnPermits,
+    /// See [`Keyspace::is_light`].
+    pub(super) is_light: bool,
     /// It is not in the slow log yet, because the staging of the op counts as its time.
-    pub(super) last_step: StepTime,
+    last_step: StepTime,
 }
 
 impl BatchRun {
-    pub(super) fn with_op(mut self, op: Option<TransactionOp>) -> Self {
-        if let Some(op) = op {
-            self.result.dot = Some(op.dot);
+    /// Ends the turn.
+    pub(super) fn end(self, server: &ServerState, steps: &[Step]) -> BatchResult {
+        let StepTime { index, began, ended } = self.last_step;
+        SlowLog::note(server, &self.result.session, &steps[index], ended - began);
+        self.result
+    }
+
+    /// The staging of an op counts as the time of a step only if it `is_own`, and not shared with other clients.
+    pub(super) fn with_op(mut self, op: Option<TransactionOp>, is_own: bool) -> Self {
+        self.result.dot = op.map(|op| op.dot);
+        if let Some(op) = op.filter(|_| is_own) {
             self.last_step.ended = op.staged;
         }
         self
@@ -95,10 +123,10 @@ impl BatchRun {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct StepTime {
-    pub(super) index: usize,
-    pub(super) began: Instant,
-    pub(super) ended: Instant,
+struct StepTime {
+    index: usize,
+    began: Instant,
+    ended: Instant,
 }
 
 /// Names the first command of a step in its refusal.
@@ -115,6 +143,28 @@ pub(super) fn length(steps: &[Step]) -> usize {
 }
 
 impl CommandBatch {
+    /// Returns a local batch in a short turn.
+    pub(super) fn new(
+        server: &Arc<ServerState>,
+        steps: &Arc<Vec<Step>>,
+        range: Range<usize>,
+        session: &ClientSession,
+        reply_memory: ReplyMemory,
+    ) -> Self {
+        Self {
+            server: server.clone(),
+            steps: steps.clone(),
+            range,
+            session: session.clone(),
+            reply_memory,
+            permits: TurnPermits::default(),
+            write_refusal: None,
+            order: BatchOrder::Local,
+            may_take_parts: true,
+            overdue: None,
+        }
+    }
+
     /// Runs the batch on a snapshot.
     pub(super) fn read(self, counts_keys: bool) -> Result<BatchRun> {
         let node = &self.server.node;
@@ -130,13 +180,13 @@ impl CommandBatch {
 
     fn run_on(self, reader: &KeyReader<'_>, records: &dyn KeyStates) -> Result<(BatchRun, TransactionWrite)> {
         let Self { server, steps, range, session, reply_memory, permits, write_refusal, order, .. } = self;
-        let is_ordered = order.is_some();
+        let (is_ordered, op) = (order != BatchOrder::Local, reader.op());
         let limits = &server.options.limits;
-        let mut turn = Turn::new(&server.turns, limits, &permits, reader.op().is_some());
+        let mut turn = Turn::new(&server.turns, limits, &permits, op.is_some());
         turn.group = server.node.ordering().group().filter(|_| is_ordered);
         turn.write_refusal = write_refusal;
         turn.queues_waiters = !is_ordered;
-        let keys = Keyspace::new(records, limits.of_keyspace(), reader.now).for_op(reader.op().unwrap_or_default());
+        let keys = Keyspace::new(records, limits.of_keyspace(), reader.now).for_op(op.unwrap_or_default());
         let mut runner = StepRunner {
             server: &server,
             session,
@@ -167,12 +217,13 @@ impl CommandBatch {
             _ => error,
         })?;
         stats.finish();
+        let is_light = keys.is_light();
         let mut write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
-        write.is_ordered = order.is_some_and(|terms| terms.is_marked)
+        write.is_ordered = order == BatchOrder::Ordered
             && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
         let write = TransactionWrite { write, growth: turn.growth.get() };
         let result = BatchResult { finished, replies, reply_memory, session, dot: None };
-        Ok((BatchRun { result, permits, last_step }, write))
+        Ok((BatchRun { result, permits, is_light, last_step }, write))
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::maybe_done;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -21,7 +20,7 @@ use super::pipeline::{Invocation, Pipeline, Step};
 use super::pubsub::Subscriber;
 use super::repeats::PipelineWrites;
 use super::reply::{Reply, ReplyBuffer};
-use super::socket::Socket;
+use super::socket::{ClientStream, Socket};
 use super::{RedisOptions, ServerState};
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
@@ -58,7 +57,7 @@ pub(super) struct RedisConnection<'a, S> {
     deadline: Option<Instant>,
 }
 
-impl<'a, S: AsyncRead + AsyncWrite + Unpin> RedisConnection<'a, S> {
+impl<'a, S: ClientStream> RedisConnection<'a, S> {
     pub(super) fn new(server: &'a Arc<ServerState>, client: &'a ClientEntry, stream: S) -> Self {
         let RedisOptions { limits, only_sentinel, .. } = server.options;
         Self {

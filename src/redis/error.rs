@@ -54,10 +54,10 @@ pub(super) enum Need {
     SingleSteps,
     /// This transaction has run for too long. The earlier steps must run again, but it must not.
     Discard(usize),
+    /// It can't [share its op](super::shared_op) with other clients.
+    OwnOp,
     /// It may write to an ordered database, or the primary has not taken it yet.
     Primary,
-    /// It would delay the other batches of its bundle.
-    OwnBundle,
 }
 
 /// What the log says about a refusal by a limit.

@@ -4,26 +4,25 @@
 //! trace; the [`Plan`] provides for that [`Need`], and the next attempt waits for it.
 
 use std::io;
-use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
+use causeway_node::RunMode;
 use causeway_protocol::replica::TraceContext;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::spawn_blocking;
 
 use super::ServerState;
-use super::batch::{BatchResult, BatchRun, CommandBatch, bug};
+use super::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, bug};
 use super::call::ClientSession;
 use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, ErrorScope, Need, Result};
-use super::forwarding::{self, DraftedSteps, Forwarder, StepWindow};
+use super::forwarding::{self, Forwarder, StepWindow};
 use super::memory::ReplyMemory;
 use super::pipeline::Step;
 use super::plan::Plan;
-use super::slow_log::SlowLog;
-use super::socket::Socket;
+use super::shared_op;
+use super::socket::{ClientStream, Socket};
 use super::telemetry::BatchTelemetry;
 use super::turn::{TurnPermits, large_turn_bytes};
 
@@ -34,18 +33,6 @@ pub(super) enum Attempt {
     /// Nothing has run.
     Needs(Need),
     Refused(CommandError),
-}
-
-/// How a batch runs at the primary.
-#[derive(Clone, Copy)]
-pub(super) struct OrderedTerms {
-    /// The room that the client's node has for the replies.
-    pub(super) reply_bytes: usize,
-    /// If not, the batches of other clients wait for this one, so it must not queue for a turn.
-    pub(super) is_alone: bool,
-    /// Whether its ops say that they are [ordered](causeway_protocol::replica::Op::is_ordered).
-    pub(super) is_marked: bool,
-    pub(super) trace: Option<TraceContext>,
 }
 
 /// Where a batch runs.
@@ -65,10 +52,10 @@ enum Place {
 pub(super) struct Executor<'a> {
     server: &'a Arc<ServerState>,
     pub(super) steps: Arc<Vec<Step>>,
-    plan: Plan,
+    pub(super) plan: Plan,
     window: StepWindow,
-    /// Set at the primary of a group. Writes then go to its drafts.
-    pub(super) drafts: Option<DraftedSteps>,
+    /// Set at the primary, which runs the steps for a client of any node.
+    pub(super) mode: Option<RunMode>,
 }
 
 /// What the executor needs of a connection.
@@ -83,12 +70,7 @@ pub(super) struct Submission<'c, 'a, S> {
 
 impl<'a> Executor<'a> {
     pub(super) fn new(server: &'a Arc<ServerState>, steps: Vec<Step>) -> Self {
-        Self { server, steps: steps.into(), plan: Plan::default(), window: StepWindow::default(), drafts: None }
-    }
-
-    /// Returns the steps that can be one batch.
-    pub(super) fn batch_at(&self, first: usize, session: &ClientSession) -> Range<usize> {
-        if session.skips_reply() { first..first + 1 } else { self.plan.lessons.batch_at(first, &self.steps) }
+        Self { server, steps: steps.into(), plan: Plan::default(), window: StepWindow::default(), mode: None }
     }
 
     /// Runs the batch that begins with a step, here or at the primary, and waits until the effect is durable. The inner error is
@@ -96,10 +78,12 @@ impl<'a> Executor<'a> {
     pub(super) async fn execute(
         &mut self,
         first: usize,
-        mut client: Submission<'_, '_, impl AsyncRead + AsyncWrite + Unpin>,
+        mut client: Submission<'_, '_, impl ClientStream>,
     ) -> io::Result<Result<BatchResult>> {
         let (server, session) = (self.server, client.session);
-        let (range, is_forwarded) = forwarding::split(server, &self.steps, self.batch_at(first, session), session);
+        let range =
+            if session.skips_reply() { first..first + 1 } else { self.plan.lessons.batch_at(first, &self.steps) };
+        let (range, is_forwarded) = forwarding::split(server, &self.steps, range, session);
         let telemetry = BatchTelemetry::begin(&server.options, &self.steps[range.clone()], session.database);
         self.plan.begin(if is_forwarded { self.window.limit(range) } else { range });
         self.plan.is_forwarded = is_forwarded;
@@ -124,28 +108,6 @@ impl<'a> Executor<'a> {
         Ok(outcome)
     }
 
-    /// Like [`execute`](Self::execute), at the primary for a client of any node. Returns the needs that only that node can meet.
-    pub(super) async fn execute_ordered(
-        &mut self,
-        range: Range<usize>,
-        session: &ClientSession,
-        terms: OrderedTerms,
-    ) -> Attempt {
-        self.plan.begin(range);
-        loop {
-            let result = self.run(session, ReplyMemory::prepaid(terms.reply_bytes), Some(terms), terms.trace).await;
-            match self.judge(result) {
-                Attempt::Needs(need) if !matches!(need, Need::Replies(_)) => {
-                    self.plan.provide(need, &self.steps, self.server)
-                }
-                attempt => return attempt,
-            }
-            if !terms.is_alone && (self.plan.is_large || (self.plan.is_long && self.server.turns.runs_long_script())) {
-                return Attempt::Needs(Need::OwnBundle);
-            }
-        }
-    }
-
     /// Returns the steps that get the last batch's refusal. The others run in the next batch, unless they may have run already.
     pub(super) fn refused_steps(&self, error: &CommandError) -> &[Step] {
         let steps = &self.steps[self.plan.range.clone()];
@@ -154,7 +116,7 @@ impl<'a> Executor<'a> {
 
     async fn attempt_for(
         &self,
-        client: &mut Submission<'_, '_, impl AsyncRead + AsyncWrite + Unpin>,
+        client: &mut Submission<'_, '_, impl ClientStream>,
         trace: Option<TraceContext>,
     ) -> io::Result<Attempt> {
         if let Some(refusal) = client.standing_refusal.clone().filter(|_| self.has(|spec| spec.access.writes())) {
@@ -167,10 +129,10 @@ impl<'a> Executor<'a> {
             reply_memory =
                 Box::pin(client.socket.beside(ReplyMemory::wait_for(self.plan.reply_bytes, self.server))).await?;
         }
-        Ok(self.judge(self.run(client.session, reply_memory, None, trace).await))
+        Ok(self.judge(self.run(client.session, reply_memory, trace).await))
     }
 
-    fn judge(&self, result: Result<BatchResult>) -> Attempt {
+    pub(super) fn judge(&self, result: Result<BatchResult>) -> Attempt {
         match result {
             Ok(result) => Attempt::Done(result),
             Err(CommandError { scope: ErrorScope::Retry(need), .. }) => Attempt::Needs(need),
@@ -207,41 +169,28 @@ impl<'a> Executor<'a> {
         }
     }
 
-    async fn run(
+    /// Runs the planned steps once, at this node.
+    pub(super) async fn run(
         &self,
         session: &ClientSession,
         reply_memory: ReplyMemory,
-        order: Option<OrderedTerms>,
         trace: Option<TraceContext>,
     ) -> Result<BatchResult> {
         let (plan, (place, write_refusal)) = (&self.plan, self.place(session));
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
-        let mut permits = TurnPermits::default();
+        let mut batch = CommandBatch::new(self.server, &self.steps, plan.range.clone(), session, reply_memory);
+        (batch.write_refusal, batch.overdue) = (write_refusal, plan.lessons.overdue);
+        batch.order = BatchOrder::of(self.mode.as_ref());
         if plan.is_long || plan.is_large || place == Place::Reader || counts_keys {
-            permits = Box::pin(self.wait_for_turn(place, counts_keys)).await?;
+            batch.permits = Box::pin(self.wait_for_turn(place, counts_keys)).await?;
         }
-        let batch = CommandBatch {
-            server: self.server.clone(),
-            steps: self.steps.clone(),
-            range: plan.range.clone(),
-            session: session.clone(),
-            reply_memory,
-            permits,
-            write_refusal,
-            order,
-            may_take_parts: order.is_none_or(|terms| terms.is_alone),
-            overdue: plan.lessons.overdue,
-        };
-        let result = match place {
+        let run = match place {
             Place::Here => Some(batch.read(counts_keys)),
             Place::Reader => spawn_blocking(move || batch.read(counts_keys)).await.ok(),
             Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || batch.read(counts_keys))).await,
             Place::Writer => Some(self.write(batch, trace).await),
         };
-        let BatchRun { result, permits, last_step } = result.ok_or_else(bug)??;
-        drop(permits);
-        SlowLog::note(self.server, session, &self.steps[last_step.index], last_step.ended - last_step.began);
-        Ok(result)
+        Ok(run.ok_or_else(bug)??.end(self.server, &self.steps))
     }
 
     async fn wait_for_turn(&self, place: Place, counts_keys: bool) -> Result<TurnPermits> {
@@ -260,7 +209,7 @@ impl<'a> Executor<'a> {
         if place == Place::Reader {
             turns.wait_for_reader(&mut permits).await;
         } else if plan.is_long {
-            let is_drafted = place == Place::Writer && self.drafts.is_some();
+            let is_drafted = place == Place::Writer && matches!(self.mode, Some(RunMode::Proposed(_)));
             turns.wait_for_long_script(&mut permits, options.limits.scripts.time, is_drafted).await?;
             // Only `DBSIZE` needs this, and it reports an error itself.
             let _ = node.key_counter().until_counted().await;
@@ -270,11 +219,17 @@ impl<'a> Executor<'a> {
 
     async fn write(&self, batch: CommandBatch, trace: Option<TraceContext>) -> Result<BatchRun> {
         self.server.broker.until_room().await;
-        if let Some(drafts) = &self.drafts {
-            return Box::pin(drafts.write(batch, self.plan.lessons)).await;
+        if let Some(RunMode::Proposed(proposal)) = &self.mode {
+            return Box::pin(forwarding::write_to_draft(proposal, batch, self.plan.lessons, trace)).await;
         }
-        let bytes = self.plan.op_bytes.max(self.steps[self.plan.range.clone()].iter().map(Step::memory_bytes).sum());
-        let (run, op) = self.server.node.transact(bytes, trace, move |reader| batch.run(reader)).await?;
-        Ok(run.with_op(op))
+        let steps = &self.steps[self.plan.range.clone()];
+        // An op continues only one trace.
+        let may_share = self.mode.is_none() && trace.is_none() && !self.plan.is_repeated;
+        if let Some(key) = may_share.then(|| shared_op::joining_key(self.server, steps)).flatten() {
+            return shared_op::join(self.server, key, batch).await;
+        }
+        let bytes = self.plan.op_bytes.max(steps.iter().map(Step::memory_bytes).sum());
+        let (run, op) = Box::pin(self.server.node.transact(bytes, trace, move |reader| batch.run(reader))).await?;
+        Ok(run.with_op(op, true))
     }
 }

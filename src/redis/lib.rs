@@ -3,7 +3,7 @@
 //! A [`connection`] reads bytes from its [`socket`], and [`framing`] cuts them into requests. The [`pipeline`] looks each
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
 //! [`batch`], on a [`Keyspace`](causeway_protocol::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
-//! transaction of the node, and becomes one op. The [`executor`] chooses its thread and its [`turn`].
+//! transaction of the node, and becomes one op, or a part of a [`shared_op`]. The [`executor`] chooses its thread and its [`turn`].
 //! [`forwarding`] takes the writes of ordered databases to the primary.
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`].
 //! The port also answers as a Redis Sentinel ([`sentinel`]). A second server can be only that.
@@ -40,6 +40,7 @@ mod repeats;
 mod reply;
 pub mod scripts;
 mod sentinel;
+mod shared_op;
 mod slow_log;
 mod slow_readers;
 mod socket;
@@ -146,7 +147,7 @@ impl RedisServer {
     pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
         let broker = Broker::start(options.pubsub_bytes, options.metrics.dropped_subscribers.clone());
         let state = Arc::new(ServerState {
-            forwarding: Forwarding::new(&node, &options.metrics.ordered_batches),
+            forwarding: Forwarding::new(&node),
             turns: Turns::new(node.account().clone()),
             node,
             slow_readers: SlowReaders::new(options.answers.clone()),

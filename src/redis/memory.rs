@@ -79,7 +79,7 @@ impl CommandMemory {
 #[derive(Default)]
 pub(super) struct ReplyMemory {
     lease: Option<Lease>,
-    bytes: usize,
+    pub(super) bytes: usize,
     /// Whether the client's node counts it. It can't grow then.
     is_prepaid: bool,
 }

@@ -16,7 +16,8 @@ pub(super) struct Plan {
     pub(super) is_long: bool,
     pub(super) is_large: bool,
     pub(super) is_forwarded: bool,
-    pub(super) has_own_bundle: bool,
+    /// Only a first attempt may share its op.
+    pub(super) is_repeated: bool,
     has_had_second_chance: bool,
     pub(super) lessons: Lessons,
 }
@@ -47,7 +48,9 @@ impl Plan {
     /// Gives the next attempt what the last one has lacked. A step that needs another turn, or the primary, gets it for itself.
     pub(super) fn provide(&mut self, need: Need, steps: &[Step], server: &ServerState) {
         let first = self.range.start;
+        self.is_repeated = true;
         match need {
+            Need::OwnOp => {}
             Need::Admission(bytes) => self.op_bytes = bytes,
             Need::Replies(bytes) => self.reply_bytes = bytes,
             Need::EndBefore(step) => self.range.end = step,
@@ -56,7 +59,6 @@ impl Plan {
                 self.begin(first..first + 1);
             }
             Need::Discard(step) => (self.lessons.overdue, self.range.end) = (Some(step), step + 1),
-            Need::OwnBundle => self.has_own_bundle = true,
             Need::Primary if self.is_forwarded => {}
             Need::Primary => {
                 self.begin(first..first + 1);

@@ -35,6 +35,11 @@ thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
 }
 
+/// A connection with or without TLS.
+pub(super) trait ClientStream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientStream for S {}
+
 pub(super) struct Socket<'a, S> {
     stream: S,
     server: &'a ServerState,
@@ -49,7 +54,7 @@ pub(super) struct Socket<'a, S> {
     pub(super) is_trusted: bool,
 }
 
-impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
+impl<'a, S: ClientStream> Socket<'a, S> {
     pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: S) -> Self {
         let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
         let (input, output) = (queue(&server.options.bodies), queue(&server.options.answers));
@@ -83,13 +88,10 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Socket<'a, S> {
 
     /// Writes and reads while it waits for something else.
     pub(super) async fn beside<T>(&mut self, other: impl Future<Output = T>) -> io::Result<T> {
-        let mut other = pin!(other);
-        loop {
-            tokio::select! {
-                biased;
-                result = &mut other => return Ok(result),
-                moved = self.until(|_| false) => moved?,
-            }
+        tokio::select! {
+            biased;
+            result = other => Ok(result),
+            Err(error) = self.until(|_| false) => Err(error),
         }
     }
 

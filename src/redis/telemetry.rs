@@ -30,7 +30,7 @@ pub struct RedisMetrics {
     pub(super) dropped_subscribers: IntCounterVec,
     pub(super) slow_scripts: IntCounter,
     pub(super) stopped_scripts: IntCounterVec,
-    pub(super) ordered_batches: IntCounterVec,
+    ordered_batches: IntCounterVec,
     refusals: RefusalLog,
     commands: IntCounterVec,
     errors: IntCounterVec,
@@ -66,7 +66,7 @@ impl RedisMetrics {
             stopped_scripts: counter_by(registry, stopped, "limit", &["time", "memory"]),
             refusals: RefusalLog::new(counter_by(registry, refusals, "setting", &SETTINGS)),
             dropped_subscribers: counter_by(registry, dropped, "reason", &["slow", "backlog", "gap"]),
-            ordered_batches: counter_by(registry, ordered, "outcome", &[]),
+            ordered_batches: counter_by(registry, ordered, "outcome", &["primary", "forwarded", "in-doubt", "refused"]),
             commands: counter_by(registry, commands, "command", &[]),
             errors: counter_by(registry, errors, "code", &[]),
             durations: histogram_by(registry, durations, &["command"], &SECONDS),
@@ -83,6 +83,10 @@ impl RedisMetrics {
         let families = self.errors.collect();
         let series = families.iter().flat_map(|family| family.get_metric());
         series.map(|it| (it.get_label()[0].value().to_owned(), it.get_counter().get_value() as u64)).collect()
+    }
+
+    pub(super) fn count_ordered(&self, outcome: &str) {
+        self.ordered_batches.with_label_values(&[outcome]).inc();
     }
 
     pub(super) fn note_refusals(&self, replies: &ReplyBuffer) {

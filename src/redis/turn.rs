@@ -144,6 +144,7 @@ pub(super) struct Turn<'a> {
     may_write: bool,
     /// Set at the primary, whose ops every member must have the memory for.
     pub(super) group: Option<&'a ConsensusGroup>,
+    largest_of_members: OnceCell<usize>,
     /// Why the node takes no writes, if scripts run on a snapshot for that reason.
     pub(super) write_refusal: Option<CommandError>,
     /// The number of the keyspace's steps at which the running read needs a long turn.
@@ -168,6 +169,7 @@ impl<'a> Turn<'a> {
             permits,
             may_write,
             group: None,
+            largest_of_members: OnceCell::new(),
             write_refusal: None,
             last_step: Cell::default(),
             deadline: Cell::default(),
@@ -242,8 +244,8 @@ impl Supervisor for Turn<'_> {
 
     fn check_op(&self, size: OpSize) -> Result<(), KeyspaceError> {
         let weight = size.weight();
-        let of_members =
-            self.group.filter(|_| weight > ORDINARY_BYTES).map_or(usize::MAX, ConsensusGroup::largest_write);
+        let ask_group = |group: &ConsensusGroup| *self.largest_of_members.get_or_init(|| group.largest_write());
+        let of_members = self.group.filter(|_| weight > ORDINARY_BYTES).map_or(usize::MAX, ask_group);
         if weight > self.limits.result_bytes {
             Err(KeyspaceError::OverLimit(Limit::OpBytes, self.limits.result_bytes))
         } else if weight > of_members {

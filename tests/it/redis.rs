@@ -28,6 +28,7 @@ mod removals;
 mod repeats;
 mod scripts;
 mod sentinel;
+mod shared_ops;
 mod slow_readers;
 mod stalls;
 mod streams;

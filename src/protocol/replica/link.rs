@@ -288,6 +288,10 @@ impl Links {
         }
     }
 
+    pub(super) fn note_own_keys(&mut self, count: usize) {
+        self.links.iter_mut().for_each(|link| link.window.new_keys += count as u64);
+    }
+
     /// Makes all links due, so that the replica decides again what to send.
     pub(super) fn make_all_due(&mut self) {
         self.links.iter_mut().for_each(Link::make_due);

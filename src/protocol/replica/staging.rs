@@ -172,7 +172,7 @@ impl Replica {
     pub(super) fn persisted(&mut self, through: u64, effects: &mut Vec<Effect>) {
         // At most two effects for each op. Without this, the vector would be copied each time it grows.
         effects.reserve(2 * self.log.pending_ops());
-        let mut origins = BTreeSet::new();
+        let (mut origins, mut own_keys) = (BTreeSet::new(), 0);
         while let Some(StagedOp { op, source, received, .. }) = self.log.apply_next(through) {
             origins.insert(op.dot.origin);
             if op.dot.counter == 1 {
@@ -181,6 +181,7 @@ impl Replica {
             }
             let from = match source {
                 OpSource::Client(request, replaces, results) => {
+                    own_keys += op.entries.len();
                     // Ops are applied in log order, so `applied` is the vector at this op's position in the log.
                     let context = match replaces {
                         Replaces::Held => CausalContext::of_state(self.log.applied().vector.clone()),
@@ -199,6 +200,7 @@ impl Replica {
         }
         self.keys.note_durable(through);
         self.idempotency.answer_repeats(self.log.applied().position, effects);
+        self.links.note_own_keys(own_keys);
         self.links.make_due_for(&origins);
         self.answer_durable(effects);
     }

@@ -15,11 +15,12 @@
 //! The smallest recent round trip tells whether a link is long. Every answer can lower it. Only the
 //! [samples](super::Input::RoundTrip) of digests can raise it, because their answers wait for no disk.
 //!
-//! A push costs both nodes as much as many ops do. So a link whose last push had many ops is *busy*, and holds the next
+//! A push costs both nodes as much as many ops do. So a link whose last push had many writes is *busy*, and holds the next
 //! one until the next *beat*, unless [a client waits](super::Input::Hurry). All links of a node have the same beats.
 //! Otherwise one peer would often depend on ops that another has not got yet.
 
 use std::collections::VecDeque;
+use std::mem;
 
 use super::effect::{MonoMs, OpRange};
 use super::peer_progress::range_of;
@@ -32,8 +33,8 @@ pub const MAX_IN_FLIGHT: usize = 32;
 pub const BEAT_MS: u64 = 10;
 /// How long an [`Input::Hurry`](super::Input::Hurry) lasts. One in each beat then serves all clients.
 pub const HURRY_MS: u64 = 2 * BEAT_MS;
-/// A push with so many ops makes its link busy.
-const BUSY_OPS: u64 = 16;
+/// A push with so many writes makes its link busy. Clients may share an op, so if a push has several, each key of this node counts.
+const BUSY_WRITES: u64 = 16;
 
 /// The smallest round trip of a long link.
 const LONG_ROUND_TRIP_MS: u64 = 8;
@@ -53,6 +54,8 @@ pub(super) struct SendWindow {
     sample_at: MonoMs,
     /// The beat after the last push, if the link is busy.
     held_until: Option<MonoMs>,
+    /// How many keys this node's clients have written since the last push.
+    pub(super) new_keys: u64,
 }
 
 /// A message whose outcome is not known yet.
@@ -129,8 +132,9 @@ impl SendWindow {
         if payload == PushPayload::Digest {
             self.sample_at = MonoMs(now.0 + SAMPLE_INTERVAL_MS);
         }
-        let is_busy =
-            payload == PushPayload::Ops && ops.iter().map(OpRange::count).fold(0, u64::saturating_add) >= BUSY_OPS;
+        let (count, keys) =
+            (ops.iter().map(OpRange::count).fold(0, u64::saturating_add), mem::take(&mut self.new_keys));
+        let is_busy = payload == PushPayload::Ops && count > 1 && count.max(keys) >= BUSY_WRITES;
         self.held_until = is_busy.then(|| MonoMs((now.0 + 1).next_multiple_of(BEAT_MS)));
         self.in_flight.push_back(InFlight { sent: now, payload, failures, follows_gap: false, ops, is_sample });
     }

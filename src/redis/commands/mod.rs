@@ -192,6 +192,13 @@ impl CommandSpec {
         positions.select(args)
     }
 
+    /// Returns the key of a command that can use no other. The words begin with its name.
+    pub(super) fn only_key<'a>(&self, mut words: Words<'a>) -> Option<&'a [u8]> {
+        words.next();
+        let mut keys = self.keys(words);
+        keys.next().filter(|_| !self.key_positions.are_movable() && keys.next().is_none())
+    }
+
     /// Whether the client has the command's scopes, and may use its keys or shard channels.
     pub(super) fn is_allowed(&self, call: &Call, args: Words) -> bool {
         self.access.scopes().iter().all(|scope| call.session.has(*scope))

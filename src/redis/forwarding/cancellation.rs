@@ -13,7 +13,6 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::batch::BatchResult;
@@ -21,8 +20,7 @@ use crate::call::{ClientSession, UnfinishedCommand};
 use crate::error::ABANDONED;
 use crate::executor::Attempt;
 use crate::pipeline::Step;
-use crate::reply::Reply;
-use crate::socket::Socket;
+use crate::socket::{ClientStream, Socket};
 
 /// A client that is silent for so long waits for its reply.
 const SILENCE: Duration = Duration::from_millis(100);
@@ -55,14 +53,15 @@ impl<'a> WriteCancellation<'a> {
     pub(super) async fn wait_for<T>(
         &self,
         primary: impl Future<Output = T>,
-        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        socket: &mut Socket<'_, impl ClientStream>,
         closing: impl Future<Output = ()>,
     ) -> io::Result<Result<T, Attempt>> {
         tokio::select! {
             biased;
             gone = socket.until(|socket| socket.has_ended) => gone.and(Ok(Err(Attempt::Refused(ABANDONED)))),
             () = closing => Ok(Err(Attempt::Refused(ABANDONED))),
-            () = self.until_timeout() => Ok(Err(self.timed_out())),
+            // The connection answers a command whose time is over.
+            () = self.until_timeout() => Ok(Err(Attempt::Done(BatchResult::empty(self.session.clone())))),
             primary = primary => Ok(Ok(primary)),
         }
     }
@@ -76,18 +75,12 @@ impl<'a> WriteCancellation<'a> {
         }
     }
 
-    fn timed_out(&self) -> Attempt {
-        let mut result = BatchResult::empty(ClientSession { unfinished: None, ..self.session.clone() });
-        result.replies.push(&Reply::NullArray, self.session.resp);
-        Attempt::Done(BatchResult { finished: 1, ..result })
-    }
-
     pub(super) fn has_given_up<S>(&self, socket: &Socket<'_, S>) -> bool {
         self.awaits_reply && socket.has_ended && socket.input.is_empty()
     }
 
     /// Waits for more input or for its end, and notes a silence before it. Can be cancelled without loss.
-    async fn listen(&mut self, socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
+    async fn listen(&mut self, socket: &mut Socket<'_, impl ClientStream>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;
             until_input(socket).await;
@@ -98,7 +91,7 @@ impl<'a> WriteCancellation<'a> {
     pub(super) async fn beside<T>(
         &mut self,
         other: impl Future<Output = T>,
-        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        socket: &mut Socket<'_, impl ClientStream>,
     ) -> io::Result<T> {
         let mut other = pin!(other);
         tokio::select! {
@@ -108,7 +101,7 @@ impl<'a> WriteCancellation<'a> {
         }
     }
 
-    pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
+    pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_, impl ClientStream>) {
         self.listen(socket).await;
         if !self.has_given_up(socket) {
             pending().await
@@ -117,7 +110,7 @@ impl<'a> WriteCancellation<'a> {
 }
 
 /// The input of a broken connection has ended.
-async fn until_input(socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>) {
+async fn until_input(socket: &mut Socket<'_, impl ClientStream>) {
     if socket.until(|socket| socket.has_ended || !socket.input.is_empty()).await.is_err() {
         socket.has_ended = true;
     }

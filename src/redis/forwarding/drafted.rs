@@ -10,63 +10,52 @@ use std::time::Instant;
 use causeway_net::security::auth::Scope;
 use causeway_node::{Proposal, SubmitError};
 use causeway_protocol::format::forwarding::BatchOutcome;
-use causeway_protocol::replica::EntryDraft;
+use causeway_protocol::replica::{EntryDraft, TraceContext};
 
-use super::primary::replies_of;
-use crate::batch::{BatchResult, BatchRun, CommandBatch, TIME_SLICE};
+use super::primary::outcome_of;
+use crate::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, TIME_SLICE};
 use crate::commands::{Access, CommandSpec, Flag};
 use crate::error::{CommandError, ErrorScope, Need, Result};
-use crate::executor::OrderedTerms;
 use crate::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use crate::plan::Lessons;
-use crate::slow_log::SlowLog;
 use crate::telemetry::CommitSpan;
 use crate::turn::TurnPermits;
 
-pub(crate) struct DraftedSteps {
-    proposal: Proposal,
-    terms: OrderedTerms,
-}
-
-impl DraftedSteps {
-    pub(super) fn new(proposal: Proposal, terms: OrderedTerms) -> Self {
-        Self { proposal, terms }
-    }
-
-    /// Returns when the entry is applied. If the entry has taken the replies, the result has none.
-    pub(crate) async fn write(&self, batch: CommandBatch, lessons: Lessons) -> Result<BatchRun> {
-        let terms = self.terms;
-        let trace = terms.trace.filter(|_| batch.server.options.sampler.is_some());
-        let drafting = self.proposal.draft(move |draft| match run(draft, batch, terms, lessons) {
-            Ok((mut run, outcome)) => {
-                // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
-                run.permits = TurnPermits::default();
-                let needs_entry = outcome.is_some() || run.result.dot.is_some();
-                let commit = trace.filter(|_| needs_entry).map(|trace| CommitSpan::begin(trace, run.result.dot));
-                (Ok((run, commit)), outcome)
-            }
-            Err(error) => (Err(error), None),
-        });
-        let (run, commit) = drafting.await.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
-        if let Some(commit) = commit {
-            commit.end();
+/// Returns when the entry is applied. If the entry has taken the replies, the result has none.
+pub(crate) async fn write_to_draft(
+    proposal: &Proposal,
+    batch: CommandBatch,
+    lessons: Lessons,
+    trace: Option<TraceContext>,
+) -> Result<BatchRun> {
+    let parent = trace.filter(|_| batch.server.options.sampler.is_some());
+    let drafting = proposal.draft(move |draft| match run(draft, batch, lessons, trace) {
+        Ok((mut run, outcome)) => {
+            // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
+            run.permits = TurnPermits::default();
+            let needs_entry = outcome.is_some() || run.result.dot.is_some();
+            let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, run.result.dot));
+            (Ok((run, commit)), outcome)
         }
-        Ok(run)
-    }
+        Err(error) => (Err(error), None),
+    });
+    let (run, commit) = drafting.await.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
+    commit.into_iter().for_each(CommitSpan::end);
+    Ok(run)
 }
 
 /// Also returns the outcome of the forwarded batch, if it ends here.
 fn run(
     draft: &mut EntryDraft<'_>,
     first: CommandBatch,
-    terms: OrderedTerms,
     mut lessons: Lessons,
+    trace: Option<TraceContext>,
 ) -> Result<(BatchRun, Option<BatchOutcome>)> {
     let (server, steps, began) = (first.server.clone(), first.steps.clone(), Instant::now());
-    let continues_command = first.session.is_half_done();
+    let (continues_command, room) = (first.session.is_half_done(), first.reply_memory.bytes);
     let mut write = |batch: CommandBatch| {
-        let (run, op) = server.node.transact_on(draft, terms.trace, |reader| batch.run(reader))?;
-        Ok::<_, CommandError>(run.with_op(op))
+        let (run, op) = server.node.transact_on(draft, trace, |reader| batch.run(reader))?;
+        Ok::<_, CommandError>(run.with_op(op, true))
     };
     let mut run = write(first)?;
     if continues_command || run.result.session.is_half_done() {
@@ -79,7 +68,7 @@ fn run(
             break;
         }
         let range = lessons.batch_at(total.finished, &steps);
-        let reply_bytes = terms.reply_bytes.saturating_sub(total.replies.bytes.len());
+        let reply_bytes = room.saturating_sub(total.replies.bytes.len());
         let needs_other_thread = |spec: &CommandSpec| {
             spec.access == Access::Scan
                 || spec.has(Flag::CountsKeys)
@@ -88,30 +77,16 @@ fn run(
         if reply_bytes < ALLOWANCE_BYTES || steps[range.clone()].iter().any(|step| step.has(needs_other_thread)) {
             break;
         }
-        let next = CommandBatch {
-            server: server.clone(),
-            steps: steps.clone(),
-            range,
-            session: total.session.clone(),
-            reply_memory: ReplyMemory::prepaid(reply_bytes),
-            permits: TurnPermits::default(),
-            write_refusal: None,
-            order: Some(terms),
-            may_take_parts: false,
-            overdue: lessons.overdue,
-        };
+        let mut next = CommandBatch::new(&server, &steps, range, &total.session, ReplyMemory::prepaid(reply_bytes));
+        (next.order, next.may_take_parts, next.overdue) = (BatchOrder::Ordered, false, lessons.overdue);
         match write(next) {
-            Ok(BatchRun { result, last_step, .. }) => {
-                SlowLog::note(&server, &total.session, &steps[last_step.index], last_step.ended - last_step.began);
-                total.append(result);
-            }
+            Ok(run) => total.append(run.end(&server, &steps)),
             Err(CommandError { scope: ErrorScope::Retry(Need::Discard(step)), .. }) => lessons.overdue = Some(step),
             Err(_) => break,
         }
     }
-    server.options.metrics.note_refusals(&total.replies);
     let without_replies =
         BatchResult { finished: total.finished, dot: total.dot, ..BatchResult::empty(total.session.clone()) };
-    let outcome = BatchOutcome::Ran(replies_of(std::mem::replace(total, without_replies)));
+    let outcome = outcome_of(&server, std::mem::replace(total, without_replies));
     Ok((run, Some(outcome)))
 }

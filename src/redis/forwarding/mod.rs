@@ -23,13 +23,11 @@ use causeway_node::{NodeHandle, OrderRefusal, OrderedSettings};
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
 use causeway_protocol::replica::TraceContext;
 use futures_util::FutureExt;
-use prometheus::{IntCounter, IntCounterVec};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::task::coop::unconstrained;
 
 use self::cancellation::WriteCancellation;
-pub(super) use self::drafted::DraftedSteps;
+pub(super) use self::drafted::write_to_draft;
 use self::message::OutgoingSteps;
 use super::ServerState;
 use super::batch::BatchResult;
@@ -40,7 +38,7 @@ use super::executor::{Attempt, Submission};
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::Step;
 use super::plan::Plan;
-use super::reply::ReplyBuffer;
+use super::socket::ClientStream;
 
 /// Every batch has room for replies of this size.
 const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
@@ -54,27 +52,16 @@ pub(super) struct Forwarding {
     /// Has no databases if the node has no peers, because one node gives all writes an order by itself.
     pub(super) settings: OrderedSettings,
     advances: Semaphore,
-    ran_here: IntCounter,
-    forwarded: IntCounter,
-    in_doubt: IntCounter,
-    refused: IntCounter,
 }
 
 impl Forwarding {
-    pub(super) fn new(node: &NodeHandle, batches: &IntCounterVec) -> Self {
+    pub(super) fn new(node: &NodeHandle) -> Self {
         let settings = node.ordering().settings().filter(|_| node.ordering().is_shared()).unwrap_or_default();
-        let [ran_here, forwarded, in_doubt, refused] =
-            ["primary", "forwarded", "in-doubt", "refused"].map(|outcome| batches.with_label_values(&[outcome]));
-        Self { settings, advances: Semaphore::new(ADVANCES), ran_here, forwarded, in_doubt, refused }
+        Self { settings, advances: Semaphore::new(ADVANCES) }
     }
 
     pub(super) fn is_on(&self) -> bool {
         self.settings.databases != 0
-    }
-
-    fn refuse(&self, error: CommandError) -> Attempt {
-        self.refused.inc();
-        Attempt::Refused(error)
     }
 }
 
@@ -138,13 +125,18 @@ impl<'a> Forwarder<'a> {
     pub(super) async fn attempt<'c: 'a>(
         &mut self,
         plan: &Plan,
-        client: &mut Submission<'c, '_, impl AsyncRead + AsyncWrite + Unpin>,
+        client: &mut Submission<'c, '_, impl ClientStream>,
         trace: Option<TraceContext>,
     ) -> io::Result<Attempt> {
         let Self { server, steps, cancellation, outgoing, lacking_scripts, was_declined } = self;
         let (forwarding, session, socket) = (&server.forwarding, client.session, &mut *client.socket);
+        let counted = |outcome, attempt| {
+            server.options.metrics.count_ordered(outcome);
+            attempt
+        };
+        let refused = |error| counted("refused", Attempt::Refused(error));
         if let Some(error) = client.standing_refusal.clone().or_else(|| changes_connection(&steps[0])) {
-            return Ok(forwarding.refuse(error));
+            return Ok(refused(error));
         }
         let outgoing = match (outgoing, &session.unfinished) {
             (Some(outgoing), _) => outgoing,
@@ -172,30 +164,27 @@ impl<'a> Forwarder<'a> {
         };
         let write = match opened {
             Ok(Ok(write)) => write,
-            Ok(Err(refusal)) => return Ok(forwarding.refuse(refusal.into())),
+            Ok(Err(refusal)) => return Ok(refused(refusal.into())),
             Err(end) => return Ok(end),
         };
         let mut batch = ForwardedBatch { reply_bytes, trace, ..outgoing.encode(lacking_scripts) };
-        batch.is_alone = plan.has_own_bundle || plan.reply_bytes > 0 || batch.size() > MAX_SHARING_BYTES;
-        let ran = if write.is_forwarded() { &forwarding.forwarded } else { &forwarding.ran_here };
+        batch.is_alone = plan.reply_bytes > 0 || batch.size() > MAX_SHARING_BYTES;
+        let ran = if write.is_forwarded() { "forwarded" } else { "primary" };
         let outcome = write.run(batch, cancellation.until_given_up(socket)).await;
         *was_declined = outcome == BatchOutcome::Declined;
         Ok(match outcome {
-            BatchOutcome::Ran(replies) => {
-                ran.inc();
-                Attempt::Done(BatchResult { reply_memory, ..result(server, session, replies, cancellation) })
-            }
-            BatchOutcome::InDoubt => {
-                forwarding.in_doubt.inc();
-                Attempt::Refused(IN_DOUBT)
-            }
-            BatchOutcome::NoMajority => forwarding.refuse(OrderRefusal::NoMajority.into()),
+            BatchOutcome::Ran(replies) => counted(
+                ran,
+                Attempt::Done(BatchResult { reply_memory, ..result(server, session, replies, cancellation) }),
+            ),
+            BatchOutcome::InDoubt => counted("in-doubt", Attempt::Refused(IN_DOUBT)),
+            BatchOutcome::NoMajority => refused(OrderRefusal::NoMajority.into()),
             BatchOutcome::Declined => Attempt::Needs(Need::Primary),
             BatchOutcome::NeedsScripts(scripts) => {
                 *lacking_scripts = scripts;
                 Attempt::Needs(Need::Primary)
             }
-            BatchOutcome::NeedsOwnBundle(bytes) if bytes <= reply_bytes => Attempt::Needs(Need::OwnBundle),
+            BatchOutcome::NeedsOwnBundle(bytes) if bytes <= reply_bytes => Attempt::Needs(Need::Replies(reply_bytes)),
             // The replies of a transaction grow step by step. Twice the room spares many round trips.
             BatchOutcome::NeedsOwnBundle(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
         })
@@ -221,15 +210,10 @@ fn result(
         // The wait for the primary counts towards the timeout.
         awaited.timeout_ms = left.as_micros().div_ceil(1_000) as u64;
     }
-    let errors = errors.into_iter().map(Into::into).collect();
     let watched = before.watched.clone().filter(|_| watches);
-    let mut result = BatchResult {
-        finished,
-        replies: ReplyBuffer { bytes: bytes.into(), errors, refusals: Vec::new() },
-        reply_memory: ReplyMemory::default(),
-        session: ClientSession { database: database.into(), watched, ..before.clone() },
-        dot,
-    };
+    let session = ClientSession { database: database.into(), watched, ..before.clone() };
+    let mut result = BatchResult { finished, dot, ..BatchResult::empty(session) };
+    (result.replies.bytes, result.replies.errors) = (bytes.into(), errors.into_iter().map(Into::into).collect());
     blocking::after_attempt(server, &mut result, awaited);
     result
 }

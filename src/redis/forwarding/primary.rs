@@ -1,28 +1,24 @@
-//! Runs a forwarded batch at the primary, with the executor of local batches. It may become several ops.
-//! They go to the drafts of the group ([`drafted`](super::drafted)), or outside of a group to this node's own log.
+//! Runs a forwarded batch at the primary, with the executor of local batches. Its ops go to
+//! the drafts of the group ([`drafted`](super::drafted)), or outside of a group to this node's own log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use causeway_node::{BatchRunner, RunMode};
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
+use causeway_protocol::replica::TraceContext;
 use futures_util::future::BoxFuture;
 
 use super::blocking::awaited_keys;
-use super::drafted::DraftedSteps;
 use super::message::{self, ScriptReference, script_of};
 use crate::batch::BatchResult;
-use crate::call::UnfinishedCommand;
+use crate::call::ClientSession;
 use crate::error::{CommandError, ErrorScope, Need};
-use crate::executor::{Attempt, Executor, OrderedTerms};
-use crate::memory::ALLOWANCE_BYTES;
+use crate::executor::{Attempt, Executor};
+use crate::memory::ReplyMemory;
 use crate::pipeline::Step;
 use crate::telemetry::BatchTelemetry;
 use crate::{ServerState, scripts};
-
-/// After this long, a batch leaves its remaining steps to another bundle, because the other batches wait for the answer.
-const TIME_SLICE: Duration = Duration::from_millis(50);
 
 impl BatchRunner for ServerState {
     fn run(self: Arc<Self>, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {
@@ -33,7 +29,7 @@ impl BatchRunner for ServerState {
 async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) -> BatchOutcome {
     let ForwardedBatch { reply_bytes, trace, .. } = batch;
     // The outcomes of the log come one by one, so no batch waits for another.
-    let is_alone = batch.is_alone || matches!(mode, RunMode::Proposed(_));
+    let may_wait = batch.is_alone || matches!(mode, RunMode::Proposed(_));
     let brings_scripts = !batch.scripts.is_empty();
     for source in &batch.scripts {
         scripts::learn(server, source, true).await;
@@ -44,20 +40,11 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
         return BatchOutcome::NeedsScripts(lacking);
     }
     let telemetry = BatchTelemetry::begin_at_primary(&server.options, &steps, session.database, trace);
-    let is_marked = !matches!(mode, RunMode::Unordered);
-    let terms = OrderedTerms { reply_bytes, is_alone, is_marked, trace: telemetry.trace().or(trace) };
     let mut executor = Executor::new(server, steps);
-    if let RunMode::Proposed(proposal) = mode {
-        executor.drafts = Some(DraftedSteps::new(proposal, terms));
-    }
-    let mut total = BatchResult::empty(session);
-    let end = run_steps(server, executor, terms, &mut total).await;
-    telemetry.end(Ok(total.dot));
-    server.options.metrics.note_refusals(&total.replies);
-    match end {
-        Err(outcome) if total.finished == 0 || outcome == BatchOutcome::InDoubt => outcome,
-        _ => BatchOutcome::Ran(replies_of(total)),
-    }
+    executor.mode = Some(mode);
+    let result = run_first_steps(server, executor, session, reply_bytes, may_wait, telemetry.trace().or(trace)).await;
+    telemetry.end(Ok(result.as_ref().ok().and_then(|result| result.dot)));
+    result.map_or_else(|outcome| outcome, |result| outcome_of(server, result))
 }
 
 fn lacking_scripts(server: &ServerState, steps: &[Step]) -> Vec<ByteVec> {
@@ -72,45 +59,45 @@ fn lacking_scripts(server: &ServerState, steps: &[Step]) -> Vec<ByteVec> {
     lacking.into_iter().map(|sha| sha.to_vec().into()).collect()
 }
 
-/// Adds the results of the first steps to `total`. The error says why the next step has no reply.
-async fn run_steps(
+/// Runs the steps that can be one local batch. The client's node sends the others again. The error says why no step has a reply.
+async fn run_first_steps(
     server: &ServerState,
     mut executor: Executor<'_>,
-    terms: OrderedTerms,
-    total: &mut BatchResult,
-) -> Result<(), BatchOutcome> {
-    let began = Instant::now();
-    while total.finished < executor.steps.len() {
-        let reply_bytes = terms.reply_bytes.saturating_sub(total.replies.bytes.len());
-        // On a draft, the first steps take all that can follow along.
-        let has_had_its_turn = executor.drafts.is_some() || (!terms.is_alone && began.elapsed() > TIME_SLICE);
-        let is_enough = reply_bytes < ALLOWANCE_BYTES || has_had_its_turn;
-        let is_half_done = total.session.is_half_done();
-        if !is_half_done && (total.session.unfinished.is_some() || (is_enough && total.finished > 0)) {
-            break;
-        }
-        let (range, reply_bytes) = if is_half_done {
-            // The client's node can't take up half a step, so nothing may keep this one from its end.
-            (total.finished..total.finished + 1, ALLOWANCE_BYTES)
-        } else {
-            (executor.batch_at(total.finished, &total.session), reply_bytes)
-        };
-        match executor.execute_ordered(range, &total.session, OrderedTerms { reply_bytes, ..terms }).await {
-            Attempt::Done(result) => total.append(result),
+    session: ClientSession,
+    reply_bytes: usize,
+    may_wait: bool,
+    trace: Option<TraceContext>,
+) -> Result<BatchResult, BatchOutcome> {
+    let mut total = BatchResult::empty(session);
+    executor.plan.begin(executor.plan.lessons.batch_at(0, &executor.steps));
+    loop {
+        // The client's node can't take up half a step, so nothing may keep this one from its end.
+        let may_give_back = !total.session.is_half_done();
+        match executor.judge(executor.run(&total.session, ReplyMemory::prepaid(reply_bytes), trace).await) {
+            Attempt::Done(result) => {
+                total.append(result);
+                if !total.session.is_half_done() {
+                    return Ok(total);
+                }
+                executor.plan.begin(total.finished..total.finished + 1);
+            }
             Attempt::Needs(Need::Replies(bytes)) => return Err(BatchOutcome::NeedsOwnBundle(bytes)),
-            Attempt::Needs(_) => return Err(BatchOutcome::NeedsOwnBundle(0)),
+            Attempt::Needs(Need::LongTurn | Need::LargeTurn) if may_give_back && !may_wait => {
+                return Err(BatchOutcome::NeedsOwnBundle(0));
+            }
+            Attempt::Needs(need) => executor.plan.provide(need, &executor.steps, server),
             Attempt::Refused(error) if error.scope == ErrorScope::OutcomeUnknown => return Err(BatchOutcome::InDoubt),
-            Attempt::Refused(error) if !is_half_done && is_for_next_primary(server, &error) => {
+            Attempt::Refused(error) if may_give_back && is_for_next_primary(server, &error) => {
                 return Err(BatchOutcome::Declined);
             }
             Attempt::Refused(error) => {
                 // Libraries would repeat the command after `READONLY`.
                 let error = if error.code == "READONLY" { CommandError { code: "ERR", ..error } } else { error };
                 total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
+                return Ok(total);
             }
         }
     }
-    Ok(())
 }
 
 /// Whether this node is about to lose the role, and the next primary would not refuse.
@@ -118,18 +105,16 @@ fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
     error.code == "READONLY" || (error.code == "OOM" && server.node.ordering().gives_way_for_room())
 }
 
-pub(super) fn replies_of(BatchResult { finished, replies, session, dot, .. }: BatchResult) -> BatchReplies {
-    BatchReplies {
+pub(super) fn outcome_of(server: &ServerState, result: BatchResult) -> BatchOutcome {
+    let BatchResult { finished, replies, mut session, dot, .. } = result;
+    server.options.metrics.note_refusals(&replies);
+    BatchOutcome::Ran(BatchReplies {
         finished,
         bytes: replies.bytes.into(),
         errors: replies.errors.into_iter().map(Into::into).collect(),
         dot,
         database: session.database as u8,
         watches: session.watched.is_some(),
-        awaited: if let Some(UnfinishedCommand::Pop(pop)) = &session.unfinished {
-            Some(awaited_keys(pop))
-        } else {
-            None
-        },
-    }
+        awaited: session.take_blocked().map(|pop| awaited_keys(&pop)),
+    })
 }

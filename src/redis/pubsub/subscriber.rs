@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use causeway_net::security::auth::Grant;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
 use super::dispatcher::{ChangeOutcome, Job, SubscriptionChange, SubscriptionLimit};
@@ -15,7 +14,7 @@ use crate::call::ClientSession;
 use crate::error::refusal;
 use crate::pipeline::Invocation;
 use crate::reply::ReplyBuffer;
-use crate::socket::Socket;
+use crate::socket::{ClientStream, Socket};
 
 /// Its subscriptions end when it is dropped.
 pub(crate) struct Subscriber<'a> {
@@ -35,7 +34,7 @@ impl<'a> Subscriber<'a> {
     pub(crate) async fn change(
         &self,
         command @ Invocation { spec, raw }: &Invocation,
-        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        socket: &mut Socket<'_, impl ClientStream>,
         session: &mut ClientSession,
     ) -> io::Result<ReplyBuffer> {
         let ((topic, subscribes), (reply, outcome)) = (change_of(spec.name), oneshot::channel());
@@ -74,7 +73,7 @@ impl<'a> Subscriber<'a> {
     /// Sends the messages that are visible on the node. A reply may follow, because no message is half sent.
     pub(crate) async fn send_arrived(
         &self,
-        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        socket: &mut Socket<'_, impl ClientStream>,
         session: &ClientSession,
     ) -> io::Result<()> {
         if self.server.broker.queue.used() > 0 {
@@ -87,7 +86,7 @@ impl<'a> Subscriber<'a> {
     async fn send_through(
         &self,
         last_run: u64,
-        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        socket: &mut Socket<'_, impl ClientStream>,
         session: &ClientSession,
     ) -> io::Result<()> {
         while self.waiting(session)?.is_some_and(|(first, _)| first <= last_run) {
@@ -104,7 +103,7 @@ impl<'a> Subscriber<'a> {
     /// Sends messages as they arrive, until the client sends something or ends. Can be cancelled without loss.
     pub(crate) async fn send_until_input(
         &self,
-        socket: &mut Socket<'_, impl AsyncRead + AsyncWrite + Unpin>,
+        socket: &mut Socket<'_, impl ClientStream>,
         session: &ClientSession,
     ) -> io::Result<()> {
         while !socket.has_input().await? && !socket.has_ended {

@@ -22,6 +22,9 @@ use crate::types::write::{Add, Change, ExpiryChange};
 const FULL_KEYS: usize = 1_024;
 /// Or when it has deleted collections with so many records.
 const FULL_RECORDS: u64 = 4_096;
+/// The most weight, and the most records of deleted collections, in a light keyspace.
+const LIGHT_BYTES: usize = 16 << 10;
+const LIGHT_RECORDS: u64 = 64;
 
 /// The siblings of a key and their expiries. A transaction can compare them with those of an earlier read.
 pub type KeyVersion = Vec<(Dot, Expiry)>;
@@ -110,6 +113,12 @@ impl<'a> Keyspace<'a> {
         self.op_keys() >= FULL_KEYS.min(self.limits.op_keys)
             || self.size.bytes > self.limits.op_bytes / 16
             || self.deleted_records >= FULL_RECORDS
+    }
+
+    /// Whether the changes take so little time and memory to stage that dozens like them can be one op.
+    pub fn is_light(&self) -> bool {
+        let trims = |draft: &Draft| matches!(&draft.edit, Edit::Elements(draft) if draft.changes.trim.is_some());
+        self.size.weight() <= LIGHT_BYTES && self.deleted_records <= LIGHT_RECORDS && !self.drafts.values().any(trims)
     }
 
     pub fn get(&self, key: &str) -> Result<Option<Item>> {

@@ -294,3 +294,20 @@ fn waiting_client_soon_learns_that_a_buffered_op_was_delivered() {
         assert_eq!(link.single.lacks().is_empty(), is_awaited);
     }
 }
+
+#[test]
+fn keys_of_shared_ops_make_a_link_busy() {
+    for (ops, keys, is_busy) in [(2, 7, false), (2, 8, true), (1, 100, false)] {
+        let mut link = DelayedLink::new(1);
+        for _ in 0..ops {
+            let (mut write, change) = (value_write(), value_write().entries.remove(0).1);
+            write.entries = (0..keys).map(|key| (key.to_string().into(), change.clone())).collect();
+            link.feed(Input::Write { request: RequestId(0), write });
+            link.durable_ms.push(link.single.now.mono.0);
+        }
+        link.commit(0);
+        link.commit(1);
+        link.answer(ops);
+        assert_eq!(link.ordered().is_empty(), is_busy, "{ops} ops of {keys} keys");
+    }
+}

@@ -1,0 +1,142 @@
+//! Shared ops: short writes of several clients become one transaction of the node, and so one op.
+//!
+//! Most of what a short write costs is paid for each op, here and at the peers. While the disk is busy, a transaction waits in the
+//! node's inbox anyway. So until it runs, further batches of the same thread join it. None waits longer for that.
+//!
+//! Only single commands for one key join, and each key only once. So they can't see each other, and each has an entry of its own,
+//! with its own events. If a command turns out to write much, or the node refuses the op, the command runs again by itself.
+
+use std::cell::RefCell;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::time::Instant;
+
+use causeway_node::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
+use causeway_protocol::replica::Write;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::ServerState;
+use super::batch::{BatchRun, CommandBatch, TIME_SLICE};
+use super::error::{CommandError, ErrorScope, Need, Result};
+use super::pipeline::Step;
+
+const MAX_BATCHES: usize = 64;
+/// For a longer command, the cost of an op matters little.
+const MAX_COMMAND_BYTES: usize = 2 << 10;
+
+thread_local! {
+    static NEWEST: RefCell<Option<OpenOp>> = const { RefCell::new(None) };
+}
+
+/// The batches of a shared op. It is `None` once they have begun to run.
+type SharedMembers = Arc<Mutex<Option<Members>>>;
+
+#[derive(Default)]
+struct Members {
+    batches: Vec<CommandBatch>,
+    results: Vec<ResultSender>,
+}
+
+type ResultSender = oneshot::Sender<Result<BatchRun>>;
+
+struct OpenOp {
+    /// The `run_id` of its server.
+    server: u128,
+    keys: Vec<KeyHash>,
+    members: SharedMembers,
+}
+
+/// It is the same in all databases, because `MOVE` writes to two.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct KeyHash(u64);
+
+/// Returns the key of a batch that may join this thread's shared op.
+pub(super) fn joining_key(server: &ServerState, steps: &[Step]) -> Option<KeyHash> {
+    let [Step::Command(command)] = steps else { return None };
+    if command.raw.size() > MAX_COMMAND_BYTES || server.node.health().is_draining() {
+        return None;
+    }
+    let key = KeyHash(BuildHasherDefault::<DefaultHasher>::new().hash_one(command.spec.only_key(command.raw.words())?));
+    let is_taken = |open: &OpenOp| open.keys.contains(&key) && open.members.lock().is_some();
+    NEWEST.with_borrow(|newest| (!newest.as_ref().is_some_and(is_taken)).then_some(key))
+}
+
+/// Adds a batch to this thread's shared op, or begins one. Call it right after [`joining_key`]. The future is ready when all that the
+/// batch has read or written is durable.
+pub(super) fn join(
+    server: &ServerState,
+    key: KeyHash,
+    batch: CommandBatch,
+) -> impl Future<Output = Result<BatchRun>> + use<> {
+    let (sender, result) = oneshot::channel();
+    let has_joined = NEWEST.with_borrow_mut(|newest| {
+        let most = MAX_BATCHES.min(server.options.limits.entries / 2);
+        if let Some(open) = newest.as_mut().filter(|open| open.server == server.run_id && open.keys.len() < most)
+            && let Some(members) = &mut *open.members.lock()
+        {
+            open.keys.push(key);
+            members.batches.push(batch);
+            members.results.push(sender);
+            return true;
+        }
+        let members = Arc::new(Mutex::new(Some(Members { batches: vec![batch], results: vec![sender] })));
+        // A task of its own, because any of the connections may be killed.
+        tokio::spawn(transact(server.node.clone(), members.clone()));
+        *newest = Some(OpenOp { server: server.run_id, keys: vec![key], members });
+        false
+    });
+    if has_joined {
+        server.node.note_joined_write();
+    }
+    async { result.await.unwrap_or_else(|_| Err(SubmitError::Stopping.into())) }
+}
+
+async fn transact(node: NodeHandle, members: SharedMembers) {
+    // The senders come back this way, because the node drops the results if it refuses the op.
+    let (give_back, mut given_back) = oneshot::channel();
+    let taken = members.clone();
+    let outcome = node.transact(MAX_COMMAND_BYTES, None, move |reader| {
+        let Members { batches, results } = taken.lock().take().unwrap_or_default();
+        let _ = give_back.send(results);
+        Ok::<_, CommandError>(run(batches, reader))
+    });
+    let outcome = outcome.await;
+    let senders = given_back.try_recv().unwrap_or_else(|_| members.lock().take().unwrap_or_default().results);
+    match outcome {
+        Ok((runs, op)) => {
+            let is_alone = runs.len() == 1;
+            for (sender, run) in senders.into_iter().zip(runs) {
+                let _ = sender.send(run.map(|(run, has_written)| run.with_op(op.filter(|_| has_written), is_alone)));
+            }
+        }
+        Err(error) => {
+            let error = if error.scope == ErrorScope::OutcomeUnknown { error } else { Need::OwnOp.into() };
+            senders.into_iter().for_each(|sender| drop(sender.send(Err(error.clone()))));
+        }
+    }
+}
+
+/// Returns each batch's run with whether it has written, and the write of all.
+fn run(batches: Vec<CommandBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(BatchRun, bool)>>, TransactionWrite) {
+    let mut all = TransactionWrite { write: Write::new(Vec::with_capacity(batches.len())), growth: Growth::None };
+    let (is_alone, slice_end, mut is_late) = (batches.len() == 1, Instant::now() + TIME_SLICE, false);
+    let run_one = |batch: CommandBatch| {
+        if is_late {
+            return Err(Need::OwnOp.into());
+        }
+        let outcome = batch.run(reader);
+        is_late = Instant::now() > slice_end;
+        let (run, TransactionWrite { write, growth }) = outcome?;
+        if !run.is_light && !is_alone {
+            return Err(Need::OwnOp.into());
+        }
+        debug_assert!(write.messages.is_empty(), "a command for a key publishes nothing");
+        let has_written = !write.is_empty();
+        all.write.entries.extend(write.entries);
+        all.growth = all.growth.max(growth);
+        Ok((run, has_written))
+    };
+    let runs = batches.into_iter().map(run_one).collect();
+    (runs, all)
+}

@@ -1,0 +1,85 @@
+//! Short writes of several clients share an op, and each still has its own reply, refusal and events.
+
+use std::thread::available_parallelism;
+
+use causeway_testkit::redis::events::Listener;
+use causeway_testkit::redis::{
+    Client, RedisNode, assert_error, cluster, encode, fill, number, start_with_full_disk, strings,
+};
+use serde_json::Value;
+
+const ROUNDS: usize = 20;
+
+/// Returns enough clients that each serving thread has many.
+fn connect(port: u16) -> Vec<Client> {
+    (0..24 * available_parallelism().unwrap().get().min(16)).map(|_| Client::connect(port)).collect()
+}
+
+/// Lets each client send the command for its number before any reads its reply.
+fn at_once(clients: &mut [Client], command: impl Fn(usize) -> String) -> Vec<Value> {
+    let commands = Vec::from_iter((0..clients.len()).map(|client| encode(&command(client))));
+    clients.iter_mut().zip(commands).for_each(|(client, command)| client.send(&command));
+    clients.iter_mut().map(Client::reply).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_share_ops_and_each_has_its_reply_and_its_event_at_each_node() {
+    let (cluster, ports) = cluster(&[("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "EA")]).await;
+    let (listeners, mut clients) = (ports.map(Listener::connect), connect(ports[0]));
+    let key = |client: usize| if client.is_multiple_of(5) { "common".to_owned() } else { format!("own{client}") };
+    let (mut common_sums, mut expected_events) = (Vec::new(), Vec::new());
+    for round in 1..=ROUNDS {
+        for (client, sum) in at_once(&mut clients, |client| format!("INCR {}", key(client))).iter().enumerate() {
+            expected_events.push(format!("incrby {}", key(client)));
+            if key(client) == "common" { common_sums.push(number(sum)) } else { assert_eq!(sum, round) }
+        }
+    }
+    common_sums.sort_unstable();
+    assert_eq!(common_sums, Vec::from_iter(1..=common_sums.len() as u64));
+    assert!(cluster.api(0).metric("causeway_commit_ops_sum").await.unwrap() < expected_events.len() as f64);
+    expected_events.sort();
+    clients[0].call("PUBLISH end .");
+    for mut listener in listeners {
+        let mut events = Vec::from_iter(std::iter::from_fn(|| listener.next_event()));
+        events.sort();
+        assert_eq!(events, expected_events);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_or_heavy_command_changes_nothing_for_the_others() {
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "100000")]).await;
+    let mut clients = connect(node.port);
+    for client in 0..clients.len() {
+        let length = [0, 50_000, 100_000][client % 3];
+        clients[0].ask(&[b"SET", client.to_string().as_bytes(), &vec![b'v'; length]]);
+    }
+    for round in 1..=ROUNDS {
+        for (client, reply) in at_once(&mut clients, |client| format!("APPEND {client} v")).iter().enumerate() {
+            match client % 3 {
+                0 => assert_eq!(reply, round),
+                1 => assert_eq!(reply, 50_000 + round),
+                _ => assert_error(reply, "CAUSEWAY_MAX_VALUE_BYTES"),
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_only_the_writes_among_deletes() {
+    let mut node = RedisNode::start(&[]).await;
+    let count = ROUNDS * connect(node.port).len();
+    fill(&mut node.client(), "MSET", "# v", count);
+    let keys = strings(&node.client().call("KEYS *"));
+    node.process.crash();
+    node.process = start_with_full_disk(&node.launch).await;
+    let mut clients = connect(node.port);
+    for keys in keys.chunks(clients.len()) {
+        let command = |client: usize| format!("{}{}", ["DEL ", "INCR new:"][client % 2], keys[client]);
+        for pair in at_once(&mut clients, command).chunks(2) {
+            assert_eq!(pair[0], 1);
+            assert_error(&pair[1], "-OOM");
+        }
+    }
+    assert_eq!(node.client().call("DBSIZE"), count / 2);
+}
