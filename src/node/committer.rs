@@ -42,16 +42,16 @@ impl Committer {
     pub(super) fn carry_out(&self, work: Work) -> WorkOutcome {
         match work {
             Work::Commit { batch, checkpoint, has_large_op } => {
+                // A large op needs the memory of the write buffers, and overfills one. A failure shows at the commit, or at the next.
+                let free_write_buffers = || has_large_op.then(|| self.storage.disk().free_write_buffers());
+                free_write_buffers();
                 let began = Instant::now();
                 let outcome = attempt(|| self.events.commit(&batch, &checkpoint));
                 if outcome.is_ok() {
                     self.observer.committed(batch.len(), began.elapsed());
                 }
                 drop(batch);
-                if has_large_op && outcome.is_ok() {
-                    // The op has overfilled a write buffer, and the next large one needs that memory. A failure shows at the next commit.
-                    let _ = self.storage.disk().free_write_buffers();
-                }
+                free_write_buffers();
                 WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
             }
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),

@@ -12,6 +12,7 @@ use causeway_protocol::types::OpSize;
 use causeway_storage::{DiskStorage, Snapshot, Storage, StorageError};
 use causeway_util::budget::Account;
 use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
 
 use super::admission::Admission;
 use super::command::{AdmittedRequest, Command, WriteReply};
@@ -257,6 +258,13 @@ impl NodeHandle {
     /// The whole state as of the last commit. Taking the snapshot is cheap; reading from it may wait for the disk.
     pub fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         self.shared.storage.snapshot()
+    }
+
+    /// See [`DiskStorage::lasting_snapshot`].
+    pub async fn lasting_snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
+        let storage = self.shared.storage.clone();
+        let taking = spawn_blocking(move || storage.disk().lasting_snapshot());
+        taking.await.map_err(|error| StorageError::Engine(error.to_string()))?
     }
 
     /// Returns the head of a snapshot's state, for a backup or a state transfer. `None` if its commit is not published in time.

@@ -50,6 +50,10 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// pass large ops; the limit of connections bounds their memory.
 const SHORT_BYTES: usize = 32 << 10;
 
+/// A longer push may have a large op, which takes several times its length once it is decoded. The node stages only one such op at a
+/// time, so the others wait as they are.
+const LONG_BYTES: usize = 2 << 20;
+
 /// How many kinds of refusals are remembered and logged. Strangers must not be able to use up memory or fill the log.
 const MAX_LOGGED: usize = 64;
 
@@ -60,6 +64,7 @@ struct Endpoint {
     max_body_bytes: usize,
     /// For all bodies together, from when they are read until they are answered.
     room: Arc<Budget>,
+    long_push: Arc<tokio::sync::Mutex<()>>,
     /// The refusals of messages of other versions that were logged.
     logged: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -73,7 +78,8 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
-    let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, room, logged: Arc::default() };
+    let endpoint =
+        Endpoint { node, max_push_bytes, max_body_bytes, room, long_push: Arc::default(), logged: Arc::default() };
     let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).route(GROUP_CALL, post(group_call));
     let bundles = bundles.with_state(Endpoint { room: room_of_commands, ..endpoint.clone() });
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(bundles);
@@ -84,21 +90,39 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.max_push_bytes)?;
     let (body, room) = endpoint.receive(request.into_body(), length).await?;
-    let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
-    let (account, weight) = (endpoint.node.account(), push.ops.iter().map(|op| op.weight()).max().unwrap_or(0));
-    if weight > account.largest_write() && push.sender.protocol.newest >= FIRST_PROTOCOL_WITH_FALLBACK {
-        let limit = format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", account.largest_write());
-        return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
-    }
-    let _claim = account.claim_for_write(weight, room.charged()).await;
-    Ok(respond(message::encode_answer(&endpoint.node.push(push).await?)))
+    let turn = if length > LONG_BYTES { Some(endpoint.long_push.clone().lock_owned().await) } else { None };
+    to_its_end(length, async move {
+        let _turn = turn;
+        let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
+        let (account, weight) = (endpoint.node.account(), push.ops.iter().map(|op| op.weight()).max().unwrap_or(0));
+        if weight > account.largest_write() && push.sender.protocol.newest >= FIRST_PROTOCOL_WITH_FALLBACK {
+            let limit = format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", account.largest_write());
+            return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
+        }
+        let _claim = account.claim_for_write(weight, room.charged()).await;
+        Ok(respond(message::encode_answer(&endpoint.node.push(push).await?)))
+    })
+    .await
 }
 
 async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.max_body_bytes)?;
-    let (body, _room) = endpoint.receive(request.into_body(), length).await?;
-    let chunk = decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
-    Ok(respond(state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?)))
+    let (body, room) = endpoint.receive(request.into_body(), length).await?;
+    to_its_end(length, async move {
+        let _room = room;
+        let chunk =
+            decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
+        Ok(respond(state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?)))
+    })
+    .await
+}
+
+/// Goes on with a body of this length even if its sender gives up. The node has its content until then, so that must keep its room.
+async fn to_its_end(
+    length: usize,
+    work: impl Future<Output = Result<Response, CallRefusal>> + Send + 'static,
+) -> Result<Response, CallRefusal> {
+    if length <= SHORT_BYTES { work.await } else { tokio::spawn(work).await.map_err(CallRefusal::internal)? }
 }
 
 async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {

@@ -81,7 +81,7 @@ impl TransferSender {
     pub(super) async fn begin(handle: &NodeHandle, peer: NodeId, span: Span) -> Result<Self, PushFailure> {
         // The hold comes first, so that no op is trimmed that the snapshot does not include.
         let hold = handle.disk().hold_log();
-        let snapshot = handle.snapshot().map_err(PushFailure::unreadable)?;
+        let snapshot = handle.lasting_snapshot().await.map_err(PushFailure::unreadable)?;
         let Some(head) = handle.state_head(&*snapshot).await.map(Arc::new) else {
             return Err(PushFailure::Unreadable("the newest commit is not published".to_owned()));
         };

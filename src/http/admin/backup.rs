@@ -98,7 +98,7 @@ async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
 
 /// Returns a snapshot of the current state, and the head of its backup.
 async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, BackupHead), Problem> {
-    let snapshot = node.snapshot()?;
+    let snapshot = node.lasting_snapshot().await?;
     let Some(state) = node.state_head(&*snapshot).await else {
         return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
     };

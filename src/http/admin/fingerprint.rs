@@ -102,7 +102,7 @@ pub(super) async fn fingerprint(State(state): SharedAdminState, request: Request
     let (gone, _waiting) = oneshot::channel::<()>();
     let walking = state.clone();
     let answer = blocking(move || {
-        let snapshot = walking.node.snapshot()?;
+        let snapshot = walking.node.disk().lasting_snapshot()?;
         let walk = FingerprintWalk { snapshot: &*snapshot, gone };
         let answer = match bucket {
             None => view::json(&whole(&walking, &walk)?),

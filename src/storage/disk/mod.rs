@@ -383,6 +383,8 @@ impl Storage for DiskStorage {
     fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError> {
         // Waits for a state that is being installed: the builder must not begin from one that is about to be replaced.
         let commits = self.lock_commits()?;
+        // The builder keeps the present snapshot.
+        self.publish_flushed(&commits)?;
         Ok(Box::new(StateBuilder::begin(self.shared.clone(), &self.generations, peer, basis, commits)?))
     }
 

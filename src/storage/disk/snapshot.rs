@@ -37,7 +37,7 @@ impl DiskSnapshot {
     /// Takes a snapshot of the engine's present state, which is as of this checkpoint.
     pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
-        let (tables_version, version) = (keys.engine().compactor.tables_version(), keys.engine().now());
+        let (tables_version, version) = (keys.engine().compactor.tables_version(), keys.engine().now().for_reads());
         Self { version, position: *position, vector: vector.clone(), tables_version, keys }
     }
 

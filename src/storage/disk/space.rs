@@ -7,7 +7,7 @@ use causeway_protocol::causality::VersionVector;
 use super::DiskStorage;
 use super::commits::{CommitState, base};
 use super::elements::gc::SweepStep;
-use crate::StorageError;
+use crate::{Snapshot, Storage, StorageError};
 
 impl DiskStorage {
     /// Whether a [trim](crate::Storage::trim) would free space even if no section of the log can be dropped.
@@ -54,11 +54,27 @@ impl DiskStorage {
         Ok(true)
     }
 
-    /// Waits until the full write buffers are flushed, and replaces the snapshot that keeps them in memory. Call only between commits.
+    /// Flushes the write buffers, and replaces the snapshot that keeps them in memory. Call only between commits.
     pub fn free_write_buffers(&self) -> Result<(), StorageError> {
         let commits = self.lock_commits()?;
+        let engine = commits.keys.engine();
+        if engine.buffer().record_count() > 0 {
+            engine.seal_if_room(&commits.checkpoint);
+        }
+        self.publish_flushed(&commits)
+    }
+
+    /// Returns a snapshot for a reader that may take minutes. It keeps at most one write buffer in memory, because commits wait
+    /// until the full ones are flushed.
+    pub fn lasting_snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
+        // A store whose commits have failed can still be read.
+        let _commits = self.lock_commits().inspect(|commits| _ = self.publish_flushed(commits));
+        self.snapshot()
+    }
+
+    pub(super) fn publish_flushed(&self, commits: &CommitState) -> Result<(), StorageError> {
         commits.keys.engine().compactor.wait_for_flush()?;
-        self.publish(&commits);
+        self.publish(commits);
         Ok(())
     }
 

@@ -30,6 +30,16 @@ pub(crate) struct ReadVersion {
     _hold: Hold,
 }
 
+impl ReadVersion {
+    /// Lets go of the newest buffer if it is empty, because a large op may overfill it later. Call only between writes.
+    pub(crate) fn for_reads(mut self) -> Self {
+        if self.buffers[0].record_count() == 0 {
+            self.buffers = self.buffers[1..].to_vec().into();
+        }
+        self
+    }
+}
+
 impl ReadVersions {
     pub(crate) fn new(next: SequenceNumberCounter) -> Self {
         Self { next, holds: Holds::default(), buffers: Arc::default(), elements: Arc::default() }

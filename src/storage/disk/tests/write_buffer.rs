@@ -59,13 +59,27 @@ fn read_versions_survive_flushes_and_compactions() {
 /// A backup reads one snapshot for a long time.
 #[test]
 fn old_snapshot_pins_only_its_own_write_buffer() {
-    let store = TestStore::default();
+    let mut store = TestStore::default();
+    store.write(OWN, &[("k", Some("v"))]);
     let (keys, _old) = (keys(&store), store.snapshot().unwrap());
     for round in 0..4 {
         let buffer = Arc::downgrade(&keys.engine().buffer());
         keys.engine().plant(b"k", vec![round]);
         assert_eq!(buffer.upgrade().is_some(), round == 0);
     }
+}
+
+#[test]
+fn lasting_snapshot_pins_no_full_buffer_and_no_empty_one() {
+    let mut store = TestStore::default();
+    store.write(OWN, &[("k", Some("v"))]);
+    let keys = keys(&store);
+    let full = Arc::downgrade(&keys.engine().buffer());
+    keys.engine().seal(&store.checkpoint);
+    let (snapshot, empty) = (store.lasting_snapshot().unwrap(), Arc::downgrade(&keys.engine().buffer()));
+    keys.engine().plant(b"later", Vec::new());
+    assert!(full.upgrade().is_none() && empty.upgrade().is_none());
+    assert_eq!(snapshot.siblings("k").unwrap().len(), 1);
 }
 
 #[test]
