@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 
 use causeway_protocol::replica::Append;
-use causeway_util::budget::ORDINARY_BYTES;
-use tokio::sync::oneshot;
+use causeway_util::budget::{Account, ORDINARY_BYTES};
+use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::command::Command;
 use super::inbox::Inbox;
@@ -70,20 +70,23 @@ impl Backlog {
 }
 
 /// Stands for a large op that is applied outside of the owner. The backlog counts as full until this is dropped.
-pub(super) struct StagingPause<'a>(&'a Inbox);
+pub(super) struct StagingPause<'a> {
+    inbox: &'a Inbox,
+    _turn: OwnedMutexGuard<()>,
+}
 
 impl<'a> StagingPause<'a> {
-    /// Blocks until the backlog has no large op, or the node stops.
-    pub(super) fn begin(inbox: &'a Inbox) -> Self {
-        let (begin, begun) = oneshot::channel();
+    /// Blocks until it has the large turn and the backlog has no large op, or the node stops.
+    pub(super) fn begin(inbox: &'a Inbox, account: &Account) -> Self {
+        let (_turn, (begin, begun)) = (account.large_turn().blocking_lock_owned(), oneshot::channel());
         let _ = inbox.send(Command::Pause(begin));
         let _ = begun.blocking_recv();
-        Self(inbox)
+        Self { inbox, _turn }
     }
 }
 
 impl Drop for StagingPause<'_> {
     fn drop(&mut self) {
-        let _ = self.0.send(Command::EndPause);
+        let _ = self.inbox.send(Command::EndPause);
     }
 }

@@ -63,6 +63,8 @@ impl Committer {
             Work::CheckDirectory => WorkOutcome::DirectoryCheck(attempt(|| self.storage.disk().check_in_place())),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
             Work::Install { builder } => {
+                // It may replay a large op.
+                let _ = self.storage.disk().free_write_buffers();
                 WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))
             }
         }

@@ -10,6 +10,7 @@
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
 //! A turn can be both long and large. It becomes large on the spot if no other is, and the [account](Account) has the memory.
+//! Long pushes of peers take large turns, too.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -47,7 +48,6 @@ pub(super) struct Turns {
     long_script: Arc<Mutex<Option<Instant>>>,
     /// A draft waits for as long as its primary is cut off. Scripts in local databases must not wait with it.
     long_drafted_script: Arc<Mutex<Option<Instant>>>,
-    large: Arc<Mutex<()>>,
     account: Arc<Account>,
 }
 
@@ -84,14 +84,7 @@ impl Drop for LongScriptPermit {
 impl Turns {
     pub(super) fn new(account: Arc<Account>) -> Self {
         let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
-        Self {
-            scans,
-            long_reads,
-            long_script: Arc::default(),
-            long_drafted_script: Arc::default(),
-            large: Arc::default(),
-            account,
-        }
+        Self { scans, long_reads, long_script: Arc::default(), long_drafted_script: Arc::default(), account }
     }
 
     pub(super) fn runs_long_script(&self) -> bool {
@@ -100,11 +93,11 @@ impl Turns {
 
     /// Call before the other waits. Their permits' holders never wait for this one, so there is no deadlock.
     pub(super) async fn wait_for_large(&self, permits: &mut TurnPermits, bytes: usize) {
-        permits.large = (self.large.clone().lock_owned().await, self.account.claim(bytes).await).into();
+        permits.large = (self.account.large_turn().lock_owned().await, self.account.claim(bytes).await).into();
     }
 
     fn take_large(&self, bytes: usize) -> Option<(OwnedMutexGuard<()>, Claim)> {
-        Some((self.large.clone().try_lock_owned().ok()?, self.account.try_claim(bytes)?))
+        Some((self.account.large_turn().try_lock_owned().ok()?, self.account.try_claim(bytes)?))
     }
 
     pub(super) async fn wait_for_reader(&self, permits: &mut TurnPermits) {

@@ -51,7 +51,7 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const SHORT_BYTES: usize = 32 << 10;
 
 /// A longer push may have a large op, which takes several times its length once it is decoded. The node stages only one such op at a
-/// time, so the others wait as they are.
+/// time, so the push waits for its turn as it is.
 const LONG_BYTES: usize = 2 << 20;
 
 /// How many kinds of refusals are remembered and logged. Strangers must not be able to use up memory or fill the log.
@@ -64,7 +64,6 @@ struct Endpoint {
     max_body_bytes: usize,
     /// For all bodies together, from when they are read until they are answered.
     room: Arc<Budget>,
-    long_push: Arc<tokio::sync::Mutex<()>>,
     /// The refusals of messages of other versions that were logged.
     logged: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -78,8 +77,7 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
-    let endpoint =
-        Endpoint { node, max_push_bytes, max_body_bytes, room, long_push: Arc::default(), logged: Arc::default() };
+    let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, room, logged: Arc::default() };
     let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).route(GROUP_CALL, post(group_call));
     let bundles = bundles.with_state(Endpoint { room: room_of_commands, ..endpoint.clone() });
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(bundles);
@@ -90,11 +88,11 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
     let length = check(request.headers(), endpoint.max_push_bytes)?;
     let (body, room) = endpoint.receive(request.into_body(), length).await?;
-    let turn = if length > LONG_BYTES { Some(endpoint.long_push.clone().lock_owned().await) } else { None };
     to_its_end(length, async move {
-        let _turn = turn;
+        let account = endpoint.node.account();
+        let _turn = if length > LONG_BYTES { Some(account.large_turn().lock_owned().await) } else { None };
         let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
-        let (account, weight) = (endpoint.node.account(), push.ops.iter().map(|op| op.weight()).max().unwrap_or(0));
+        let weight = push.ops.iter().map(|op| op.weight()).max().unwrap_or(0);
         if weight > account.largest_write() && push.sender.protocol.newest >= FIRST_PROTOCOL_WITH_FALLBACK {
             let limit = format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", account.largest_write());
             return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));

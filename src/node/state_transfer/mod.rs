@@ -45,12 +45,14 @@ impl NodeHandle {
                 // This answer ends the transfer. After a failure the peer would keep its snapshot, and the space of that.
                 return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with: own }));
             }
-            shared.transfer_receiver.take(chunk, bytes as u64, own, &view, storage, &shared.inbox)
+            shared.transfer_receiver.take(chunk, bytes as u64, &view, &shared)
         });
         let failed = |error: StorageError| PushError::Rejected(Rejection::Unreadable(error.to_string()));
         match step.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {
             ReceiveStep::Answer(outcome) => Ok(ChunkAnswer { answer, outcome }),
             ReceiveStep::Complete(builder, progress) => {
+                // The installation replays the last ops.
+                let _turn = self.account().large_turn().lock_owned().await;
                 let (reply, outcome) = oneshot::channel();
                 let install = Command::Install { builder, progress, reply };
                 self.shared.inbox.send(install).map_err(|_| PushError::Stopping)?;

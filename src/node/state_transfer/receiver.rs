@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
 use crate::backlog::StagingPause;
-use crate::inbox::Inbox;
+use crate::handle::NodeParts;
 use crate::wall_now;
 
 /// How long a silent sender keeps others from taking over.
@@ -129,10 +129,8 @@ impl TransferReceiver {
         &self,
         chunk: TransferChunk,
         bytes: u64,
-        own: NodeId,
         view: &View,
-        storage: &dyn Storage,
-        inbox: &Inbox,
+        node: &NodeParts,
     ) -> Result<ReceiveStep, StorageError> {
         let sender = chunk.push.sender.node;
         let open = self.try_open().filter(|_| !self.is_installing.load(Ordering::SeqCst));
@@ -141,7 +139,7 @@ impl TransferReceiver {
             let with = self.transfers.incoming().map_or(sender, |progress| progress.peer);
             return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with }));
         };
-        if let Some(outcome) = self.begin(&mut open, &chunk, own, view, storage)? {
+        if let Some(outcome) = self.begin(&mut open, &chunk, node.members.own, view, &*node.storage)? {
             return Ok(ReceiveStep::Answer(outcome));
         }
         let Some(incoming) = open.as_mut() else { return Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(None))) };
@@ -150,7 +148,7 @@ impl TransferReceiver {
             return Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(incoming.through.clone())));
         }
         let keys = count_keys(&chunk.keys);
-        let is_last = incoming.put(chunk, bytes, inbox);
+        let is_last = incoming.put(chunk, bytes, node);
         if is_last.is_ok() {
             self.transfers.note_received(keys, bytes);
             self.transfers.set_incoming(Some(incoming.progress));
@@ -274,7 +272,7 @@ impl TransferReceiver {
 
 impl OpenTransfer {
     /// Takes the next chunk. Returns whether it was the last.
-    fn put(&mut self, chunk: TransferChunk, bytes: u64, inbox: &Inbox) -> Result<bool, StorageError> {
+    fn put(&mut self, chunk: TransferChunk, bytes: u64, node: &NodeParts) -> Result<bool, StorageError> {
         let TransferChunk { keys, is_last, .. } = chunk;
         let count = count_keys(&keys);
         let through = keys.last().map(|(key, _)| key.clone()).or_else(|| self.through.clone());
@@ -285,8 +283,9 @@ impl OpenTransfer {
         if !is_last {
             return Ok(false);
         }
+        let make_room = || (StagingPause::begin(&node.inbox, &node.account), node.storage.disk().free_write_buffers());
         for _ in 0..MAX_ROUNDS {
-            if self.builder.replay_log(|| StagingPause::begin(inbox))? <= FEW_OPS {
+            if self.builder.replay_log(make_room)? <= FEW_OPS {
                 break;
             }
         }

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex as AsyncMutex, Notify};
 use tokio::time::timeout;
 
 use super::{Budget, BudgetUser};
@@ -39,6 +39,7 @@ pub struct Account {
     claims: Mutex<Vec<usize>>,
     users: Mutex<Vec<Arc<BudgetUser>>>,
     freed: Notify,
+    large_turn: Arc<AsyncMutex<()>>,
 }
 
 /// Keeps memory free for a large command or op, until it is dropped.
@@ -50,8 +51,8 @@ pub struct Claim {
 
 impl Account {
     pub fn new(size: usize) -> Arc<Self> {
-        let (claimed, claims, users, freed) = Default::default();
-        Arc::new(Self { size, claimed, claims, users, freed })
+        let (claimed, claims, users, freed, large_turn) = Default::default();
+        Arc::new(Self { size, claimed, claims, users, freed, large_turn })
     }
 
     pub fn unlimited() -> Arc<Self> {
@@ -82,6 +83,12 @@ impl Account {
         let user = Arc::<BudgetUser>::default();
         self.users.lock().push(user.clone());
         user
+    }
+
+    /// Returns the lock for work that takes much memory before the node stages it: a large command, or the decoding of a large op.
+    /// Take it before the claim.
+    pub fn large_turn(&self) -> Arc<AsyncMutex<()>> {
+        self.large_turn.clone()
     }
 
     /// Claims memory, and waits a moment until the budgets have left it. Can be cancelled.

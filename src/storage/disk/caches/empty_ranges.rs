@@ -213,18 +213,28 @@ impl EmptyRanges {
 
     /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
     pub(crate) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
+        self.written_by(position, keys, |key| key);
+    }
+
+    /// Like [`written`](Self::written), for changes whose keys would take much memory together.
+    pub(crate) fn written_by<C, K: AsRef<[u8]>>(
+        &self,
+        position: u64,
+        changes: impl Iterator<Item = C>,
+        key_of: impl Fn(C) -> K,
+    ) {
         let mut state = self.0.lock();
         state.position = position;
         if state.ranges.is_empty() && state.listings.is_empty() {
             return;
         }
         if state.forgets_pieces_at.is_none() {
-            return keys.for_each(|key| state.write(key.as_ref()));
+            return changes.for_each(|change| state.write(key_of(change).as_ref()));
         }
         // A cut gives each part half of the removed records. That is far off if the keys come in order.
-        let mut keys = Vec::from_iter(keys);
-        fastrand::Rng::with_seed(position).shuffle(&mut keys);
-        keys.iter().for_each(|key| state.write(key.as_ref()));
+        let mut changes = Vec::from_iter(changes);
+        fastrand::Rng::with_seed(position).shuffle(&mut changes);
+        changes.into_iter().for_each(|change| state.write(key_of(change).as_ref()));
     }
 }
 

@@ -37,7 +37,7 @@ impl Engine {
             }
             let written = changes.iter().filter(|change| change.after.has_value());
             for ranges in [&self.element_gaps, &self.hidden_runs] {
-                ranges.written(write.visible_from(), written.clone().map(|change| prefix.value(&change.name)));
+                ranges.written_by(write.visible_from(), written.clone(), |change| prefix.value(&change.name));
             }
         }
     }

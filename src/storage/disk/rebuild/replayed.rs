@@ -51,9 +51,11 @@ impl<'a> ReplayedChanges<'a> {
         if has_removals {
             self.write_to_engine()?;
         }
+        let has_many_elements = op.entries.iter().map(|entry| entry.elements.len()).sum::<usize>() >= MAX_PER_WRITE;
+        let writes_at_once = has_removals || has_many_elements;
         for entry in &op.entries {
             match apply(entry, self) {
-                Ok(update) => self.add(update),
+                Ok(update) => self.add(update, !writes_at_once),
                 Err(error) if self.engine.is_damaged() => return Err(StorageError::damaged("the store", error)),
                 Err(error) => return Err(StorageError::Engine(error.to_string())),
             }
@@ -62,14 +64,17 @@ impl<'a> ReplayedChanges<'a> {
             self.records.push(record::ancestry(op.dot.origin, &op.parents));
         }
         self.count += 1;
-        if has_removals { self.write_to_engine() } else { Ok(()) }
+        if writes_at_once { self.write_to_engine() } else { Ok(()) }
     }
 
-    fn add(&mut self, update: KeyUpdate) {
+    /// `may_be_read`: whether a later op can meet the elements before the engine has them.
+    fn add(&mut self, update: KeyUpdate, may_be_read: bool) {
         for change in &update.elements {
             self.count += 1;
             self.bytes += change.after.size();
-            self.elements.entry(update.key.clone()).or_default().insert(change.name.clone(), change.after.clone());
+            if may_be_read {
+                self.elements.entry(update.key.clone()).or_default().insert(change.name.clone(), change.after.clone());
+            }
         }
         self.bytes += update.siblings.size();
         self.states.insert(update.key.clone(), update.siblings.clone());

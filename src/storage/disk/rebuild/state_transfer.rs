@@ -97,9 +97,12 @@ impl StateBuilder {
             let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
             let Some(last) = ops.last().map(|op| op.position) else { break };
             let pause = ops.iter().any(|op| op.bytes.len() > LONG_OP_BYTES).then(&pause_writes);
+            if pause.is_some() {
+                self.flush()?;
+            }
             self.redo(&ops)?;
             if pause.is_some() {
-                self.generation.engine().compactor.wait_for_flush()?;
+                self.flush()?;
             }
             self.incoming.reached(last);
             replayed += ops.len() as u64;
@@ -178,9 +181,13 @@ impl StateBuilder {
         self.incoming.check_whole()?;
         let replayed = self.replay_to(self.shared.published.load().position(), pause_writes)?;
         // Flush now, so that the installation, which blocks commits, has little left to flush.
-        self.generation.engine().seal_without_checkpoint();
-        self.generation.engine().compactor.wait_for_flush()?;
+        self.flush()?;
         Ok(replayed)
+    }
+
+    fn flush(&self) -> Result<(), StorageError> {
+        self.generation.engine().seal_without_checkpoint();
+        self.generation.engine().compactor.wait_for_flush()
     }
 }
 
