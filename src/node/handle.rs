@@ -260,10 +260,14 @@ impl NodeHandle {
         self.shared.storage.snapshot()
     }
 
-    /// See [`DiskStorage::lasting_snapshot`].
+    /// Like [`snapshot`](Self::snapshot), for a reader that may take minutes, and so should keep little memory.
     pub async fn lasting_snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         let storage = self.shared.storage.clone();
-        let taking = spawn_blocking(move || storage.disk().lasting_snapshot());
+        let taking = spawn_blocking(move || {
+            // A store whose commits have failed can still be read.
+            let _ = storage.disk().flush_full_buffers();
+            storage.snapshot()
+        });
         taking.await.map_err(|error| StorageError::Engine(error.to_string()))?
     }
 

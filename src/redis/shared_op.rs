@@ -43,21 +43,22 @@ type ResultSender = oneshot::Sender<Result<BatchRun>>;
 struct OpenOp {
     /// The `run_id` of its server.
     server: u128,
-    keys: Vec<KeyHash>,
+    keys: Vec<JoiningKey>,
     members: SharedMembers,
 }
 
-/// It is the same in all databases, because `MOVE` writes to two.
+/// The hash of a key's name. It is the same in all databases, because `MOVE` writes to two.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) struct KeyHash(u64);
+pub(super) struct JoiningKey(u64);
 
 /// Returns the key of a batch that may join this thread's shared op.
-pub(super) fn joining_key(server: &ServerState, steps: &[Step]) -> Option<KeyHash> {
+pub(super) fn joining_key(server: &ServerState, steps: &[Step]) -> Option<JoiningKey> {
     let [Step::Command(command)] = steps else { return None };
     if command.raw.size() > MAX_COMMAND_BYTES || server.node.health().is_draining() {
         return None;
     }
-    let key = KeyHash(BuildHasherDefault::<DefaultHasher>::new().hash_one(command.spec.only_key(command.raw.words())?));
+    let key =
+        JoiningKey(BuildHasherDefault::<DefaultHasher>::new().hash_one(command.spec.only_key(command.raw.words())?));
     let is_taken = |open: &OpenOp| open.keys.contains(&key) && open.members.lock().is_some();
     NEWEST.with_borrow(|newest| (!newest.as_ref().is_some_and(is_taken)).then_some(key))
 }
@@ -66,7 +67,7 @@ pub(super) fn joining_key(server: &ServerState, steps: &[Step]) -> Option<KeyHas
 /// batch has read or written is durable.
 pub(super) fn join(
     server: &ServerState,
-    key: KeyHash,
+    key: JoiningKey,
     batch: CommandBatch,
 ) -> impl Future<Output = Result<BatchRun>> + use<> {
     let (sender, result) = oneshot::channel();

@@ -100,9 +100,8 @@ pub(super) async fn fingerprint(State(state): SharedAdminState, request: Request
     })?;
     // `_waiting` is dropped when the node stops. (The node does not notice that a client is gone before it answers.)
     let (gone, _waiting) = oneshot::channel::<()>();
-    let walking = state.clone();
+    let (walking, snapshot) = (state.clone(), state.node.lasting_snapshot().await?);
     let answer = blocking(move || {
-        let snapshot = walking.node.disk().lasting_snapshot()?;
         let walk = FingerprintWalk { snapshot: &*snapshot, gone };
         let answer = match bucket {
             None => view::json(&whole(&walking, &walk)?),

@@ -7,7 +7,7 @@ use causeway_protocol::causality::VersionVector;
 use super::DiskStorage;
 use super::commits::{CommitState, base};
 use super::elements::gc::SweepStep;
-use crate::{Snapshot, Storage, StorageError};
+use crate::StorageError;
 
 impl DiskStorage {
     /// Whether a [trim](crate::Storage::trim) would free space even if no section of the log can be dropped.
@@ -64,12 +64,9 @@ impl DiskStorage {
         self.publish_flushed(&commits)
     }
 
-    /// Returns a snapshot for a reader that may take minutes. It keeps at most one write buffer in memory, because commits wait
-    /// until the full ones are flushed.
-    pub fn lasting_snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
-        // A store whose commits have failed can still be read.
-        let _commits = self.lock_commits().inspect(|commits| _ = self.publish_flushed(commits));
-        self.snapshot()
+    /// Lets commits wait until the full write buffers are flushed, so that the next snapshot keeps at most one in memory.
+    pub fn flush_full_buffers(&self) -> Result<(), StorageError> {
+        self.publish_flushed(&*self.lock_commits()?)
     }
 
     pub(super) fn publish_flushed(&self, commits: &CommitState) -> Result<(), StorageError> {

@@ -3,9 +3,7 @@
 use std::thread::available_parallelism;
 
 use causeway_testkit::redis::events::Listener;
-use causeway_testkit::redis::{
-    Client, RedisNode, assert_error, cluster, encode, fill, number, start_with_full_disk, strings,
-};
+use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, encode, fill, start_with_full_disk, strings};
 use serde_json::Value;
 
 const ROUNDS: usize = 20;
@@ -31,7 +29,7 @@ async fn writes_share_ops_and_each_has_its_reply_and_its_event_at_each_node() {
     for round in 1..=ROUNDS {
         for (client, sum) in at_once(&mut clients, |client| format!("INCR {}", key(client))).iter().enumerate() {
             expected_events.push(format!("incrby {}", key(client)));
-            if key(client) == "common" { common_sums.push(number(sum)) } else { assert_eq!(sum, round) }
+            if key(client) == "common" { common_sums.push(sum.as_u64().unwrap()) } else { assert_eq!(sum, round) }
         }
     }
     common_sums.sort_unstable();

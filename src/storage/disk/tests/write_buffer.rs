@@ -70,13 +70,14 @@ fn old_snapshot_pins_only_its_own_write_buffer() {
 }
 
 #[test]
-fn lasting_snapshot_pins_no_full_buffer_and_no_empty_one() {
+fn snapshot_after_a_flush_pins_no_full_buffer_and_no_empty_one() {
     let mut store = TestStore::default();
     store.write(OWN, &[("k", Some("v"))]);
     let keys = keys(&store);
     let full = Arc::downgrade(&keys.engine().buffer());
     keys.engine().seal(&store.checkpoint);
-    let (snapshot, empty) = (store.lasting_snapshot().unwrap(), Arc::downgrade(&keys.engine().buffer()));
+    store.flush_full_buffers().unwrap();
+    let (snapshot, empty) = (store.snapshot().unwrap(), Arc::downgrade(&keys.engine().buffer()));
     keys.engine().plant(b"later", Vec::new());
     assert!(full.upgrade().is_none() && empty.upgrade().is_none());
     assert_eq!(snapshot.siblings("k").unwrap().len(), 1);
