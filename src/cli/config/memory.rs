@@ -51,6 +51,16 @@ impl Memory {
         self.at_most_usual().share(values, key, range)
     }
 
+    /// Like [`share`](Self::share), for a buffer that only saves time. The program, the allocator and single large values don't
+    /// shrink with the memory, so these buffers must shrink faster.
+    pub(super) fn spare(self, values: &mut MergedValues, key: &str, range: RangeInclusive<u64>) -> usize {
+        self.for_spares().share(values, key, range)
+    }
+
+    fn for_spares(self) -> Self {
+        Self(self.at_most_usual().scale(self.0))
+    }
+
     fn at_most_usual(self) -> Self {
         Self(self.0.min(USUAL_BYTES))
     }
@@ -66,7 +76,7 @@ impl Memory {
 
     /// A larger buffer would make the start after a crash slower.
     pub fn write_buffer_bytes(self) -> u64 {
-        self.at_most_usual().scale(USUAL_WRITE_BUFFER_BYTES)
+        self.for_spares().at_most_usual().scale(USUAL_WRITE_BUFFER_BYTES)
     }
 
     /// Returns the size of the [account](causeway_util::budget::Account): half of the memory, and more if settings ask for more.

@@ -243,7 +243,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         max_pubsub_bytes: memory.share(values, "max_pubsub_bytes", 1 << 20..=1 << 36),
         min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
         max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
-        cache_bytes: memory.share(values, "cache_bytes", 1 << 20..=1 << 40) as u64,
+        cache_bytes: memory.spare(values, "cache_bytes", 1 << 20..=1 << 40) as u64,
         own_url: peers::own_url(values, node, own_port, tls.as_ref()).unwrap_or_default(),
         warnings: std::mem::take(&mut values.warnings),
         // Read every setting before the first `?`, so that the user sees all problems at once.
@@ -314,7 +314,7 @@ fn take_replication(values: &mut MergedValues, memory: Memory) -> Replication {
         digest_interval_ms: values.limit("digest_interval_ms", 10..=600_000),
         max_message_age_ms: values.limit("max_message_age_ms", 1..=86_400_000),
         delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,
-        delivery_buffer_bytes: memory.share(values, "max_delivery_buffer_bytes", 1 << 20..=1 << 36),
+        delivery_buffer_bytes: memory.spare(values, "max_delivery_buffer_bytes", 1 << 20..=1 << 36),
         state_bytes_per_second: values.limit("state_max_bytes_per_second", 0..=1 << 40),
     }
 }

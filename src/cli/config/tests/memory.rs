@@ -24,7 +24,7 @@ fn budgets_follow_the_memory_and_limits_on_writes_only_fall() {
     assert_eq!(sizes(&in_container(1_024, &[])), [512, 192, 96, 80, 64]);
     assert_eq!(sizes(&in_container(4_096, &[])), [2_048, 768, 384, 80, 64]);
     let small = in_container(512, &[]);
-    assert_eq!((sizes(&small), small.limits.value_bytes), ([270, 96, 48, 40, 32], 8 * MIB));
+    assert_eq!((sizes(&small), small.limits.value_bytes), ([270, 48, 48, 40, 32], 8 * MIB));
     assert_eq!(sizes(&in_container(4_096, &[("CAUSEWAY_MEMORY_BYTES", "512Mi")])), sizes(&small));
 }
 
