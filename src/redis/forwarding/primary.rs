@@ -81,6 +81,8 @@ async fn run_first_steps(
                 }
                 executor.plan.begin(total.finished..total.finished + 1);
             }
+            // Only `XREADGROUP` can need more room when it is half done. Its parts have delivered nothing, so it may begin again.
+            Attempt::Needs(Need::Replies(_)) if total.finished > 0 => return Ok(total),
             Attempt::Needs(Need::Replies(bytes)) => return Err(BatchOutcome::NeedsOwnBundle(bytes)),
             Attempt::Needs(Need::LongTurn | Need::LargeTurn) if may_give_back && !may_wait => {
                 return Err(BatchOutcome::NeedsOwnBundle(0));
