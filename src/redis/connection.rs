@@ -206,6 +206,9 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
             };
             if let Wakeup::End = wakeup {
                 pop.waiter.leave();
+            } else if let Some(subscriber) = &self.subscriber {
+                // The wait may have ended in the middle of a message.
+                Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
             }
             return Ok(wakeup);
         }

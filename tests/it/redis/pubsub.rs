@@ -104,3 +104,17 @@ async fn the_prefixes_and_scopes_of_a_token_hold_for_channels() {
     assert_eq!(next_message(&mut limited), json!(["cart/1", "m"]));
     assert_eq!(revoked.next_reply(), None);
 }
+
+#[tokio::test]
+async fn reply_to_a_blocking_pop_follows_the_whole_message() {
+    let node = RedisNode::start(&[]).await;
+    let (mut client, mut writer, payload) = (node.client(), node.client(), "m".repeat(8 << 20));
+    client.call("HELLO 3; SUBSCRIBE news");
+    client.send(&encode("BLPOP queue 0"));
+    let is_blocked = async || (info(&mut writer, "INFO clients")["blocked_clients"] == "1").then_some(());
+    until(is_blocked, async || "the pop does not wait".into()).await;
+    writer.call(&format!("PUBLISH news {payload}"));
+    writer.call("RPUSH queue job");
+    assert!(client.reply() == json!({">": ["message", "news", payload]}));
+    assert_eq!(client.reply(), json!(["queue", "job"]));
+}
