@@ -337,8 +337,8 @@ impl Engine {
     }
 }
 
-/// Settings for the small tables that a node's keys need. Indexes and filters that stay in memory (about 3 bytes a key)
-/// and short restart intervals each make reads a few percent faster.
+/// Settings for the small tables that a node's keys need. Filters that stay in memory and short restart intervals each make reads
+/// a few percent faster. An index has up to a fortieth of its table, so only its top stays in memory, and its parts use the cache.
 fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> Config {
     let bloom = |policy| FilterPolicyEntry::Bloom(policy);
     Config::new(path, seqno.clone(), SequenceNumberCounter::default())
@@ -348,7 +348,7 @@ fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> C
         .data_block_restart_interval_policy(RestartIntervalPolicy::all(4))
         .index_block_pinning_policy(PinningPolicy::all(true))
         .filter_block_pinning_policy(PinningPolicy::all(true))
-        .index_block_partitioning_policy(PartitioningPolicy::all(false))
+        .index_block_partitioning_policy(PartitioningPolicy::all(true))
         .filter_block_partitioning_policy(PartitioningPolicy::all(false))
         .filter_policy(FilterPolicy::new([
             bloom(BloomConstructionPolicy::FalsePositiveRate(0.0001)),

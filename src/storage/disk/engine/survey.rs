@@ -8,7 +8,7 @@ use std::iter::Sum;
 use std::sync::Arc;
 
 use lsm_tree::table::block::decoder::ParsedItem;
-use lsm_tree::table::{Block, IndexBlock};
+use lsm_tree::table::{Block, BlockHandle, IndexBlock};
 use lsm_tree::{SeqNo, Table, TableId, UserKey};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -123,20 +123,31 @@ fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
     if stretches == 0 {
         return Ok(Vec::new());
     }
-    let file = File::open(&*table.path)?;
-    let index = IndexBlock::new(Block::from_file(&file, table.regions.tli, table.metadata.index_block_compression)?);
+    let parts = index_parts(table)?;
+    let index = || parts.iter().flat_map(|part| part.iter().map(move |block| (part, block)));
     // The index and the filter shrink with the records, so a sample stands for its part of them, too.
     let bytes_each = table.metadata.file_size / stretches;
-    let stretch = (index.iter().map(|block| u64::from(block.size)).sum::<u64>() / stretches).max(1);
+    let stretch = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / stretches).max(1);
     // Even distances could fall in step with a pattern of deletes.
     let offset = |number: u64| number * stretch + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % stretch;
     let (mut offsets, mut end) = ((0..stretches).map(offset).peekable(), 0);
-    let samples = index.iter().filter_map(|block| {
+    let samples = index().filter_map(|(part, block)| {
         end += u64::from(block.size);
         let hits = std::iter::from_fn(|| offsets.next_if(|offset| *offset < end)).count() as u64;
         // The copy lets go of the index.
-        let key = (hits > 0).then(|| UserKey::new(block.materialize(index.as_slice()).end_key()))?;
+        let key = (hits > 0).then(|| UserKey::new(block.materialize(part.as_slice()).end_key()))?;
         Some(RecordSample { key, seqno: block.seqno, bytes: hits * bytes_each })
     });
     Ok(samples.collect())
+}
+
+/// Reads the index of a table, past the cache. Releases up to 0.4.0 have written it in one part.
+fn index_parts(table: &Table) -> lsm_tree::Result<Vec<IndexBlock>> {
+    let file = File::open(&*table.path)?;
+    let read = |place| Block::from_file(&file, place, table.metadata.index_block_compression).map(IndexBlock::new);
+    let top = read(table.regions.tli)?;
+    if table.regions.index.is_none() {
+        return Ok(vec![top]);
+    }
+    top.iter().map(|part| read(BlockHandle::new(part.offset, part.size))).collect()
 }

@@ -56,6 +56,31 @@ fn read_versions_survive_flushes_and_compactions() {
     }
 }
 
+#[test]
+fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_parts() {
+    use lsm_tree::AbstractTree;
+    const RECORDS: usize = 5_000;
+    let directory = OnDisk::new();
+    let keys = keys(&directory.open().0);
+    let (engine, mut random) = (keys.engine(), fastrand::Rng::with_seed(63));
+    let key = |number: usize| format!("{number:05}{}", "k".repeat(100)).into_bytes();
+    (0..RECORDS).for_each(|number| put(engine, &key(2 * number), Some(vec![0; 1_000])));
+    engine.seal_without_checkpoint();
+    engine.compactor.wait_for_flush().unwrap();
+    let tree = &engine.reader.tree;
+    assert!(tree.pinned_block_index_size() as u64 * 500 < tree.disk_space());
+    for _ in 0..1_000 {
+        let first = random.usize(..2 * RECORDS);
+        let (end, is_reverse) = (first + random.usize(..400), random.bool());
+        let found = engine.reader.range(&engine.now(), &*key(first)..&*key(end), is_reverse);
+        let mut found = Vec::from_iter(found.map(|record| record.unwrap().0.to_vec()));
+        if is_reverse {
+            found.reverse();
+        }
+        assert!(found == Vec::from_iter((first..end.min(2 * RECORDS)).filter(|number| number % 2 == 0).map(key)));
+    }
+}
+
 /// A backup reads one snapshot for a long time.
 #[test]
 fn old_snapshot_pins_only_its_own_write_buffer() {
