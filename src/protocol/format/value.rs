@@ -75,7 +75,7 @@ impl<'b, C> Decode<'b, C> for Value {
         match (kind, &bytes[..]) {
             (BINARY, bytes) => Ok(Self::from_bytes(bytes)),
             (OLD_PART, bytes) => match bytes.try_into() {
-                Ok(part) => Ok(Self::Legacy(LegacyValue::Part(i128::from_be_bytes(part)))),
+                Ok(part) => Ok(Self::Legacy(LegacyValue::Part(i128::from_be_bytes(part).into()))),
                 Err(_) => Err(decode::Error::message("a part of a counter must have 16 bytes")),
             },
             (OLD_MAP, bytes) => decode_map(bytes).map(|map| Self::Legacy(LegacyValue::Map(map.into()))),

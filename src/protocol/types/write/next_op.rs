@@ -91,6 +91,8 @@ impl NextOp {
     ) -> Replacement {
         let Replacement { mut dots, mut resets } = Replacement::default();
         for sibling in record.iter().filter(|sibling| is_replaced(sibling)) {
+            // Most records have one sibling, and a large write has such a vector for each element.
+            dots.reserve_exact(record.len() - dots.len());
             dots.push(sibling.dot);
             for reset in &sibling.meta().resets {
                 if self.now < reset.kept_until() || record.has_part_of(reset) {

@@ -41,7 +41,7 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
     let (value, meta) = match random.u8(..8) {
         0 => (Some("7".into()), None),
         1 => (Some("v".repeat(Value::LARGE_BYTES).into()), None),
-        2 => (Some(Value::Legacy(LegacyValue::Part(1))), None),
+        2 => (Some(Value::Legacy(LegacyValue::Part(Box::new(1)))), None),
         3 => (Some(Value::Legacy(LegacyValue::Map(map.into()))), None),
         4 => (Some(Value::Part(Part::empty(1).plus(1.into()).into())), meta),
         5 => (Some(Value::Head(CollectionType::Hash)), meta),

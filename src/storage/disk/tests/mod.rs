@@ -142,7 +142,7 @@ fn wait_for_flush(store: &DiskStorage) {
 /// Commits an op that needs protocol 3.
 fn write_counter(store: &mut TestStore) {
     let mut append = store.append(origin(5, 5), &[("counter", Some("1"))]);
-    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::Part(1)));
+    Arc::make_mut(&mut append.op).entries[0].value = Some(Value::Legacy(LegacyValue::Part(Box::new(1))));
     store.commit_ops(&[append]);
 }
 

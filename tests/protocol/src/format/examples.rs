@@ -305,7 +305,7 @@ pub(super) fn extended_op() -> Op {
     let touching = |entry| Entry { expiry: expiry(), touches: vec![dot(1, 2, 3)], ..entry };
     let entries = vec![
         Entry::new("b".into(), Some(Value::from_bytes(b"\xff")), vec![]),
-        touching(Entry::new("c".into(), Some(Value::Legacy(LegacyValue::Part(-2))), vec![dot(4, 5, 6)])),
+        touching(Entry::new("c".into(), Some(Value::Legacy(LegacyValue::Part(Box::new(-2)))), vec![dot(4, 5, 6)])),
         touching(Entry::new("t".into(), None, vec![])),
     ];
     let request = Some(Box::new(RequestRecord { hash: 7, sums: vec![8] }));
@@ -314,7 +314,7 @@ pub(super) fn extended_op() -> Op {
 
 pub(super) fn extended_siblings() -> Siblings {
     Siblings::new(vec![
-        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Legacy(LegacyValue::Part(-2))),
+        Sibling::new(dot(1, 2, 3), Hlc(99), 1, Value::Legacy(LegacyValue::Part(Box::new(-2)))),
         Sibling { expiry: expiry(), ..Sibling::new(dot(4, 5, 6), Hlc(99), 2, Value::NotLoaded) },
     ])
 }

@@ -62,7 +62,7 @@ fn any_text() -> impl Strategy<Value = Arc<str>> {
 
 fn any_value() -> impl Strategy<Value = Value> {
     let bytes = any::<Vec<u8>>().prop_map(|bytes| Value::from_bytes(&bytes));
-    let counter = any::<i128>().prop_map(|total| Value::Legacy(LegacyValue::Part(total)));
+    let counter = any::<i128>().prop_map(|total| Value::Legacy(LegacyValue::Part(total.into())));
     prop_oneof![8 => any_text().prop_map(|text| Value::from(&*text)), 1 => bytes, 1 => counter, 1 => any_map(), 2 => any_new_form()]
 }
 

@@ -145,7 +145,7 @@ fn expiry(expiry: Expiry) -> Option<journal::Expiry> {
 
 fn content(value: &Value) -> Content {
     if let Value::Legacy(LegacyValue::Part(part)) = value {
-        Content::Counter(*part)
+        Content::Counter(**part)
     } else {
         Content::Bytes(value.bytes().into_owned())
     }

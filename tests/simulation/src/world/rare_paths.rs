@@ -95,5 +95,5 @@ impl World {
 }
 
 fn old_part(sibling: &Sibling) -> Option<i128> {
-    if let Value::Legacy(LegacyValue::Part(part)) = sibling.value { Some(part) } else { None }
+    if let Value::Legacy(LegacyValue::Part(part)) = &sibling.value { Some(**part) } else { None }
 }

@@ -153,9 +153,13 @@ impl VolumeContents {
         let own = || self.keys[key].iter().filter(is_own);
         let sum = amount(id)
             + own()
-                .map(|part| if let Value::Legacy(LegacyValue::Part(sum)) = part.value { sum } else { 0 })
+                .map(|part| if let Value::Legacy(LegacyValue::Part(sum)) = &part.value { **sum } else { 0 })
                 .sum::<i128>();
-        Entry::new(KEYS[key].into(), Some(Value::Legacy(LegacyValue::Part(sum))), own().map(|part| part.dot).collect())
+        Entry::new(
+            KEYS[key].into(),
+            Some(Value::Legacy(LegacyValue::Part(Box::new(sum)))),
+            own().map(|part| part.dot).collect(),
+        )
     }
 
     /// Applies an op that has all its dependencies.

@@ -17,8 +17,8 @@ use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LegacyValue {
-    /// Release 0.2.0: what one origin added to a counter. It has no run, so no reset undoes it.
-    Part(i128),
+    /// Release 0.2.0: what one origin added to a counter. It has no run, so no reset undoes it. The box keeps all values small.
+    Part(Box<i128>),
     /// Release 0.2.0: a whole hash.
     Map(Arc<Map>),
     /// Release 0.3.0: hides the elements of a type that were written until its own time, so that later ops can remove them.

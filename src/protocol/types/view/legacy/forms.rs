@@ -15,7 +15,7 @@ use crate::types::view::shown::KeyValue;
 pub(super) const SINCE: WallMs = WallMs(0);
 
 pub(crate) fn old_part(value: &Value) -> Option<i128> {
-    if let Value::Legacy(LegacyValue::Part(total)) = value { Some(*total) } else { None }
+    if let Value::Legacy(LegacyValue::Part(total)) = value { Some(**total) } else { None }
 }
 
 pub(crate) fn old_map(value: &Value) -> Option<&Arc<Map>> {

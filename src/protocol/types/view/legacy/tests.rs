@@ -132,8 +132,8 @@ fn all_maps_of_a_key_are_one_value() {
     let siblings = Siblings::new(vec![
         map_sibling(0, &[("a", Some("1"), 1)], DAY),
         sibling(1, "text".into(), DAY),
-        sibling(2, Value::Legacy(LegacyValue::Part(3)), DAY),
-        sibling(3, Value::Legacy(LegacyValue::Part(4)), DAY),
+        sibling(2, Value::Legacy(LegacyValue::Part(Box::new(3))), DAY),
+        sibling(3, Value::Legacy(LegacyValue::Part(Box::new(4))), DAY),
         map_sibling(4, &[("b", Some("2"), 1)], DAY),
     ]);
     assert_eq!((siblings.value_count(), siblings.summary().values), (3, 3));

@@ -39,7 +39,7 @@ pub(in crate::types::write) fn restart(
 ) -> PreparedEntry {
     let value = match restart.base {
         Some(_) => restart.sum().to_string().into(),
-        None => LegacyValue::Part(whole(restart.amount)).into(),
+        None => LegacyValue::Part(whole(restart.amount).into()).into(),
     };
     overwrite(entry, value, expiry)
 }
@@ -83,7 +83,7 @@ fn add_to_part(entry: EntryBuilder<'_>, Add { amount, ttl, .. }: Add) -> Prepare
     }
     let newest = live.clone().map(|part| expiry_of(siblings, part)).max().unwrap_or(Expiry::UNSET);
     entry.expiry = ttl.map_or(newest, |ttl| next.expiry(ttl, newest));
-    entry.value = Some(LegacyValue::Part(total).into());
+    entry.value = Some(LegacyValue::Part(total.into()).into());
     let sum = live.filter_map(|part| old_part(&part.value)).fold(amount, i128::wrapping_add);
     PreparedEntry { sum: Some(sum), ..entry.into() }
 }
