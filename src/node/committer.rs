@@ -42,8 +42,8 @@ impl Committer {
     pub(super) fn carry_out(&self, work: Work) -> WorkOutcome {
         match work {
             Work::Commit { batch, checkpoint, has_large_op } => {
-                // A large op needs the memory of the write buffers, and overfills one. A failure shows at the commit, or at the next.
-                let free_write_buffers = || has_large_op.then(|| self.storage.disk().free_write_buffers());
+                // A large op needs the memory of the write buffers, and overfills one.
+                let free_write_buffers = || has_large_op.then(|| self.free_write_buffers());
                 free_write_buffers();
                 let began = Instant::now();
                 let outcome = attempt(|| self.events.commit(&batch, &checkpoint));
@@ -64,10 +64,15 @@ impl Committer {
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
             Work::Install { builder } => {
                 // It may replay a large op.
-                let _ = self.storage.disk().free_write_buffers();
+                self.free_write_buffers();
                 WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))
             }
         }
+    }
+
+    /// A failure shows at the next commit.
+    fn free_write_buffers(&self) {
+        let _ = attempt(|| self.storage.disk().free_write_buffers());
     }
 }
 

@@ -16,7 +16,7 @@ use causeway_net::security::guard::{self, PeerGuard};
 use causeway_node::{NodeHandle, PushError};
 use causeway_protocol::format::group::calls;
 use causeway_protocol::format::{FormatError, forwarding, message, state_transfer};
-use causeway_protocol::replica::Rejection;
+use causeway_protocol::replica::{Op, Rejection};
 use causeway_util::budget::{Budget, Lease};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -49,10 +49,6 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A longer body is not decoded on the threads that serve requests. A shorter one needs no room, so digests, heartbeats and votes
 /// pass large ops; the limit of connections bounds their memory.
 const SHORT_BYTES: usize = 32 << 10;
-
-/// A longer push may have a large op, which takes several times its length once it is decoded. The node stages only one such op at a
-/// time, so the push waits for its turn as it is.
-const LONG_BYTES: usize = 2 << 20;
 
 /// How many kinds of refusals are remembered and logged. Strangers must not be able to use up memory or fill the log.
 const MAX_LOGGED: usize = 64;
@@ -90,7 +86,8 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
     let (body, room) = endpoint.receive(request.into_body(), length).await?;
     to_its_end(length, async move {
         let account = endpoint.node.account();
-        let _turn = if length > LONG_BYTES { Some(account.large_turn().lock_owned().await) } else { None };
+        // The node stages only one large op at a time, so the push waits for its turn before it is decoded.
+        let _turn = if length > Op::LONG_ENCODING_BYTES { Some(account.large_turn().lock_owned().await) } else { None };
         let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
         let weight = push.ops.iter().map(|op| op.weight()).max().unwrap_or(0);
         if weight > account.largest_write() && push.sender.protocol.newest >= FIRST_PROTOCOL_WITH_FALLBACK {

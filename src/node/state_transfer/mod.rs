@@ -36,7 +36,7 @@ impl NodeHandle {
             Err(_) => ChunkSpace::Lacking,
         };
         // After the last chunk, the node replays its recent ops on the new state. Any of them may be a large write.
-        let _claim = if chunk.is_last { Some(self.account().claim(self.account().size() / 5 * 4).await) } else { None };
+        let _claim = if chunk.is_last { Some(self.account().claim_for_unknown_write().await) } else { None };
         let shared = self.shared.clone();
         let step = tokio::task::spawn_blocking(move || {
             let view = shared.views.latest().clone();

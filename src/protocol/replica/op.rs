@@ -50,6 +50,9 @@ pub struct RequestRecord {
 }
 
 impl Op {
+    /// An op with a longer encoding can take as much memory as a large write: a short element takes thirty times its encoding.
+    pub const LONG_ENCODING_BYTES: usize = 2 << 20;
+
     /// Returns an op that has only entries, and no dependencies.
     pub fn new(dot: Dot, hlc: Hlc, entries: Vec<Entry>) -> Self {
         Self {

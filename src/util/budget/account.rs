@@ -115,6 +115,11 @@ impl Account {
         Some(Box::pin(self.claim((weight * WRITE_FACTOR).saturating_sub(leased))).await)
     }
 
+    /// Like [`claim`](Self::claim), for a write whose weight is not known. It leaves a fifth to the budgets, as the largest command does.
+    pub async fn claim_for_unknown_write(self: &Arc<Self>) -> Claim {
+        self.claim(self.size - self.size / 5).await
+    }
+
     /// Claims memory if it is free.
     pub fn try_claim(self: &Arc<Self>, bytes: usize) -> Option<Claim> {
         self.has_room_for(bytes.min(self.size)).then(|| self.add_claim(bytes))

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format;
-use causeway_protocol::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, RecordChange};
+use causeway_protocol::replica::{Checkpoint, IncomingState, InstalledState, KeptBytes, Op, RecordChange};
 use causeway_protocol::types::{Address, Key, KeySummary, Siblings};
 use parking_lot::MutexGuard;
 
@@ -25,15 +25,13 @@ use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, Stor
 
 /// Ops of the log that are read at once, and records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
-/// The replay of a longer op can take as much memory as a large write: a short element takes thirty times its encoding.
-const LONG_OP_BYTES: usize = 2 << 20;
 
 /// A new state that is being built and that no reader sees. If it is dropped before it is installed, it leaves nothing
 /// behind.
 pub struct StateBuilder {
     generation: Generation,
     incoming: IncomingState,
-    /// This node's state when the transfer began; `None` if its keys can't all be read.
+    /// This node's state when the transfer began, until it is merged; `None` if its keys can't all be read.
     own: Option<Arc<DiskSnapshot>>,
     /// Keeps the ops in the log that are not replayed yet.
     hold: LogHold,
@@ -96,7 +94,7 @@ impl StateBuilder {
         while self.incoming.position() < to {
             let ops = self.shared.log.retained_ops_after(self.incoming.position(), BATCH)?;
             let Some(last) = ops.last().map(|op| op.position) else { break };
-            let pause = ops.iter().any(|op| op.bytes.len() > LONG_OP_BYTES).then(&pause_writes);
+            let pause = ops.iter().any(|op| op.bytes.len() > Op::LONG_ENCODING_BYTES).then(&pause_writes);
             if pause.is_some() {
                 self.flush()?;
             }
@@ -164,6 +162,8 @@ impl StateBuilder {
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));
         let mut written = PendingKeys::new(self.generation.engine());
         self.incoming.merge(own, keys, through, |key, siblings| written.add(key, siblings))?;
+        // A snapshot keeps all tables that were replaced since, and the replay can take minutes.
+        self.own.take_if(|_| through.is_none());
         written.write()
     }
 
