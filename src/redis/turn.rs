@@ -5,7 +5,7 @@
 //!
 //! | turn | allows | at a time |
 //! |---|---|---|
-//! | long, for a read | any number of steps, on a snapshot and a thread of its own | 4 |
+//! | long, for a read | any number of steps and bytes, on a snapshot and a thread of its own | 4 |
 //! | long, for a script | the whole time limit | 1, and 1 for the group's drafts |
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
@@ -27,6 +27,8 @@ use super::limits::{RESULT_SETTING, RedisLimits};
 
 /// The steps of a read in a short turn. Each long read first takes them on a serving thread, and many can begin at once.
 pub(super) const SHORT_STEPS: u64 = 1_024;
+/// A read whose reply has more needs a long turn to go on.
+const SHORT_REPLY_BYTES: usize = 2 << 20;
 /// The time of a script in a short turn. A rate limiter needs a hundredth of it.
 const SHORT_SCRIPT: Duration = Duration::from_millis(2);
 /// The memory of a script without a large turn.
@@ -214,6 +216,9 @@ impl<'a> Turn<'a> {
             within(bytes, scripts.memory_bytes, "bytes of memory for a script", "CAUSEWAY_MAX_SCRIPT_BYTES")?;
         } else {
             within(bytes, result_bytes, "bytes in a reply", RESULT_SETTING)?;
+        }
+        if bytes > SHORT_REPLY_BYTES && self.last_step.get().is_some() {
+            return Err(Need::LongTurn.into());
         }
         self.hold(bytes)
     }

@@ -43,6 +43,20 @@ async fn a_long_read_in_a_pipeline_leaves_the_writer_and_keeps_its_place() {
 }
 
 #[tokio::test]
+async fn a_read_leaves_the_writer_once_its_reply_has_over_2_mib() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    let ops = async || node.process.api.metric("causeway_commit_ops_sum").await.unwrap();
+    for (bytes, expected_ops) in [(2 << 20, 1.0), ((2 << 20) + 1, 2.0)] {
+        client.call(&format!("SET large {}", "v".repeat(bytes)));
+        let before = ops().await;
+        let read = client.pipeline("SET a 1; MGET large a; SET b 1");
+        assert!(read[1] == json!(["v".repeat(bytes), "1"]));
+        assert_eq!(ops().await - before, expected_ops);
+    }
+}
+
+#[tokio::test]
 async fn time_limit_of_a_script_holds_inside_a_command() {
     let node = RedisNode::start(&[("CAUSEWAY_MAX_SCRIPT_MS", "50")]).await;
     let mut client = node.client();
