@@ -17,7 +17,7 @@ use super::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, bug};
 use super::call::ClientSession;
 use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, ErrorScope, Need, Result};
-use super::forwarding::{self, Forwarder, StepWindow};
+use super::forwarding::{self, Forwarder};
 use super::memory::ReplyMemory;
 use super::pipeline::Step;
 use super::plan::Plan;
@@ -53,7 +53,6 @@ pub(super) struct Executor<'a> {
     server: &'a Arc<ServerState>,
     pub(super) steps: Arc<Vec<Step>>,
     pub(super) plan: Plan,
-    window: StepWindow,
     /// Set at the primary, which runs the steps for a client of any node.
     pub(super) mode: Option<RunMode>,
 }
@@ -70,7 +69,7 @@ pub(super) struct Submission<'c, 'a, S> {
 
 impl<'a> Executor<'a> {
     pub(super) fn new(server: &'a Arc<ServerState>, steps: Vec<Step>) -> Self {
-        Self { server, steps: steps.into(), plan: Plan::default(), window: StepWindow::default(), mode: None }
+        Self { server, steps: steps.into(), plan: Plan::default(), mode: None }
     }
 
     /// Runs the batch that begins with a step, here or at the primary, and waits until the effect is durable. The inner error is
@@ -85,8 +84,7 @@ impl<'a> Executor<'a> {
             if session.skips_reply() { first..first + 1 } else { self.plan.lessons.batch_at(first, &self.steps) };
         let (range, is_forwarded) = forwarding::split(server, &self.steps, range, session);
         let telemetry = BatchTelemetry::begin(&server.options, &self.steps[range.clone()], session.database);
-        self.plan.begin(if is_forwarded { self.window.limit(range) } else { range });
-        self.plan.is_forwarded = is_forwarded;
+        self.plan.begin(range, is_forwarded);
         let mut forwarder = None;
         let outcome = loop {
             let attempt = if self.plan.is_forwarded {
@@ -102,7 +100,7 @@ impl<'a> Executor<'a> {
             }
         };
         if let (true, Ok(result)) = (self.plan.is_forwarded, &outcome) {
-            self.window.adapt(self.plan.range.len(), result.finished);
+            self.plan.adapt_window(result.finished);
         }
         telemetry.end(outcome.as_ref().map(|result| result.dot));
         Ok(outcome)
@@ -129,10 +127,24 @@ impl<'a> Executor<'a> {
             reply_memory =
                 Box::pin(client.socket.beside(ReplyMemory::wait_for(self.plan.reply_bytes, self.server))).await?;
         }
-        Ok(self.judge(self.run(client.session, reply_memory, trace).await))
+        Ok(self.attempt(client.session, reply_memory, trace).await)
     }
 
-    pub(super) fn judge(&self, result: Result<BatchResult>) -> Attempt {
+    /// Runs the planned steps once, at this node.
+    pub(super) async fn attempt(
+        &self,
+        session: &ClientSession,
+        reply_memory: ReplyMemory,
+        trace: Option<TraceContext>,
+    ) -> Attempt {
+        let (plan, (place, write_refusal)) = (&self.plan, self.place(session));
+        let mut batch = CommandBatch::new(self.server, &self.steps, plan.range.clone(), session, reply_memory);
+        (batch.write_refusal, batch.overdue) = (write_refusal, plan.lessons.overdue);
+        batch.order = BatchOrder::of(self.mode.as_ref());
+        self.judge(self.run(batch, place, trace).await.map(|run| run.end(self.server, &self.steps)))
+    }
+
+    fn judge(&self, result: Result<BatchResult>) -> Attempt {
         match result {
             Ok(result) => Attempt::Done(result),
             Err(CommandError { scope: ErrorScope::Retry(need), .. }) => Attempt::Needs(need),
@@ -169,19 +181,9 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Runs the planned steps once, at this node.
-    pub(super) async fn run(
-        &self,
-        session: &ClientSession,
-        reply_memory: ReplyMemory,
-        trace: Option<TraceContext>,
-    ) -> Result<BatchResult> {
-        let (plan, (place, write_refusal)) = (&self.plan, self.place(session));
+    async fn run(&self, mut batch: CommandBatch, place: Place, trace: Option<TraceContext>) -> Result<BatchRun> {
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
-        let mut batch = CommandBatch::new(self.server, &self.steps, plan.range.clone(), session, reply_memory);
-        (batch.write_refusal, batch.overdue) = (write_refusal, plan.lessons.overdue);
-        batch.order = BatchOrder::of(self.mode.as_ref());
-        if plan.is_long || plan.is_large || place == Place::Reader || counts_keys {
+        if self.plan.is_long || self.plan.is_large || place == Place::Reader || counts_keys {
             batch.permits = Box::pin(self.wait_for_turn(place, counts_keys)).await?;
         }
         let run = match place {
@@ -190,7 +192,7 @@ impl<'a> Executor<'a> {
             Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || batch.read(counts_keys))).await,
             Place::Writer => Some(self.write(batch, trace).await),
         };
-        Ok(run.ok_or_else(bug)??.end(self.server, &self.steps))
+        run.ok_or_else(bug)?
     }
 
     async fn wait_for_turn(&self, place: Place, counts_keys: bool) -> Result<TurnPermits> {

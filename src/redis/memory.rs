@@ -3,20 +3,14 @@
 //! Each buffer has an allowance that does not count, so ordinary clients go on whatever others hold. Long pipelines may
 //! use three quarters of a budget; the rest stays for single commands and replies. Without room, a connection waits.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use causeway_util::budget::{Budget, Lease, ORDINARY_BYTES};
-use tokio::time::timeout;
 
 use super::ServerState;
 use super::error::{Need, Result};
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
-
-/// If a reply has no room for so long, other clients are slow to read theirs.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Returns the bytes of a budget that pipelines may fill.
 pub(super) fn pipeline_bytes(budget: &Budget) -> usize {
@@ -92,18 +86,13 @@ impl ReplyMemory {
     /// Waits until replies of this size have room.
     pub(super) async fn wait_for(bytes: usize, server: &ServerState) -> Self {
         server.options.metrics.shared.refused_answers.inc();
-        let taking = async {
-            let mut lease = server.options.answers.lease(ALLOWANCE_BYTES);
-            lease.take(bytes).await;
-            Self { lease: Some(lease), bytes, is_prepaid: false }
-        };
-        let mut taking = pin!(taking);
-        loop {
-            match timeout(PATIENCE, &mut taking).await {
-                Ok(memory) => return memory,
-                Err(_) => _ = server.slow_readers.close_one_for(bytes, &server.clients),
-            }
+        let mut lease = server.options.answers.lease(ALLOWANCE_BYTES);
+        tokio::select! {
+            biased;
+            () = lease.take(bytes) => {}
+            () = server.slow_readers.keep_closing_for(bytes, &server.clients) => {}
         }
+        Self { lease: Some(lease), bytes, is_prepaid: false }
     }
 
     /// Makes room for replies of this size, if that needs no wait.

@@ -22,13 +22,15 @@ pub(super) struct Plan {
     pub(super) lessons: Lessons,
 }
 
-/// What refusals have shown about the steps. It also holds for later batches.
+/// What attempts have shown about the steps. It also holds for later batches.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Lessons {
     /// The steps before this one run singly.
     singly_until: usize,
     /// The transaction that has run for too long.
     pub(super) overdue: Option<usize>,
+    /// The most steps that go to the primary at once. If replies are large, it runs only a few, and the others travel again.
+    window: Option<usize>,
 }
 
 impl Lessons {
@@ -41,8 +43,17 @@ impl Lessons {
 
 impl Plan {
     /// Plans the first attempt of a batch.
-    pub(super) fn begin(&mut self, range: Range<usize>) {
-        *self = Self { range, lessons: self.lessons, ..Self::default() };
+    pub(super) fn begin(&mut self, mut range: Range<usize>, is_forwarded: bool) {
+        if let Some(window) = self.lessons.window.filter(|_| is_forwarded) {
+            range.end = range.end.min(range.start + window);
+        }
+        *self = Self { range, is_forwarded, lessons: self.lessons, ..Self::default() };
+    }
+
+    /// Notes how many of the steps the primary has finished.
+    pub(super) fn adapt_window(&mut self, finished: usize) {
+        let (sent, window) = (self.range.len(), &mut self.lessons.window);
+        *window = if finished < sent { Some(2 * (finished + 1)) } else { window.map(|steps| steps.max(2 * sent)) };
     }
 
     /// Gives the next attempt what the last one has lacked. A step that needs another turn, or the primary, gets it for itself.
@@ -56,14 +67,11 @@ impl Plan {
             Need::EndBefore(step) => self.range.end = step,
             Need::SingleSteps => {
                 self.lessons.singly_until = self.range.end;
-                self.begin(first..first + 1);
+                self.begin(first..first + 1, false);
             }
             Need::Discard(step) => (self.lessons.overdue, self.range.end) = (Some(step), step + 1),
             Need::Primary if self.is_forwarded => {}
-            Need::Primary => {
-                self.begin(first..first + 1);
-                self.is_forwarded = true;
-            }
+            Need::Primary => self.begin(first..first + 1, true),
             Need::LargeTurn => (self.is_large, self.range.end) = (true, first + 1),
             Need::LongTurn => {
                 self.range.end = first + 1;

@@ -8,10 +8,13 @@ use std::time::{Duration, Instant};
 
 use causeway_util::budget::Budget;
 use parking_lot::Mutex;
+use tokio::time::sleep;
 
 use super::clients::ClientRegistry;
 use super::memory::pipeline_bytes;
 
+/// If a reply has no room for so long, other clients are slow to read theirs.
+const PATIENCE: Duration = Duration::from_secs(1);
 /// A search looks at all connections, and thousands may ask for one.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -42,8 +45,16 @@ impl SlowReaders {
         Self { answers, searches: Throttle::default(), warnings: Throttle::default() }
     }
 
+    /// Run this beside a client's wait for so many bytes. It never returns.
+    pub(super) async fn keep_closing_for(&self, wanted: usize, clients: &ClientRegistry) {
+        loop {
+            sleep(PATIENCE).await;
+            self.close_one_for(wanted, clients);
+        }
+    }
+
     /// Closes the connection that holds the most, for a client that wants so many bytes in all. Returns whether it did.
-    pub(super) fn close_one_for(&self, wanted: usize, clients: &ClientRegistry) -> bool {
+    fn close_one_for(&self, wanted: usize, clients: &ClientRegistry) -> bool {
         let (room, waiters) = (pipeline_bytes(&self.answers), self.answers.waiting_buffers());
         if wanted * waiters > room || !self.searches.allows(SEARCH_INTERVAL) {
             return false;

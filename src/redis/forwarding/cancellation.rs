@@ -10,9 +10,9 @@
 
 use std::future::pending;
 use std::io;
-use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::batch::BatchResult;
@@ -56,22 +56,15 @@ impl<'a> WriteCancellation<'a> {
         socket: &mut Socket<'_, impl ClientStream>,
         closing: impl Future<Output = ()>,
     ) -> io::Result<Result<T, Attempt>> {
+        // Without an attempt, a null would claim that the queue was empty.
+        let deadline = self.deadline.filter(|_| matches!(self.session.unfinished, Some(UnfinishedCommand::Pop(_))));
         tokio::select! {
             biased;
             gone = socket.until(|socket| socket.has_ended) => gone.and(Ok(Err(Attempt::Refused(ABANDONED)))),
             () = closing => Ok(Err(Attempt::Refused(ABANDONED))),
             // The connection answers a command whose time is over.
-            () = self.until_timeout() => Ok(Err(Attempt::Done(BatchResult::empty(self.session.clone())))),
+            Some(()) = OptionFuture::from(deadline.map(sleep_until)) => Ok(Err(Attempt::Done(BatchResult::empty(self.session.clone())))),
             primary = primary => Ok(Ok(primary)),
-        }
-    }
-
-    async fn until_timeout(&self) {
-        // Without an attempt, a null would claim that the queue was empty.
-        match self.deadline.filter(|_| matches!(self.session.unfinished, Some(UnfinishedCommand::Pop(_)))) {
-            Some(deadline) if deadline <= Instant::now() => {}
-            Some(deadline) => sleep_until(deadline).await,
-            None => pending().await,
         }
     }
 
@@ -79,31 +72,15 @@ impl<'a> WriteCancellation<'a> {
         self.awaits_reply && socket.has_ended && socket.input.is_empty()
     }
 
-    /// Waits for more input or for its end, and notes a silence before it. Can be cancelled without loss.
-    async fn listen(&mut self, socket: &mut Socket<'_, impl ClientStream>) {
+    /// Writes and reads until the client has given up. Can be cancelled without loss.
+    pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_, impl ClientStream>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;
             until_input(socket).await;
         }
-    }
-
-    /// Like [`Socket::beside`], and notes a silence meanwhile.
-    pub(super) async fn beside<T>(
-        &mut self,
-        other: impl Future<Output = T>,
-        socket: &mut Socket<'_, impl ClientStream>,
-    ) -> io::Result<T> {
-        let mut other = pin!(other);
-        tokio::select! {
-            biased;
-            result = &mut other => Ok(result),
-            () = self.listen(socket) => socket.beside(other).await,
-        }
-    }
-
-    pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_, impl ClientStream>) {
-        self.listen(socket).await;
         if !self.has_given_up(socket) {
+            // The connection meets the error again.
+            let _ = socket.until(|_| false).await;
             pending().await
         }
     }

@@ -17,13 +17,13 @@ use crate::reply::Resp;
 use crate::{ServerState, commands, scripts};
 
 /// How a command names a script.
-pub(super) enum ScriptReference<'a> {
+enum ScriptReference<'a> {
     Evaluated(&'a [u8]),
     Loaded(&'a [u8]),
     Sha(&'a [u8]),
 }
 
-pub(super) fn script_of(command: &Invocation) -> Option<ScriptReference<'_>> {
+fn script_of(command: &Invocation) -> Option<ScriptReference<'_>> {
     let mut args = command.raw.words().skip(1);
     match command.spec.name {
         "eval" | "eval_ro" => args.next().map(ScriptReference::Evaluated),
@@ -33,87 +33,78 @@ pub(super) fn script_of(command: &Invocation) -> Option<ScriptReference<'_>> {
     }
 }
 
-/// Steps whose scripts this node has learned. That can take long, so it comes before the write is open, and only once.
-pub(super) struct OutgoingSteps<'a> {
-    server: &'a ServerState,
-    steps: &'a [Step],
-    session: &'a ClientSession,
-    /// The numbers of the commands that name an unknown script. A later command may have loaded it.
-    without_script: BTreeSet<usize>,
+/// Returns a batch without a trace, and without room for replies. `lacking` names the scripts that the primary has asked for.
+pub(super) async fn encode(
+    server: &ServerState,
+    steps: &[Step],
+    session: &ClientSession,
+    lacking: &[ByteVec],
+) -> ForwardedBatch {
+    let (mut encoded, mut has_unknown_script) = (Vec::with_capacity(steps.len()), false);
+    let may_use_scripts = session.has(Scope::Read) || session.has(Scope::Write);
+    let brings_script = |command| !matches!(script_of(command), None | Some(ScriptReference::Sha(_)));
+    for step in steps {
+        // The next attempt would find a script that was loaded only afterwards.
+        if has_unknown_script && step.commands().iter().any(brings_script) {
+            break;
+        }
+        let mut commands = Vec::with_capacity(step.commands().len());
+        for command in step.commands() {
+            let is_known = !may_use_scripts || learn_script(server, command).await;
+            has_unknown_script |= !is_known;
+            commands.push(if is_known { command.raw.bytes().to_vec().into() } else { without_script(command) });
+        }
+        encoded.push(match step {
+            Step::Command(_) => ForwardedStep::Command(commands.remove(0)),
+            Step::Exec(Ok(_)) => ForwardedStep::Exec(commands),
+            Step::Queued => ForwardedStep::Queued,
+            Step::Exec(Err(_)) | Step::Fail(_) => break,
+        });
+    }
+    let has_transaction = steps.iter().any(|step| matches!(step, Step::Exec(_)));
+    let watched = session.watched.iter().filter(|_| has_transaction).flat_map(|watched| &watched.keys);
+    let scripts = lacking.iter().filter_map(|sha| server.scripts.cache.find(sha)?.source.clone());
+    ForwardedBatch {
+        steps: encoded,
+        database: session.database as u8,
+        speaks_resp3: session.resp == Resp::Three,
+        rights: session.grant.as_deref().map(rights_of),
+        watched: watched.map(|(key, version)| WatchedKey::new(key, version)).collect(),
+        scripts: scripts.map(|source| source.into_vec().into()).collect(),
+        wants_debugger: session.wants_debugger,
+        reply_bytes: 0,
+        is_alone: false,
+        trace: None,
+    }
 }
 
-impl<'a> OutgoingSteps<'a> {
-    pub(super) async fn new(server: &'a ServerState, steps: &'a [Step], session: &'a ClientSession) -> Self {
-        let mut outgoing = Self { server, steps, session, without_script: BTreeSet::new() };
-        for (number, command) in steps.iter().flat_map(Step::commands).enumerate() {
-            match outgoing.allowed_script(command) {
-                Some(ScriptReference::Evaluated(source)) => scripts::learn(server, source, false).await,
-                Some(ScriptReference::Loaded(source)) => scripts::learn(server, source, true).await,
-                Some(ScriptReference::Sha(_)) if outgoing.lacks_script(command) => {
-                    _ = outgoing.without_script.insert(number)
-                }
-                Some(ScriptReference::Sha(_)) | None => {}
-            }
-        }
-        outgoing
+/// Returns `false` if the command names a script that this node does not know.
+async fn learn_script(server: &ServerState, command: &Invocation) -> bool {
+    match script_of(command) {
+        Some(ScriptReference::Evaluated(source)) => scripts::learn(server, source, false).await,
+        Some(ScriptReference::Loaded(source)) => scripts::learn(server, source, true).await,
+        Some(ScriptReference::Sha(sha)) => return server.scripts.cache.find(sha).is_some(),
+        None => {}
     }
+    true
+}
 
-    fn allowed_script<'c>(&self, command: &'c Invocation) -> Option<ScriptReference<'c>> {
-        script_of(command).filter(|_| self.session.has(Scope::Read) || self.session.has(Scope::Write))
+/// No script has an empty name, so the primary answers `NOSCRIPT`.
+fn without_script(command: &Invocation) -> ByteVec {
+    let mut unknown = RawCommand::default();
+    for (index, word) in command.raw.words().enumerate() {
+        unknown.push_word(if index == 1 { b"" } else { word });
     }
+    unknown.bytes().to_vec().into()
+}
 
-    fn lacks_script(&self, command: &Invocation) -> bool {
-        let Some(ScriptReference::Sha(sha)) = self.allowed_script(command) else { return false };
-        self.server.scripts.cache.find(sha).is_none()
-    }
-
-    /// Returns a batch without a trace, and without room for replies. `lacking` names the scripts that the primary has asked for.
-    pub(super) fn encode(&self, lacking: &[ByteVec]) -> ForwardedBatch {
-        let Self { server, steps, session, .. } = self;
-        let mut encoded = Vec::with_capacity(steps.len());
-        let mut number = 0;
-        for step in *steps {
-            encoded.push(match step {
-                Step::Command(command) => ForwardedStep::Command(self.encode_command(command, number)),
-                Step::Exec(Ok(queued)) => {
-                    let commands =
-                        queued.iter().zip(number..).map(|(command, number)| self.encode_command(command, number));
-                    ForwardedStep::Exec(commands.collect())
-                }
-                Step::Queued => ForwardedStep::Queued,
-                Step::Exec(Err(_)) | Step::Fail(_) => break,
-            });
-            number += step.commands().len();
-        }
-        let has_transaction = steps.iter().any(|step| matches!(step, Step::Exec(_)));
-        let watched = session.watched.iter().filter(|_| has_transaction).flat_map(|watched| &watched.keys);
-        let scripts = lacking.iter().filter_map(|sha| server.scripts.cache.find(sha)?.source.clone());
-        ForwardedBatch {
-            steps: encoded,
-            database: session.database as u8,
-            speaks_resp3: session.resp == Resp::Three,
-            rights: session.grant.as_deref().map(rights_of),
-            watched: watched.map(|(key, version)| WatchedKey::new(key, version)).collect(),
-            scripts: scripts.map(|source| source.into_vec().into()).collect(),
-            wants_debugger: session.wants_debugger,
-            reply_bytes: 0,
-            is_alone: false,
-            trace: None,
-        }
-    }
-
-    fn encode_command(&self, command: &Invocation, number: usize) -> ByteVec {
-        // Another client may have flushed the script meanwhile.
-        if !self.without_script.contains(&number) && !self.lacks_script(command) {
-            return command.raw.bytes().to_vec().into();
-        }
-        // No script has an empty name, so the primary answers `NOSCRIPT`.
-        let mut unknown = RawCommand::default();
-        for (index, word) in command.raw.words().enumerate() {
-            unknown.push_word(if index == 1 { b"" } else { word });
-        }
-        unknown.bytes().to_vec().into()
-    }
+/// Returns the scripts that the steps name, and that this node does not know.
+pub(super) fn lacking_scripts(server: &ServerState, steps: &[Step]) -> Vec<ByteVec> {
+    let lacked = |command| match script_of(command)? {
+        ScriptReference::Sha(sha @ [_, ..]) if server.scripts.cache.find(sha).is_none() => Some(sha.to_vec().into()),
+        _ => None,
+    };
+    Vec::from_iter(BTreeSet::from_iter(steps.iter().flat_map(Step::commands).filter_map(lacked)))
 }
 
 fn rights_of(grant: &Grant) -> ForwardedRights {

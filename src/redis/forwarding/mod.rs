@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::pin::pin;
 
 use causeway_node::{NodeHandle, OrderRefusal, OrderedSettings};
-use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
+use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec};
 use causeway_protocol::replica::TraceContext;
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
@@ -28,7 +28,6 @@ use tokio::task::coop::unconstrained;
 
 use self::cancellation::WriteCancellation;
 pub(super) use self::drafted::write_to_draft;
-use self::message::OutgoingSteps;
 use super::ServerState;
 use super::batch::BatchResult;
 use super::call::{ClientSession, UnfinishedCommand};
@@ -65,21 +64,6 @@ impl Forwarding {
     }
 }
 
-/// Limits the steps of a pipeline's next batch. If replies are large, the primary runs only a few steps in each round trip,
-/// and all others would travel again and again.
-#[derive(Default)]
-pub(super) struct StepWindow(Option<usize>);
-
-impl StepWindow {
-    pub(super) fn limit(&self, steps: Range<usize>) -> Range<usize> {
-        steps.start..self.0.map_or(steps.end, |limit| steps.end.min(steps.start + limit))
-    }
-
-    pub(super) fn adapt(&mut self, sent: usize, finished: usize) {
-        self.0 = if finished < sent { Some(2 * (finished + 1)) } else { self.0.map(|limit| limit.max(2 * sent)) };
-    }
-}
-
 /// Returns the first steps of a batch, and whether they run at the primary. Reads between two writes go along with them, so that
 /// a pipeline takes one round trip.
 pub(super) fn split(
@@ -109,8 +93,6 @@ pub(super) struct Forwarder<'a> {
     server: &'a ServerState,
     steps: &'a [Step],
     cancellation: WriteCancellation<'a>,
-    /// Made by the first attempt.
-    outgoing: Option<OutgoingSteps<'a>>,
     lacking_scripts: Vec<ByteVec>,
     was_declined: bool,
 }
@@ -118,17 +100,17 @@ pub(super) struct Forwarder<'a> {
 impl<'a> Forwarder<'a> {
     pub(super) fn new(server: &'a ServerState, steps: &'a [Step], session: &'a ClientSession) -> Self {
         let cancellation = WriteCancellation::new(&steps[0], session);
-        Self { server, steps, cancellation, outgoing: None, lacking_scripts: Vec::new(), was_declined: false }
+        Self { server, steps, cancellation, lacking_scripts: Vec::new(), was_declined: false }
     }
 
     /// Makes one round trip.
-    pub(super) async fn attempt<'c: 'a>(
+    pub(super) async fn attempt(
         &mut self,
         plan: &Plan,
-        client: &mut Submission<'c, '_, impl ClientStream>,
+        client: &mut Submission<'_, '_, impl ClientStream>,
         trace: Option<TraceContext>,
     ) -> io::Result<Attempt> {
-        let Self { server, steps, cancellation, outgoing, lacking_scripts, was_declined } = self;
+        let Self { server, steps, cancellation, lacking_scripts, was_declined } = self;
         let (forwarding, session, socket) = (&server.forwarding, client.session, &mut *client.socket);
         let counted = |outcome, attempt| {
             server.options.metrics.count_ordered(outcome);
@@ -138,20 +120,23 @@ impl<'a> Forwarder<'a> {
         if let Some(error) = client.standing_refusal.clone().or_else(|| changes_connection(&steps[0])) {
             return Ok(refused(error));
         }
-        let outgoing = match (outgoing, &session.unfinished) {
-            (Some(outgoing), _) => outgoing,
-            (None, Some(UnfinishedCommand::Pop(pop))) if !blocking::may_fetch(server, pop).await => {
-                return Ok(Attempt::Done(BatchResult::empty(session.clone())));
-            }
-            (empty, _) => empty.insert(OutgoingSteps::new(server, steps, session).await),
-        };
+        if let (false, Some(UnfinishedCommand::Pop(pop))) = (plan.is_repeated, &session.unfinished)
+            && !blocking::may_fetch(server, pop).await
+        {
+            return Ok(Attempt::Done(BatchResult::empty(session.clone())));
+        }
         let advance = forwarding.advances.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
         let reply_bytes = plan.reply_bytes.max(if advance.is_some() { ADVANCE_BYTES } else { LEAST_REPLY_BYTES });
         let mut reply_memory = ReplyMemory::default();
         if plan.reply_bytes > 0 {
             socket.until_room_for_replies().await?;
-            reply_memory = cancellation.beside(ReplyMemory::wait_for(plan.reply_bytes, server), socket).await?;
+            tokio::select! {
+                () = cancellation.until_given_up(socket) => {}
+                memory = ReplyMemory::wait_for(plan.reply_bytes, server) => reply_memory = memory,
+            }
         }
+        // Compiling a script can take long, so it comes before the write is open.
+        let mut batch = message::encode(server, steps, session, lacking_scripts).await;
         if cancellation.has_given_up(socket) {
             return Ok(Attempt::Refused(ABANDONED));
         }
@@ -167,16 +152,16 @@ impl<'a> Forwarder<'a> {
             Ok(Err(refusal)) => return Ok(refused(refusal.into())),
             Err(end) => return Ok(end),
         };
-        let mut batch = ForwardedBatch { reply_bytes, trace, ..outgoing.encode(lacking_scripts) };
+        (batch.reply_bytes, batch.trace) = (reply_bytes, trace);
         batch.is_alone = plan.reply_bytes > 0 || batch.size() > MAX_SHARING_BYTES;
         let ran = if write.is_forwarded() { "forwarded" } else { "primary" };
         let outcome = write.run(batch, cancellation.until_given_up(socket)).await;
         *was_declined = outcome == BatchOutcome::Declined;
         Ok(match outcome {
-            BatchOutcome::Ran(replies) => counted(
-                ran,
-                Attempt::Done(BatchResult { reply_memory, ..result(server, session, replies, cancellation) }),
-            ),
+            BatchOutcome::Ran(replies) => {
+                let result = result(server, session, replies, cancellation);
+                counted(ran, Attempt::Done(BatchResult { reply_memory, ..result }))
+            }
             BatchOutcome::InDoubt => counted("in-doubt", Attempt::Refused(IN_DOUBT)),
             BatchOutcome::NoMajority => refused(OrderRefusal::NoMajority.into()),
             BatchOutcome::Declined => Attempt::Needs(Need::Primary),

@@ -1,22 +1,20 @@
 //! Runs a forwarded batch at the primary, with the executor of local batches. Its ops go to
 //! the drafts of the group ([`drafted`](super::drafted)), or outside of a group to this node's own log.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causeway_node::{BatchRunner, RunMode};
-use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec, ForwardedBatch};
+use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch};
 use causeway_protocol::replica::TraceContext;
 use futures_util::future::BoxFuture;
 
 use super::blocking::awaited_keys;
-use super::message::{self, ScriptReference, script_of};
+use super::message;
 use crate::batch::BatchResult;
 use crate::call::ClientSession;
 use crate::error::{CommandError, ErrorScope, Need};
 use crate::executor::{Attempt, Executor};
 use crate::memory::ReplyMemory;
-use crate::pipeline::Step;
 use crate::telemetry::BatchTelemetry;
 use crate::{ServerState, scripts};
 
@@ -35,7 +33,7 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
         scripts::learn(server, source, true).await;
     }
     let Some((steps, session)) = message::decode(batch) else { return BatchOutcome::InDoubt };
-    let lacking = lacking_scripts(server, &steps);
+    let lacking = message::lacking_scripts(server, &steps);
     if !lacking.is_empty() && !brings_scripts {
         return BatchOutcome::NeedsScripts(lacking);
     }
@@ -45,18 +43,6 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
     let result = run_first_steps(server, executor, session, reply_bytes, may_wait, telemetry.trace().or(trace)).await;
     telemetry.end(Ok(result.as_ref().ok().and_then(|result| result.dot)));
     result.map_or_else(|outcome| outcome, |result| outcome_of(server, result))
-}
-
-fn lacking_scripts(server: &ServerState, steps: &[Step]) -> Vec<ByteVec> {
-    let mut lacking = BTreeSet::new();
-    for mention in steps.iter().flat_map(Step::commands).filter_map(script_of) {
-        if let ScriptReference::Sha(sha @ [_, ..]) = mention
-            && server.scripts.cache.find(sha).is_none()
-        {
-            lacking.insert(sha);
-        }
-    }
-    lacking.into_iter().map(|sha| sha.to_vec().into()).collect()
 }
 
 /// Runs the steps that can be one local batch. The client's node sends the others again. The error says why no step has a reply.
@@ -69,17 +55,17 @@ async fn run_first_steps(
     trace: Option<TraceContext>,
 ) -> Result<BatchResult, BatchOutcome> {
     let mut total = BatchResult::empty(session);
-    executor.plan.begin(executor.plan.lessons.batch_at(0, &executor.steps));
+    executor.plan.begin(executor.plan.lessons.batch_at(0, &executor.steps), false);
     loop {
         // The client's node can't take up half a step, so nothing may keep this one from its end.
         let may_give_back = !total.session.is_half_done();
-        match executor.judge(executor.run(&total.session, ReplyMemory::prepaid(reply_bytes), trace).await) {
+        match executor.attempt(&total.session, ReplyMemory::prepaid(reply_bytes), trace).await {
             Attempt::Done(result) => {
                 total.append(result);
                 if !total.session.is_half_done() {
                     return Ok(total);
                 }
-                executor.plan.begin(total.finished..total.finished + 1);
+                executor.plan.begin(total.finished..total.finished + 1, false);
             }
             // Only `XREADGROUP` can need more room when it is half done. Its parts have delivered nothing, so it may begin again.
             Attempt::Needs(Need::Replies(_)) if total.finished > 0 => return Ok(total),

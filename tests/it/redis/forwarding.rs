@@ -88,7 +88,9 @@ async fn scripts_belong_to_the_node_that_loaded_them() {
     nodes.client(nodes.primary).call("SCRIPT FLUSH");
     assert_eq!(client.call(&call), 3);
     client.expect_error(&format!("SCRIPT FLUSH; {call}"), "-NOSCRIPT");
-    client.expect(&format!("EVAL return(redis.call('INCR','n')) 0; {call}"), json!([4, 5]));
+    let replies = client.pipeline(&format!("{call}; EVAL return(redis.call('INCR','n')) 0; {call}"));
+    assert_error(&replies[0], "-NOSCRIPT");
+    assert_eq!(replies[1..], [4, 5]);
     client.expect_error(&format!("SCRIPT DEBUG YES; {call}"), "no debugger");
 }
 

@@ -4,6 +4,7 @@ use std::thread::available_parallelism;
 
 use causeway_testkit::redis::events::Listener;
 use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, encode, fill, start_with_full_disk, strings};
+use itertools::Itertools;
 use serde_json::Value;
 
 const ROUNDS: usize = 20;
@@ -60,6 +61,32 @@ async fn a_refused_or_heavy_command_changes_nothing_for_the_others() {
                 _ => assert_error(reply, "CAUSEWAY_MAX_VALUE_BYTES"),
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn only_short_commands_with_light_writes_share_an_op() {
+    let node = RedisNode::start(&[]).await;
+    let mut clients = connect(node.port);
+    let ops = async || node.process.api.metric("causeway_commit_ops_sum").await.unwrap();
+    let (value, members) = (|bytes| "v".repeat(bytes), |count| (0..count).join(" "));
+    for (prepare, command, shares) in [
+        ("DEL #".to_owned(), format!("SET # {}", value(1_900)), true),
+        ("DEL #".to_owned(), format!("SET # {}", value(2_100)), false),
+        (format!("SET # {}", value(15_000)), "APPEND # v".to_owned(), true),
+        (format!("SET # {}", value(17_000)), "APPEND # v".to_owned(), false),
+        (format!("DEL #; SADD # {}", members(64)), "DEL #".to_owned(), true),
+        (format!("SADD # {}", members(65)), "DEL #".to_owned(), false),
+    ] {
+        let mut has_shared = false;
+        for _ in 0..ROUNDS / 2 {
+            let all = (0..clients.len()).map(|client| prepare.replace('#', &format!("k{client}"))).join("; ");
+            clients[0].call(&all);
+            let before = ops().await;
+            at_once(&mut clients, |client| command.replace('#', &format!("k{client}")));
+            has_shared |= ops().await - before < clients.len() as f64;
+        }
+        assert_eq!(has_shared, shares, "{prepare:.20}, then {command:.20}");
     }
 }
 
