@@ -153,6 +153,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, running.handle.clone())));
     tokio::spawn(watched("the removal of expired values", keep_removing_expired(running.handle.clone())));
     tokio::spawn(watched("the sweep of removed elements", keep_sweeping(running.handle.clone())));
+    tokio::spawn(watched("the upkeep of caches", causeway_node::keep_caches(running.handle.clone())));
     let listeners = bind(&config).await?;
     let keys = secrets::start(config.secrets.clone(), &config.cluster, &registry);
     let clients = secrets::start_tokens(config.tokens.clone(), &registry);
@@ -243,6 +244,7 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             dot_cache_bytes: config.cache_bytes / 3,
             forward_after_ms: config.replication.forward_after_ms,
             max_message_age_ms: config.replication.max_message_age_ms,
+            caches: config.caches,
             digest_interval_ms: config.replication.digest_interval_ms,
             ..ReplicaOptions::new(&config.cluster, config.node, peers)
         },
@@ -256,6 +258,7 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
+        max_cache_bytes: config.redis_cache_max_bytes,
     })
 }
 

@@ -112,7 +112,7 @@ impl GroupContext {
         self.view.borrow().route
     }
 
-    /// Returns what the replica has on its disk.
+    /// Returns what the replica has committed.
     pub(crate) fn durable(&self) -> Arc<View> {
         self.replica.borrow().clone()
     }
@@ -126,6 +126,22 @@ impl GroupContext {
 
     pub(crate) async fn until_has(&self, ops: &VersionVector) {
         self.until_durable(|view| view.includes(ops)).await;
+    }
+
+    /// Waits for a condition on the [synced ops](View::synced_vector), and lets the node sync meanwhile.
+    pub(crate) async fn until_synced(&self, condition: impl Fn(&View) -> bool) {
+        let holds_or_syncs = |view: &View| {
+            let holds = condition(view);
+            if !holds && view.synced.is_some() {
+                self.host.sync();
+            }
+            holds
+        };
+        self.until_durable(holds_or_syncs).await;
+    }
+
+    pub(crate) async fn until_on_disk(&self, ops: &VersionVector) {
+        self.until_synced(|view| view.ancestry.includes(view.synced_vector(), ops)).await;
     }
 
     /// Returns the URL of a node by this node's list, or else `fallback`.

@@ -18,8 +18,11 @@ pub type ReplicaTask = Box<dyn FnOnce(&mut Replica, &dyn KeyStates) + Send>;
 
 /// No method may block.
 pub trait GroupHost: Send + Sync + 'static {
-    /// Returns the views of the replica, which show only durable ops.
+    /// Returns the views of the replica. They show only durable ops, apart from [writes to caches](View::synced).
     fn views(&self) -> watch::Receiver<Arc<View>>;
+
+    /// Begins a sync of the visible ops.
+    fn sync(&self);
 
     /// Returns the ops that a client may have read. The store shows a commit a moment before the view does.
     fn readable(&self) -> VersionVector;

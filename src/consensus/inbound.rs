@@ -2,7 +2,7 @@
 //!
 //! An entry names the ops that its batches could read, among them writes over HTTP that only the primary may have. If a majority
 //! stored the entry without these, the loss of one disk would leave a committed op that no node can ever apply. So a node takes an
-//! entry only when each of these ops is in its store, or in its log before that entry.
+//! entry only when each of these ops is on its disk, or in its log before that entry.
 //!
 //! A call is held here, before it enters the library, because a wait inside the log would also hold up votes. The library first
 //! gets the entries that are ready and the commit index, because the awaited op may depend on one of them.
@@ -57,7 +57,7 @@ fn vote_answer(VoteResponse { vote, vote_granted, .. }: VoteResponse<RaftTypes>)
 }
 
 async fn install(seat: &Seat, ballot: Ballot, snapshot: GroupSnapshot) -> Option<GroupAnswer> {
-    timeout(HOLD, seat.state.context.until_has(&snapshot.vector)).await.ok()?;
+    timeout(HOLD, seat.state.context.until_on_disk(&snapshot.vector)).await.ok()?;
     let response = seat.raft.install_full_snapshot(raft::vote(ballot), raft::raft_snapshot(&snapshot)).await.ok()?;
     Some(GroupAnswer::Ballot(raft::ballot(response.vote)))
 }
@@ -77,7 +77,7 @@ async fn append(seat: &Seat, call: AppendCall) -> Option<GroupAnswer> {
         let GroupAnswer::Appended(last) = answer else { return Some(answer) };
         (previous, passed) = (last, ready);
         if passed == call.entries.len()
-            || timeout_at(deadline, context.until_durable(|view| count_ready(view) > passed)).await.is_err()
+            || timeout_at(deadline, context.until_synced(|view| count_ready(view) > passed)).await.is_err()
         {
             return Some(answer);
         }
@@ -103,7 +103,7 @@ fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
 /// `before` is the last entry with writes that precedes `writes` in the log. This node has taken it by the same rule.
 fn has_dependencies(writes: &EntryWrites, before: Option<&EntryWrites>, view: &View) -> bool {
     let in_log = before.map(EntryWrites::vector_after).unwrap_or_default();
-    writes.vector.above(&in_log).all(|dot| view.ancestry.covers(&view.vector, dot))
+    writes.vector.above(&in_log).all(|dot| view.ancestry.covers(view.synced_vector(), dot))
 }
 
 async fn pass(

@@ -153,7 +153,7 @@ fn draft_entry(
 async fn commit(seat: &Seat, term: u64, writes: EntryWrites) -> Option<()> {
     let context = &seat.state.context;
     // The primary counts towards the majority, so it must have the dependencies on its disk, too.
-    context.until_has(&writes.vector).await;
+    context.until_on_disk(&writes.vector).await;
     context.host.hurry();
     seat.state.watchdog.note_proposed(writes.size());
     let writes = SharedWrites(Arc::new(writes));

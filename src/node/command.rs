@@ -66,10 +66,15 @@ impl Command {
     }
 }
 
+pub(super) struct CommitEnd {
+    /// The log position of its last op.
+    pub(super) through: u64,
+    pub(super) is_synced: bool,
+}
+
 /// The result of one piece of the committer's work.
 pub(super) enum WorkOutcome {
-    /// The log position up to which ops are durable.
-    Commit(Result<u64, StorageError>),
+    Commit(Result<CommitEnd, StorageError>),
     /// The new floor of the log.
     Trim(Result<VersionVector, StorageError>),
     Install(Result<Box<InstalledState>, StorageError>),

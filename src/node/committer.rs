@@ -8,7 +8,8 @@ use std::time::Instant;
 use causeway_protocol::replica::Checkpoint;
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
 
-use super::command::WorkOutcome;
+use super::caches::Caches;
+use super::command::{CommitEnd, WorkOutcome};
 use super::keyspace_events::KeyspaceEvents;
 use super::observer::Observer;
 
@@ -26,6 +27,8 @@ pub(super) enum Work {
     Install { builder: Box<StateBuilder> },
     /// Store the versions that the peers last spoke.
     PeerVersions(BTreeMap<String, u32>),
+    /// Store the databases that the peers last reported as caches.
+    PeerCaches(BTreeMap<String, u16>),
     /// Store that the node has caught up for the first time.
     NoteJoined,
     /// Check that the data directory is still there.
@@ -36,6 +39,7 @@ pub(super) struct Committer {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) observer: Arc<dyn Observer>,
     pub(super) events: Arc<KeyspaceEvents>,
+    pub(super) caches: Arc<Caches>,
 }
 
 impl Committer {
@@ -46,19 +50,21 @@ impl Committer {
                 let free_write_buffers = || has_large_op.then(|| self.free_write_buffers());
                 free_write_buffers();
                 let began = Instant::now();
-                let outcome = attempt(|| self.events.commit(&batch, &checkpoint));
+                let outcome = attempt(|| self.commit(&batch, &checkpoint));
                 if outcome.is_ok() {
                     self.observer.committed(batch.len(), began.elapsed());
                 }
+                let end = CommitEnd { through: checkpoint.position, is_synced: !batch.skips_sync };
                 drop(batch);
                 free_write_buffers();
-                WorkOutcome::Commit(outcome.map(|()| checkpoint.position))
+                WorkOutcome::Commit(outcome.map(|()| end))
             }
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
             Work::CloseLogSection => WorkOutcome::Trim(attempt(|| self.storage.disk().close_log_section())),
             Work::PeerVersions(peers) => {
                 WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_versions(peers)))
             }
+            Work::PeerCaches(peers) => WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_caches(peers))),
             Work::NoteJoined => WorkOutcome::Identity(attempt(|| self.storage.disk().note_joined())),
             Work::CheckDirectory => WorkOutcome::DirectoryCheck(attempt(|| self.storage.disk().check_in_place())),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
@@ -68,6 +74,16 @@ impl Committer {
                 WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))
             }
         }
+    }
+
+    fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+        if self.caches.configured().is_empty() {
+            return self.events.commit(batch, checkpoint);
+        }
+        let before = self.storage.disk().snapshot()?;
+        self.events.commit(batch, checkpoint)?;
+        self.caches.note_commit(batch, [&*before, &*self.storage.disk().snapshot()?]);
+        Ok(())
     }
 
     /// A failure shows at the next commit.

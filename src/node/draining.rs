@@ -103,6 +103,10 @@ impl WriteGate {
         let writes_under_way = self.writes.load(Ordering::SeqCst);
         // The view is read after the count, so it includes all writes answered by then.
         let view = views.latest().clone();
+        if !view.caches.is_empty() {
+            // The peers then sync their last writes to caches at once.
+            views.hurry();
+        }
         if writes_under_way == 0 {
             all.get_or_insert_with(|| view.vector.clone());
         }

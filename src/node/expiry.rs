@@ -98,7 +98,7 @@ async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool 
         let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
         let Ok(Ok((continued, entries))) = found else { return false };
         search = continued;
-        match remove(node, proposal, Write::new(entries)).await {
+        match remove(node, proposal, Write { may_skip_sync: true, ..Write::new(entries) }).await {
             Ok(()) => has_removed = true,
             Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
             // The search can't go on: it would end a clearing before all that it hides is removed.

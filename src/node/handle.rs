@@ -25,8 +25,8 @@ use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
 use super::versions::VersionCheck;
 use super::{
-    Contacts, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents, MessageOutlet,
-    NodeHealth, OlderPeer, OrderedWrites, Overloaded, Permit, Roles, Transfers, Views,
+    CacheFull, Caches, Contacts, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents,
+    MessageOutlet, NodeHealth, OlderPeer, OrderedWrites, Overloaded, Permit, Roles, Transfers, Views,
 };
 
 /// How long the newest commit may take to be published.
@@ -59,6 +59,7 @@ pub(super) struct NodeParts {
     pub(super) writes: Arc<Admission>,
     pub(super) pushes: Arc<Admission>,
     pub(super) disk_reserve: Arc<DiskReserve>,
+    pub(super) caches: Arc<Caches>,
     pub(super) gate: Arc<WriteGate>,
     pub(super) versions: VersionCheck,
     pub(super) views: Arc<Views>,
@@ -85,6 +86,8 @@ pub enum SubmitError {
     DiskFull(#[from] DiskReserveReached),
     #[error(transparent)]
     Overloaded(#[from] Overloaded),
+    #[error(transparent)]
+    CacheFull(#[from] CacheFull),
     #[error(transparent)]
     Refused(#[from] WriteError),
     #[error(transparent)]
@@ -118,6 +121,10 @@ impl NodeHandle {
 
     pub fn views(&self) -> &Views {
         &self.shared.views
+    }
+
+    pub fn caches(&self) -> &Caches {
+        &self.shared.caches
     }
 
     pub fn health(&self) -> &NodeHealth {
@@ -176,6 +183,9 @@ impl NodeHandle {
     pub async fn write(&self, write: Write) -> Result<AcceptedWrite, SubmitError> {
         self.versions().wait_for_versions(&write).await;
         self.versions().check_peers_can_read(&write)?;
+        if self.caches().holds_back(&write) {
+            Box::pin(self.caches().until_room()).await?;
+        }
         let bytes = write.size();
         let weight = OpSize { bytes, keys: write.entries.len(), elements: 0 }.weight();
         let _claim = self.account().claim_for_write(weight, bytes).await;
@@ -201,6 +211,7 @@ impl NodeHandle {
 
     /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
     pub async fn push(&self, push: Push) -> Result<PushAnswer, PushError> {
+        self.caches().pace(&push.ops).await;
         let bytes = push.ops.iter().map(|op| op.size()).sum();
         let permit = self.shared.pushes.reserve(bytes)?;
         // A push without ops only asks what this node has.

@@ -113,6 +113,7 @@ impl Inspector {
             ordered: self.node.ordering().settings(),
             group: self.node.ordering().status(),
             apart: self.node.ordering().apart_writes(),
+            cache: self.node.caches().report(),
             two_primaries: view.two_primaries.as_ref().map(Into::into),
         })
     }
@@ -129,7 +130,9 @@ impl Inspector {
     /// What this node knows about the arrival of a write.
     fn receipt(&self, view: &View, dot: Dot) -> Result<WriteReceipt, StorageError> {
         let visible = self.logged(dot)?.and_then(|stored| self.node.shared.history.visible_at(stored.position));
-        let has = view.ancestry.covers(&view.vector, dot);
+        let is_visible = view.ancestry.covers(&view.vector, dot);
+        let has =
+            is_visible && (view.ancestry.covers(view.synced_vector(), dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
         // After a commit, the history has the write a moment before the view does.
         Ok(WriteReceipt { dot, has, visible_ms: visible.filter(|_| has).map(|at| at.0), waits_for })

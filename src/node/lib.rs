@@ -6,14 +6,15 @@
 //! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
 //! through [`NodeHandle`] and the parts that it hands out; telemetry and metrics watch it through [`Observer`].
 //!
-//! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk; there are
-//! limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This crate
+//! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk, except
+//! in [`caches`]; there are limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This crate
 //! must not know HTTP, sockets or telemetry.
 
 mod accept_times;
 mod admission;
 mod apart;
 mod backlog;
+mod caches;
 mod catch_up;
 mod command;
 mod committer;
@@ -52,6 +53,7 @@ mod writers;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
+pub use caches::{CacheFull, Caches, keep_caches};
 pub use catch_up::{CatchUp, StalledJoin};
 pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};
 use causeway_protocol::causality::WallMs;
@@ -67,7 +69,7 @@ pub use history::STEP_MS;
 pub use inspector::{Inspector, NodeStatus};
 pub use key_counts::KeyCounter;
 pub use keyspace_events::KeyspaceEvents;
-pub use messages::{MessageOutlet, MessageSink};
+pub use messages::{KeyChanges, MessageOutlet, MessageSink};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
 pub use ordering::{BatchRunner, BundleItem, OrderRefusal, OrderedWrite, OrderedWrites, TenureWrites};
 pub use peer_reports::{PeerReport, PendingReport};

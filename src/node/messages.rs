@@ -5,9 +5,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use causeway_protocol::types::Message;
+use causeway_protocol::causality::Dot;
+use causeway_protocol::types::{Key, Message};
 
-/// Takes the messages for a node's subscribers. The owner calls it, so its methods must return at once.
+/// Takes the messages for a node's subscribers. The owner and the committer call it, so its methods must return at once.
 pub trait MessageSink: Send + Sync + 'static {
     /// Takes the messages of an op. Readers see the op already, and its writer has no answer yet.
     fn deliver(&self, messages: &[Message]);
@@ -17,6 +18,19 @@ pub trait MessageSink: Send + Sync + 'static {
 
     /// Whether a subscription may match a keyspace notification.
     fn has_event_subscribers(&self) -> bool;
+
+    /// Whether a client keeps copies of keys, and must hear of their changes.
+    fn has_trackers(&self) -> bool;
+
+    /// Takes keys whose values have changed. For a commit, the call ends before the view has its ops.
+    fn invalidate(&self, changes: KeyChanges<'_>);
+}
+
+pub enum KeyChanges<'a> {
+    Written(Dot, &'a [Key]),
+    Expired(&'a [Key]),
+    /// Any key may have changed, as after the flush of a database.
+    All,
 }
 
 /// The way to the node's subscribers. It has no sink if the node has no Redis port.

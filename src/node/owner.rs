@@ -13,12 +13,13 @@ use causeway_protocol::replica::{
 };
 use causeway_storage::{CommitBatch, Damage, StateBuilder, Storage, StorageError};
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use super::apart::ApartCounter;
 use super::backlog::Backlog;
+use super::caches::Caches;
 use super::catch_up::CatchUpTracker;
-use super::command::{AdmittedRequest, Command, OpenRequests, WorkOutcome, WriteReply};
+use super::command::{AdmittedRequest, Command, CommitEnd, OpenRequests, WorkOutcome, WriteReply};
 use super::committer::Work;
 use super::disk_reserve::DiskReserve;
 use super::history::History;
@@ -44,6 +45,8 @@ pub(super) struct Owner {
     pub(super) transfer_receiver: Arc<TransferReceiver>,
     pub(super) trimming: TrimPolicy,
     pub(super) disk_reserve: Arc<DiskReserve>,
+    pub(super) caches: Arc<Caches>,
+    pub(super) sync_requests: Arc<Notify>,
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
@@ -213,12 +216,12 @@ impl Owner {
         self.feed_at(now, Input::Write { request, write });
     }
 
-    fn committed(&mut self, outcome: Result<u64, StorageError>) {
+    fn committed(&mut self, outcome: Result<CommitEnd, StorageError>) {
         self.state.backlog.end_commit();
         match outcome {
-            Ok(through) => {
+            Ok(CommitEnd { through, is_synced }) => {
                 self.history.visible(through, wall_now());
-                self.feed(Input::Persisted { through });
+                self.feed(if is_synced { Input::Persisted { through } } else { Input::Stored { through } });
             }
             Err(error) => self.stop_writing(&error),
         }
@@ -243,6 +246,7 @@ impl Owner {
                 // This must come first, because the answers below tell peers whether this node still wants a state.
                 self.note_damage();
                 self.disk_reserve.note_installed_state();
+                self.caches.note_installed_state();
                 self.note_shortage();
                 self.lose_messages();
                 self.feed(Input::Installed(installed));
@@ -275,7 +279,8 @@ impl Owner {
         if let Some((ops, since)) = self.state.staged_own.take() {
             self.history.accepted(ops, since);
         }
-        let batch = std::mem::take(&mut self.state.staged);
+        let mut batch = std::mem::take(&mut self.state.staged);
+        batch.skips_sync = !self.replica.needs_sync();
         let has_large_op = self.state.backlog.begin_commit();
         let checkpoint = self.replica.checkpoint();
         debug_assert!(
@@ -304,6 +309,7 @@ impl Owner {
                 | Input::Tick
                 | Input::Ask { .. }
                 | Input::Hurry
+                | Input::HoldsCacheWrites(_)
                 | Input::RoundTrip { .. }
         );
         self.catch_up.note_input(now.mono, &input);
@@ -348,6 +354,7 @@ impl Owner {
                 self.state.backlog.note_staged(&append);
                 self.state.staged.push(append);
             }
+            Effect::Sync => self.sync_requests.notify_one(),
             Effect::Written { request, outcome } => self.state.writes.answer(request, outcome, &mut self.state.batches),
             Effect::Pushed { request, outcome } => self.state.pushes.answer(request, outcome, &mut self.state.batches),
             Effect::Send(send) => {

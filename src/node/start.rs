@@ -6,7 +6,9 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
-use causeway_protocol::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
+use causeway_protocol::replica::{
+    CacheDatabases, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View,
+};
 use causeway_storage::Storage;
 use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -28,7 +30,9 @@ use super::state_transfer::{TransferReceiver, Transfers};
 use super::trimming::TrimPolicy;
 use super::versions::{PeerVersions, VersionCheck};
 use super::writers::Writers;
-use super::{Contacts, KeyCounter, KeyspaceEvents, MessageOutlet, NodeHealth, OrderedWrites, Roles, Views, wall_now};
+use super::{
+    Caches, Contacts, KeyCounter, KeyspaceEvents, MessageOutlet, NodeHealth, OrderedWrites, Roles, Views, wall_now,
+};
 
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
@@ -42,13 +46,24 @@ pub struct NodeOptions {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take, even if a peer still lacks some of its ops.
     pub max_log_bytes: u64,
+    /// The limit for the keys and values of [`ReplicaOptions::caches`].
+    pub max_cache_bytes: u64,
 }
 
 impl NodeOptions {
-    /// Returns options without addresses, a disk reserve or a limit of memory, for a log of 1 GiB.
+    /// Returns options without addresses, a disk reserve or a limit of memory, for a log and caches of 1 GiB each.
     pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
         let account = Account::unlimited();
-        Self { replica, seed, admission, account, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
+        Self {
+            replica,
+            seed,
+            admission,
+            account,
+            addresses: Vec::new(),
+            min_free_bytes: 0,
+            max_log_bytes: 1 << 30,
+            max_cache_bytes: 1 << 30,
+        }
     }
 }
 
@@ -86,11 +101,19 @@ pub fn start(
     let own = options.replica.node;
     let (request_senders, report_requests) = channel_per_peer(&options.replica, MAX_REPORT_REQUESTS);
     let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
-    let (replica, epoch) = start_replica(options.replica.clone(), options.seed, recovered);
+    let stored = storage.disk().peer_caches();
+    let caches_of_peers = options.addresses.iter().map(|address| CacheDatabases(*stored.get(address).unwrap_or(&0)));
+    let replica_options = ReplicaOptions { caches_of_peers: caches_of_peers.collect(), ..options.replica.clone() };
+    let (replica, epoch) = start_replica(replica_options, options.seed, recovered);
     let (view, published) = watch::channel(Arc::new(replica.view()));
     let catch_up = CatchUpTracker::new(own, orders.len(), storage.disk().is_new());
     let parts = parts(&options, storage.clone(), published, epoch, &catch_up, request_senders);
-    let committer = Committer { storage: storage.clone(), observer: observer.clone(), events: parts.events.clone() };
+    let committer = Committer {
+        storage: storage.clone(),
+        observer: observer.clone(),
+        events: parts.events.clone(),
+        caches: parts.caches.clone(),
+    };
     let owner = Owner {
         own,
         replica,
@@ -102,6 +125,8 @@ pub fn start(
         transfer_receiver: parts.transfer_receiver.clone(),
         trimming: TrimPolicy::new(options.max_log_bytes),
         disk_reserve: parts.disk_reserve.clone(),
+        caches: parts.caches.clone(),
+        sync_requests: parts.views.sync_requests.clone(),
         catch_up,
         orders: order_senders,
         messages: parts.messages.clone(),
@@ -151,6 +176,7 @@ fn parts(
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
+        caches: Arc::new(Caches::new(options.replica.caches, options.max_cache_bytes, views.clone())),
         waiters: Arc::default(),
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),

@@ -13,6 +13,7 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{LinkView, View, Write};
 use causeway_protocol::types::MinProtocol;
 use causeway_storage::{Storage, StoredVersions};
+use tokio::sync::watch;
 
 use super::views::Views;
 
@@ -149,11 +150,12 @@ pub(super) fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<Strin
     ))
 }
 
-/// Notices when the versions of the peers must be stored again, or logged.
+/// Notices when the versions and the caches of the peers must be stored again, or logged.
 pub(super) struct PeerVersions {
     addresses: Arc<[String]>,
     known: KnownVersions,
     is_stored: bool,
+    have_caches_changed: bool,
     /// The warnings that were logged and still apply.
     logged: BTreeSet<String>,
 }
@@ -162,7 +164,13 @@ impl PeerVersions {
     pub(super) fn new(addresses: Arc<[String]>, stored: StoredVersions) -> Self {
         let is_stored = !stored.peers.is_empty();
         let known = known_at_start(stored, &addresses);
-        Self { addresses, is_stored: is_stored || known.is_empty(), known, logged: BTreeSet::new() }
+        Self {
+            addresses,
+            is_stored: is_stored || known.is_empty(),
+            known,
+            have_caches_changed: false,
+            logged: BTreeSet::new(),
+        }
     }
 
     /// Returns the newest protocol whose forms this node may write, by the same rule as
@@ -177,6 +185,8 @@ impl PeerVersions {
     }
 
     pub(super) fn note(&mut self, before: &View, view: &View) {
+        self.have_caches_changed |=
+            before.links.iter().zip(&view.links).any(|(before, link)| before.caches != link.caches);
         if before.links.iter().zip(&view.links).any(|(before, link)| before.protocol != link.protocol) {
             let known = last_spoken(&self.known, &self.addresses, &view.links);
             self.is_stored &= known == self.known;
@@ -194,6 +204,13 @@ impl PeerVersions {
     /// Returns the versions if they changed since the last call.
     pub(super) fn take_changed(&mut self) -> Option<KnownVersions> {
         (!std::mem::replace(&mut self.is_stored, true)).then(|| self.known.clone())
+    }
+
+    /// Returns the caches of the peers that have some, if they changed since the last call.
+    pub(super) fn take_changed_caches(&mut self, view: &watch::Sender<Arc<View>>) -> Option<BTreeMap<String, u16>> {
+        let view = std::mem::take(&mut self.have_caches_changed).then(|| view.borrow().clone())?;
+        let with_caches = self.addresses.iter().zip(&view.links).filter(|(_, link)| !link.caches.is_empty());
+        Some(with_caches.map(|(address, link)| (address.clone(), link.caches.0)).collect())
     }
 }
 

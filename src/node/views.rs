@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, NodeId, VersionVector, WallMs};
 use causeway_protocol::replica::{BEAT_MS, Effect, Input, LinkId, LinkView, MonoMs, View};
+use tokio::sync::Notify;
 use tokio::sync::watch::{self, error::RecvError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -52,6 +53,8 @@ pub struct Views {
     epoch: std::time::Instant,
     /// The number of the beat in which the replica last got [`Input::Hurry`].
     hurried_beat: AtomicU64,
+    /// Wakes the task that [syncs](super::caches::keep_caches) the log.
+    pub(super) sync_requests: Arc<Notify>,
 }
 
 impl Views {
@@ -61,7 +64,7 @@ impl Views {
         inbox: Arc<Inbox>,
         epoch: std::time::Instant,
     ) -> Self {
-        Self { own, published, inbox, epoch, hurried_beat: u64::MAX.into() }
+        Self { own, published, inbox, epoch, hurried_beat: u64::MAX.into(), sync_requests: Arc::default() }
     }
 
     /// The owner can't publish while the result exists.
@@ -114,6 +117,28 @@ impl Views {
             obtainable: obtainable(&asked, &view, wanted),
         };
         Err(ContextNotReached { lacking: lacking.map(gap).collect() })
+    }
+
+    /// Waits until the view has the op at this position. The store shows it a moment earlier.
+    pub async fn until_published(&self, position: u64) {
+        if self.latest().position < position {
+            // An error means that the node has ended.
+            let _ = self.subscribe().wait_for(|view| view.position >= position || view.read_only).await;
+        }
+    }
+
+    pub(super) fn request_sync(&self) {
+        self.sync_requests.notify_one();
+    }
+
+    /// Waits until the ops up to this position are on the disk, or the disk has failed.
+    pub async fn until_synced(&self, position: u64) {
+        self.until_published(position).await;
+        let is_over = |view: &Arc<View>| view.synced_position() >= position || view.read_only;
+        if !is_over(&self.latest()) {
+            self.request_sync();
+            let _ = self.subscribe().wait_for(is_over).await;
+        }
     }
 
     /// Lets busy links push at once, because a client waits until a peer has the ops that are visible here.
@@ -203,7 +228,7 @@ pub(super) fn allows(view: &View, effect: &Effect) -> bool {
 fn holders(view: &View, own: NodeId, dot: Dot) -> BTreeSet<NodeId> {
     let has = |vector: &VersionVector| view.ancestry.covers(vector, dot);
     let peers = view.links.iter().filter(|link| link.vector.as_ref().is_some_and(has)).filter_map(|link| link.node);
-    peers.chain(has(&view.vector).then_some(own)).collect()
+    peers.chain(has(view.synced_vector()).then_some(own)).collect()
 }
 
 /// Whether some member may still supply the op. A peer is known to lack it only if it was heard after the request

@@ -9,7 +9,7 @@ use causeway_node::{Growth, KeyReader, OrderedSettings, RunMode, TransactionOp, 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::key_name::database_of;
-use causeway_protocol::types::{KeyStates, Keyspace};
+use causeway_protocol::types::{KeyStates, Keyspace, Lookups};
 
 use super::ServerState;
 use super::call::{Call, ClientSession};
@@ -216,9 +216,14 @@ impl CommandBatch {
             ErrorScope::Deadline => Need::Discard(next).into(),
             _ => error,
         })?;
-        stats.finish();
         let is_light = keys.is_light();
-        let mut write = Write { messages: keys.take_messages(), ..Write::new(keys.into_changes()?) };
+        let mut write =
+            Write { messages: keys.take_messages(), may_skip_sync: true, ..Write::new(keys.into_changes()?) };
+        if server.node.caches().holds_back(&write) {
+            return Err(Need::CacheRoom.into());
+        }
+        let Lookups { hits, misses } = stats.finish();
+        server.node.caches().note_lookups(session.database, hits, misses);
         write.is_ordered = order == BatchOrder::Ordered
             && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
         let write = TransactionWrite { write, growth: turn.growth.get() };

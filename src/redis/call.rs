@@ -18,6 +18,7 @@ use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within
 use super::framing::Words;
 use super::numbers::integer;
 use super::reply::Resp;
+use super::tracking::TrackingOptions;
 use super::turn::Turn;
 
 /// The state of a connection that commands change. Cheap to clone.
@@ -41,6 +42,10 @@ pub(super) struct ClientSession {
     pub(super) hears_sentinel: bool,
     pub(super) unfinished: Option<UnfinishedCommand>,
     pub(super) reply_mode: ReplyMode,
+    pub(super) tracking: Option<Arc<TrackingOptions>>,
+    /// Whether `CLIENT CACHING` applies to the next command or transaction.
+    pub(super) has_chosen_caching: bool,
+    pub(super) is_monitor: bool,
     /// Whether the connection ends without another reply: its client has killed it, or a write is in doubt.
     pub(super) is_killed: bool,
 }
@@ -100,6 +105,11 @@ impl ClientSession {
     pub(super) fn is_half_done(&self) -> bool {
         use UnfinishedCommand::{Flush, Part, Removal};
         matches!(self.unfinished, Some(Flush(_) | Removal(..) | Part(_)))
+    }
+
+    /// Whether the connection must be able to tell its own writes by their dot.
+    pub(super) fn needs_own_op(&self) -> bool {
+        self.tracking.as_ref().is_some_and(|options| options.skips_own_writes)
     }
 
     pub(super) fn skips_reply(&self) -> bool {
@@ -213,7 +223,9 @@ impl<'a> Call<'a, '_> {
 
     pub(super) fn key_in<'n>(&self, database: usize, name: &'n [u8]) -> Result<Cow<'n, str>> {
         let key = stored_key(database, name);
-        self.check_covered(&key, "the key").map(|()| key)
+        self.check_covered(&key, "the key")?;
+        self.server.node.caches().note_use(&key, self.keys.now());
+        Ok(key)
     }
 
     /// Whether the client may use all keys with this prefix.

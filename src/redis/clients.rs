@@ -9,11 +9,13 @@ use std::task::Poll;
 use std::time::Instant;
 
 use causeway_net::listen::Endpoints;
+use causeway_util::budget::Budget;
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 use super::call::ClientSession;
+use super::notices::{Notice, NoticeQueue};
 
 #[derive(Default)]
 pub(super) struct ClientRegistry {
@@ -27,7 +29,9 @@ pub(super) struct ClientEntry {
     pub(super) opened: Instant,
     /// Makes the connection close, as at a stop of the node.
     pub(super) dismissal: Notify,
+    pub(super) notices: NoticeQueue,
     activity: Mutex<ClientActivity>,
+    /// Also set once the connection has ended in another way.
     is_killed: AtomicBool,
     task: AtomicWaker,
     /// Set while the connection is blocked.
@@ -88,6 +92,7 @@ impl ClientRegistry {
             endpoints,
             opened,
             dismissal: Notify::new(),
+            notices: NoticeQueue::default(),
             activity: Mutex::new(activity),
             is_killed: false.into(),
             task: AtomicWaker::new(),
@@ -135,10 +140,21 @@ impl ClientEntry {
         self.activity.lock()
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        self.is_killed.load(Ordering::Acquire)
+    }
+
+    /// Lets the connection send a notice. Returns `false` if it has too many unsent ones; it then loses them all.
+    pub(super) fn notify(&self, notice: Notice, budget: &Arc<Budget>) -> bool {
+        let fits = self.notices.push(notice, budget);
+        self.task.wake();
+        fits
+    }
+
     pub(super) fn killed(&self) -> impl Future<Output = ()> {
         poll_fn(|context| {
             self.task.register(context.waker());
-            if self.is_killed.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+            if self.has_ended() { Poll::Ready(()) } else { Poll::Pending }
         })
     }
 
@@ -166,6 +182,9 @@ impl ClientEntry {
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.registry.open.lock().remove(&self.entry.id);
+        self.registry.kill(&self.entry);
+        // The entry may outlive the connection, as the target of a redirect. It must keep neither notices nor another entry.
+        self.entry.notices.take();
+        self.entry.activity().session = ClientSession::default();
     }
 }

@@ -9,18 +9,20 @@ use futures_util::future::maybe_done;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::batch::BatchResult;
+use super::batch::{self, BatchResult};
 use super::call::{ClientSession, UnfinishedCommand};
 use super::clients::{ClientEntry, Unblocking};
 use super::commands::{BlockedPop, Flag, wait_for_peers, wait_for_primary};
 use super::error::{CommandError, ErrorScope, coded, error};
 use super::executor::{Executor, Submission};
 use super::memory::{ALLOWANCE_BYTES, CommandMemory, has_room_for_pipelines};
+use super::monitor::{self, Monitoring};
 use super::pipeline::{Invocation, Pipeline, Step};
 use super::pubsub::Subscriber;
 use super::repeats::PipelineWrites;
 use super::reply::{Reply, ReplyBuffer};
 use super::socket::{ClientStream, Socket};
+use super::tracking::Tracking;
 use super::{RedisOptions, ServerState};
 
 /// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
@@ -45,20 +47,22 @@ enum Wakeup {
 
 pub(super) struct RedisConnection<'a, S> {
     server: &'a Arc<ServerState>,
-    client: &'a ClientEntry,
+    client: &'a Arc<ClientEntry>,
     socket: Socket<'a, S>,
     pipeline: Pipeline,
     writes: PipelineWrites,
     session: ClientSession,
     /// While the session has subscriptions.
     subscriber: Option<Subscriber<'a>>,
+    tracking: Option<Tracking<'a>>,
+    monitoring: Option<Monitoring<'a>>,
     /// Counts the pipeline and its steps.
     memory: CommandMemory,
     deadline: Option<Instant>,
 }
 
 impl<'a, S: ClientStream> RedisConnection<'a, S> {
-    pub(super) fn new(server: &'a Arc<ServerState>, client: &'a ClientEntry, stream: S) -> Self {
+    pub(super) fn new(server: &'a Arc<ServerState>, client: &'a Arc<ClientEntry>, stream: S) -> Self {
         let RedisOptions { limits, only_sentinel, .. } = server.options;
         Self {
             server,
@@ -68,6 +72,8 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
             writes: PipelineWrites::None,
             session: ClientSession::new(client.id, server),
             subscriber: None,
+            tracking: None,
+            monitoring: None,
             memory: CommandMemory::new(&server.options.bodies),
             deadline: None,
         }
@@ -163,8 +169,11 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
         mut closing: Pin<&mut (impl Future<Output = ()> + Send)>,
     ) -> io::Result<()> {
         let mut executor = Executor::new(self.server, steps);
-        let mut next = 0;
+        let (mut next, mut monitored) = (0, 0);
         while let Some(step) = executor.steps.get(next..=next) {
+            if next >= monitored && self.server.monitors.is_any() {
+                monitored = next + self.show_to_monitors(&executor.steps[next..]);
+            }
             next += match self.wait_before(&step[0], closing.as_mut()).await? {
                 Wakeup::Turn => self.run_batch(&mut executor, next, closing.as_mut()).await?,
                 Wakeup::Timeout => self.time_out(step),
@@ -190,6 +199,13 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
             yield_now().await;
         }
         Ok(())
+    }
+
+    /// Shows the first steps, which all have the present database. Returns their number.
+    fn show_to_monitors(&self, steps: &[Step]) -> usize {
+        let steps = &steps[..batch::length(steps)];
+        steps.iter().for_each(|step| monitor::show(self.server, self.client, self.session.database, step));
+        steps.len()
     }
 
     /// Waits for what the step asks for.
@@ -275,14 +291,37 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
         first: usize,
         closing: Pin<&mut (impl Future<Output = ()> + Send)>,
     ) -> io::Result<usize> {
+        let most_steps = self.tracking.as_ref().map_or(0, |_| batch::length(&executor.steps[first..]));
+        if let Some(tracking) = &self.tracking {
+            tracking.before_batch(&executor.steps[first..][..most_steps], &self.session);
+        }
         let standing_refusal = self.writes.standing_refusal();
         let submission = Submission { socket: &mut self.socket, session: &self.session, standing_refusal, closing };
-        let BatchResult { finished, mut replies, mut reply_memory, session, dot } =
-            match executor.execute(first, submission).await? {
-                Ok(result) => result,
-                Err(error) => return Ok(self.refuse(executor.refused_steps(&error), error)),
-            };
-        let steps = &executor.steps[first..][..finished];
+        let outcome = executor.execute(first, submission).await?;
+        if let Some(tracking) = &self.tracking {
+            let own = outcome.as_ref().ok().and_then(|result| result.dot);
+            Box::pin(tracking.before_replies(&executor.steps[first..][..most_steps], own)).await;
+        }
+        self.socket.send_notices()?;
+        let finished = match outcome {
+            Ok(result) => self.answer(&executor.steps[first..][..result.finished], result).await?,
+            Err(error) => self.refuse(executor.refused_steps(&error), error),
+        };
+        self.tracking.iter().for_each(Tracking::after_replies);
+        self.follow_session();
+        Ok(finished)
+    }
+
+    /// Begins or ends what the client has asked for.
+    fn follow_session(&mut self) {
+        Tracking::follow(&mut self.tracking, self.server, self.client, &self.session);
+        if self.session.is_monitor != self.monitoring.is_some() {
+            self.monitoring = self.session.is_monitor.then(|| self.server.monitors.add(self.client));
+        }
+    }
+
+    async fn answer(&mut self, steps: &[Step], result: BatchResult) -> io::Result<usize> {
+        let BatchResult { mut replies, mut reply_memory, session, dot, .. } = result;
         self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
         if dot.is_some() {
             self.writes = PipelineWrites::Ran;
@@ -327,6 +366,7 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
     }
 
     fn send(&mut self, steps: &[Step], replies: ReplyBuffer) -> usize {
+        self.session.has_chosen_caching &= steps.iter().all(Step::keeps_choice_of_caching);
         self.client.activity().session.clone_from(&self.session);
         self.server.options.metrics.answered(steps, &replies);
         let is_wanted = !steps.is_empty() && self.session.take_replies();

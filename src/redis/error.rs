@@ -46,6 +46,8 @@ pub(super) enum Need {
     Admission(usize),
     /// Room for so many bytes among the replies.
     Replies(usize),
+    /// Room in the cache databases.
+    CacheRoom,
     LongTurn,
     LargeTurn,
     /// This step needs a turn or the primary, and the earlier ones don't.
@@ -193,7 +195,7 @@ impl From<SubmitError> for CommandError {
         match error {
             SubmitError::Overloaded(overloaded) => Need::Admission(overloaded.own_bytes).into(),
             // Not `READONLY`: a full node still deletes, and libraries would repeat that.
-            SubmitError::DiskFull(_) => refusal("OOM", message),
+            SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => refusal("OOM", message),
             SubmitError::Stopping | SubmitError::Refused(WriteError::OutcomeUnknown) => {
                 Self { scope: ErrorScope::OutcomeUnknown, ..refusal("ERR", message) }
             }

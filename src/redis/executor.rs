@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
-use causeway_node::RunMode;
+use causeway_node::{RunMode, SubmitError};
 use causeway_protocol::replica::TraceContext;
 use tokio::task::spawn_blocking;
 
@@ -182,6 +182,9 @@ impl<'a> Executor<'a> {
     }
 
     async fn run(&self, mut batch: CommandBatch, place: Place, trace: Option<TraceContext>) -> Result<BatchRun> {
+        if self.plan.awaits_caches {
+            Box::pin(self.server.node.caches().until_room()).await.map_err(SubmitError::from)?;
+        }
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
         if self.plan.is_long || self.plan.is_large || place == Place::Reader || counts_keys {
             batch.permits = Box::pin(self.wait_for_turn(place, counts_keys)).await?;
@@ -226,7 +229,8 @@ impl<'a> Executor<'a> {
         }
         let steps = &self.steps[self.plan.range.clone()];
         // An op continues only one trace.
-        let may_share = self.mode.is_none() && trace.is_none() && !self.plan.is_repeated;
+        let may_share =
+            self.mode.is_none() && trace.is_none() && !self.plan.is_repeated && !batch.session.needs_own_op();
         if let Some(key) = may_share.then(|| shared_op::joining_key(self.server, steps)).flatten() {
             return shared_op::join(self.server, key, batch).await;
         }

@@ -5,7 +5,7 @@
 //! [`batch`], on a [`Keyspace`](causeway_protocol::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
 //! transaction of the node, and becomes one op, or a part of a [`shared_op`]. The [`executor`] chooses its thread and its [`turn`].
 //! [`forwarding`] takes the writes of ordered databases to the primary.
-//! Messages travel in ops, too, and reach subscribers through [`pubsub`].
+//! Messages travel in ops, too, and reach subscribers through [`pubsub`]. [`tracking`] and [`monitor`] send [`notices`].
 //! The port also answers as a Redis Sentinel ([`sentinel`]). A second server can be only that.
 //!
 //! Invariants:
@@ -32,6 +32,8 @@ mod glob;
 mod limits;
 mod memory;
 mod missing;
+mod monitor;
+mod notices;
 mod numbers;
 mod pipeline;
 mod plan;
@@ -48,6 +50,7 @@ mod stats;
 mod telemetry;
 #[cfg(test)]
 mod tests;
+mod tracking;
 mod turn;
 
 use std::future::poll_fn;
@@ -72,11 +75,13 @@ use self::cursors::ScanCursors;
 use self::forwarding::Forwarding;
 use self::memory::ALLOWANCE_BYTES;
 use self::missing::MissingNames;
+use self::monitor::Monitors;
 use self::pubsub::Broker;
 use self::scripts::Scripts;
 use self::slow_log::SlowLog;
 use self::slow_readers::SlowReaders;
 use self::stats::ServerStats;
+use self::tracking::TrackingTable;
 use self::turn::Turns;
 
 #[derive(Clone, Debug)]
@@ -86,7 +91,7 @@ pub struct RedisOptions {
     pub bodies: Arc<Budget>,
     /// For all replies in memory.
     pub answers: Arc<Budget>,
-    /// The limit for subscriptions and unread messages.
+    /// The limit for subscriptions and unread messages. Tracked keys and unread notices may each take half as much again.
     pub pubsub_bytes: usize,
     /// The port that `INFO` names.
     pub port: u16,
@@ -114,6 +119,9 @@ struct ServerState {
     scripts: Scripts,
     slow_readers: SlowReaders,
     broker: Arc<Broker>,
+    tracking: Arc<TrackingTable>,
+    monitors: Monitors,
+    unread_notices: Arc<Budget>,
     clients: ClientRegistry,
     stats: ServerStats,
     max_connections: usize,
@@ -145,13 +153,17 @@ impl ServerState {
 impl RedisServer {
     /// `listener` has the options with which the server will be served.
     pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
-        let broker = Broker::start(options.pubsub_bytes, options.metrics.dropped_subscribers.clone());
+        let tracking = Arc::new(TrackingTable::new(options.pubsub_bytes / 2));
+        let broker = Broker::start(options.pubsub_bytes, tracking.clone(), options.metrics.dropped_subscribers.clone());
         let state = Arc::new(ServerState {
             forwarding: Forwarding::new(&node),
             turns: Turns::new(node.account().clone()),
             node,
             slow_readers: SlowReaders::new(options.answers.clone()),
+            unread_notices: Budget::new(options.pubsub_bytes / 2),
             options,
+            tracking,
+            monitors: Monitors::default(),
             cursors: ScanCursors::new(),
             slow_log: SlowLog::new(),
             missing: Arc::default(),

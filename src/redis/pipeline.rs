@@ -29,6 +29,12 @@ pub(super) struct Invocation {
 }
 
 impl Invocation {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        let mut args = self.raw.words();
+        args.next();
+        self.spec.keys(args)
+    }
+
     /// Names this command in a refusal by a limit.
     pub(super) fn blame(&self, error: CommandError) -> CommandError {
         let mut args = self.raw.words();
@@ -56,6 +62,15 @@ impl Step {
 
     pub(super) fn has(&self, is_wanted: impl Fn(&CommandSpec) -> bool) -> bool {
         self.commands().iter().any(|command| is_wanted(command.spec))
+    }
+
+    /// Whether an earlier `CLIENT CACHING` still applies after the step.
+    pub(super) fn keeps_choice_of_caching(&self) -> bool {
+        match self {
+            Self::Command(Invocation { spec, .. }) => spec.name == "client" || spec.has(Flag::Begins),
+            Self::Queued => true,
+            Self::Exec(_) | Self::Fail(_) => false,
+        }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

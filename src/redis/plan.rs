@@ -13,6 +13,7 @@ pub(super) struct Plan {
     pub(super) range: Range<usize>,
     pub(super) op_bytes: usize,
     pub(super) reply_bytes: usize,
+    pub(super) awaits_caches: bool,
     pub(super) is_long: bool,
     pub(super) is_large: bool,
     pub(super) is_forwarded: bool,
@@ -64,6 +65,7 @@ impl Plan {
             Need::OwnOp => {}
             Need::Admission(bytes) => self.op_bytes = bytes,
             Need::Replies(bytes) => self.reply_bytes = bytes,
+            Need::CacheRoom => self.awaits_caches = true,
             Need::EndBefore(step) => self.range.end = step,
             Need::SingleSteps => {
                 self.lessons.singly_until = self.range.end;

@@ -120,7 +120,8 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
 
 /// Returns each batch's run with whether it has written, and the write of all.
 fn run(batches: Vec<CommandBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(BatchRun, bool)>>, TransactionWrite) {
-    let mut all = TransactionWrite { write: Write::new(Vec::with_capacity(batches.len())), growth: Growth::None };
+    let write = Write { may_skip_sync: true, ..Write::new(Vec::with_capacity(batches.len())) };
+    let mut all = TransactionWrite { write, growth: Growth::None };
     let (is_alone, slice_end, mut is_late) = (batches.len() == 1, Instant::now() + TIME_SLICE, false);
     let run_one = |batch: CommandBatch| {
         if is_late {

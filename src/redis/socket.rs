@@ -22,6 +22,7 @@ use tokio::time::sleep;
 use super::ServerState;
 use super::clients::ClientEntry;
 use super::memory::{ALLOWANCE_BYTES, compact, has_room_for_pipelines, until_room_for_pipelines};
+use super::reply::ReplyBuffer;
 
 const READ_BYTES: usize = 64 << 10;
 /// After so many bytes of a large reply, the other connections of the thread get their turn.
@@ -52,13 +53,25 @@ pub(super) struct Socket<'a, S> {
     pub(super) has_ended: bool,
     /// Whether the client may use more memory than its allowance.
     pub(super) is_trusted: bool,
+    /// Whether the output ends in the middle of a channel's message. Nothing but the rest of it may follow.
+    pub(super) is_inside_message: bool,
 }
 
 impl<'a, S: ClientStream> Socket<'a, S> {
     pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: S) -> Self {
         let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
         let (input, output) = (queue(&server.options.bodies), queue(&server.options.answers));
-        Self { stream, server, client, input, output, is_flushed: true, has_ended: false, is_trusted: false }
+        Self {
+            stream,
+            server,
+            client,
+            input,
+            output,
+            is_flushed: true,
+            has_ended: false,
+            is_trusted: false,
+            is_inside_message: false,
+        }
     }
 
     /// Waits until the client has read enough replies, or other connections have freed memory.
@@ -133,7 +146,10 @@ impl<'a, S: ClientStream> Socket<'a, S> {
         condition: impl Fn(&Self) -> bool,
         room: &mut Option<BoxFuture<'a, ()>>,
     ) -> Poll<io::Result<()>> {
-        let _ = self.poll_write(context)?;
+        if self.poll_write(context)?.is_ready() && self.send_notices()? {
+            // Further notices wake the task again.
+            let _ = self.poll_write(context)?;
+        }
         while !condition(self) {
             if self.has_ended || !(self.is_trusted || self.input.is_empty()) {
                 return Poll::Pending;
@@ -146,6 +162,20 @@ impl<'a, S: ClientStream> Socket<'a, S> {
             ready!(self.poll_read(context))?;
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Adds the client's notices to the output. Returns whether there were any.
+    pub(super) fn send_notices(&mut self) -> io::Result<bool> {
+        if self.client.notices.is_empty() || self.is_inside_message {
+            return Ok(false);
+        }
+        let (session, mut encoded) = (self.client.activity().session.clone(), ReplyBuffer::new());
+        if session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant)) {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        self.client.notices.take().into_iter().for_each(|notice| notice.encode(&session, &mut encoded));
+        self.output.push(encoded.bytes);
+        Ok(true)
     }
 
     pub(super) async fn flush(&mut self) -> io::Result<()> {

@@ -80,11 +80,12 @@ impl<'a> BatchStats<'a> {
         self.clock = Instant::now();
     }
 
-    /// Adds the counts to the totals. A batch that was refused midway does not get here.
-    pub(super) fn finish(self) {
+    /// Adds the counts to the totals, and returns the lookups. A batch that was refused midway does not get here.
+    pub(super) fn finish(self) -> Lookups {
         self.add_time();
         self.totals.hits.add(self.lookups.hits);
         self.totals.misses.add(self.lookups.misses);
+        self.lookups
     }
 
     fn add_time(&self) {

@@ -12,6 +12,8 @@ pub struct CommitBatch {
     /// One for each append.
     pub(super) ops: Vec<StoredOp>,
     pub(super) large_values: Vec<LargeValue>,
+    /// Whether the commit may end before its ops are on the disk.
+    pub skips_sync: bool,
 }
 
 /// The place of a [large](Value::large_bytes) value in the bytes of its op.

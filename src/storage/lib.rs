@@ -1,6 +1,6 @@
 //! Storage: an op log and an embedded engine.
 //!
-//! A commit is atomic, and durable before any reader sees it. A snapshot shows the whole state as of one commit. A
+//! A commit is atomic. It is durable before any reader sees it, unless it [skips its sync](CommitBatch::skips_sync). A snapshot shows the whole state as of one commit. A
 //! record that can't be read is an error, never "not found".
 //!
 //! The store is [`DiskStorage`]. This crate must not decide anything about causality.
@@ -124,6 +124,12 @@ pub struct LogSize {
 pub trait Snapshot: Send + Sync {
     /// The version vector of all ops that the state includes.
     fn vector(&self) -> &VersionVector;
+
+    /// The position of the last op that the state includes.
+    fn position(&self) -> u64;
+
+    /// Returns the version vector of the last commit with a sync, if later ones have skipped theirs.
+    fn last_synced(&self) -> Option<&VersionVector>;
 
     /// The siblings of `key`; empty if there is no such key.
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError>;

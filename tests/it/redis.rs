@@ -2,6 +2,7 @@
 
 mod access;
 mod blocking;
+mod caches;
 mod cluster;
 mod collections;
 mod collisions;
@@ -21,6 +22,7 @@ mod limit_refusals;
 mod limiters;
 mod lost_updates;
 mod memory;
+mod monitor;
 mod node;
 mod pubsub;
 mod ranked;
@@ -33,4 +35,5 @@ mod slow_readers;
 mod stalls;
 mod streams;
 mod telemetry;
+mod tracking;
 mod two_primaries;

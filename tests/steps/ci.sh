@@ -95,6 +95,7 @@ step_simulation() {
   simulate run 4000
   simulate run 1500 --extended
   simulate run 1500 --first 5000 --messages
+  simulate run 1000 --caches
   simulate run 15000 --types
   simulate run 2000 --hyperloglogs
   simulate run 5000 --streams

@@ -4,11 +4,12 @@
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
 # they compute, so the other steps run beside them.
 release_steps=(
-  tools build conformance 'static removals cliffs openapi upgrades install guide docs client benches schedules consensus&'
+  tools build conformance 'static removals caches cliffs openapi upgrades install guide docs client benches schedules consensus&'
   licences kubernetes images metrics generated console redis pods compose swarm readme dockerfile
 )
 
 long_removals='test(/^redis::removals::.*::long_/)'
+long_caches='test(/^redis::caches::.*::long_/)'
 long_cliffs='test(/^redis::cliffs::/)'
 endurance='test(/::endurance_/)'
 
@@ -66,9 +67,9 @@ install_and_check() { # install_and_check OPTION...: options of `cargo install`
   check_conformance "$scratch/installed/bin/causeway"
 }
 
-# The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `removals` and `cliffs` have the others.
+# The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `removals`, `caches` and `cliffs` have the others.
 step_static() {
-  local others="test(/^cluster::scenarios::/) | $long_removals | $long_cliffs | $endurance"
+  local others="test(/^cluster::scenarios::/) | $long_removals | $long_caches | $long_cliffs | $endurance"
   need_static_binary
   need_nextest
   need_examples
@@ -211,6 +212,12 @@ step_removals() {
   run_ignored "$long_removals" --test-threads 1 --success-output final
 }
 
+step_caches() {
+  need_static_binary
+  PATH=$PATH:$(tests/valkey)
+  run_ignored "$long_caches" --success-output final
+}
+
 step_cliffs() {
   run_capped "$long_cliffs"
 }
@@ -229,7 +236,7 @@ step_schedules() {
   simulate run 5000 --first 10000
   simulate run 2500 --first 5000 --extended
   simulate run 1500 --first 15000 --messages
-  for mode in types hyperloglogs streams; do simulate run 10000 --first 15000 "--$mode"; done
+  for mode in caches types hyperloglogs streams; do simulate run 10000 --first 15000 "--$mode"; done
 }
 
 step_consensus() {

@@ -52,6 +52,10 @@ mod operations {
 }
 
 mod redis {
+    mod caches {
+        mod disk;
+        mod load;
+    }
     mod capped_node;
     mod cliffs;
     mod cluster {

@@ -11,6 +11,7 @@ mod peers;
 mod problem;
 mod protection;
 mod redis;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -26,16 +27,18 @@ use causeway_net::security::tls::TlsMaterial;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::role::OrderedSettings;
+use causeway_protocol::replica::CacheDatabases;
 use causeway_protocol::types::EventFlags;
 use ipnet::IpNet;
 pub use layers::ConfigSources;
 use layers::MergedValues;
-pub(crate) use layers::{SETTINGS, Setting};
 pub use memory::Memory;
 pub(crate) use peers::MAX_MEMBERS;
 pub use peers::PeerAddress;
 pub use problem::{ConfigProblem, ConfigProblems};
+pub(crate) use redis::CACHE_BYTES;
 pub use redis::SentinelAliases;
+pub(crate) use settings::{SETTINGS, Setting};
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -55,6 +58,9 @@ pub struct Config {
     pub redis_advertise: Option<(String, u16)>,
     /// `None` if no database is ordered.
     pub ordered: Option<OrderedSettings>,
+    pub caches: CacheDatabases,
+    /// The limit for the keys and values of all cache databases.
+    pub redis_cache_max_bytes: u64,
     /// The address of the port that is only a Sentinel, if there is one.
     pub sentinel_listen: Option<SocketAddr>,
     /// The host and the port by which clients reach it.
@@ -191,20 +197,24 @@ pub fn load(input: &ConfigSources) -> Result<Config, ConfigProblems> {
     values.finish(config)
 }
 
+fn port_for_peers(peer_listen: &PeerListen, listen: Option<SocketAddr>) -> Option<u16> {
+    match peer_listen {
+        PeerListen::Address { address, .. } => Some(address.port()),
+        PeerListen::Name { port, .. } => Some(*port),
+        PeerListen::WithClients => listen.map(|address| address.port()),
+    }
+}
+
 fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Config> {
     let node = values.number("node_id", 0..=u32::MAX.into()).map(|id| NodeId(id as u32));
     let cluster = values.text("cluster", parse::name);
     let listen = take_listen(values);
+    let caches = redis::take_caches(values);
     let (redis_listen, redis_advertise) = redis::take_addresses(values);
     let (sentinel_listen, sentinel_advertise) =
         redis::take_sentinel_addresses(values, redis_advertise.as_ref()).unzip();
     let peer_listen = take_peer_listen(values);
-    let own_port = match &peer_listen {
-        Some(PeerListen::Address { address, .. }) => Some(address.port()),
-        Some(PeerListen::Name { port, .. }) => Some(*port),
-        Some(PeerListen::WithClients) => listen.map(|address| address.port()),
-        None => None,
-    };
+    let own_port = peer_listen.as_ref().and_then(|peer_listen| port_for_peers(peer_listen, listen));
     let tls = protection::take_tls(values);
     let protection = protection::take(values);
     if let (Some(protection), Some(tls)) = (&protection, &tls) {
@@ -229,7 +239,9 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,
         redis_advertise,
-        ordered: redis::take_ordered(values, node, redis_listen.is_some(), peers.as_deref()),
+        ordered: redis::take_ordered(values, node, redis_listen.is_some(), peers.as_deref(), caches),
+        caches,
+        redis_cache_max_bytes: values.limit("redis_cache_max_bytes", CACHE_BYTES),
         sentinel_listen,
         sentinel_advertise,
         sentinel_aliases: redis::take_aliases(values).unwrap_or_default(),

@@ -1,16 +1,21 @@
-//! The settings of the Redis protocol: its ports, ordered databases, and names for Sentinel clients.
+//! The settings of the Redis protocol: its ports, ordered databases, caches, and names for Sentinel clients.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::role::OrderedSettings;
+use causeway_protocol::replica::CacheDatabases;
 use causeway_protocol::types::key_name::DATABASES;
 
 use super::layers::MergedValues;
 use super::{PeerAddress, parse};
 
+pub(crate) const CACHE_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 44;
+
 const DATABASES_KEY: &str = "redis_ordered";
+const CACHES_KEY: &str = "redis_cache";
 const MAJORITY_KEY: &str = "redis_ordered_majority";
 const NAMES_KEY: &str = "sentinel_names";
 const EXPECTED_DATABASES: &str = "numbers of databases from 0 to 15, such as 0,2; or only the word all or none";
@@ -52,9 +57,17 @@ pub(super) fn take_ordered(
     own: Option<NodeId>,
     has_port: bool,
     peers: Option<&[PeerAddress]>,
+    caches: CacheDatabases,
 ) -> Option<OrderedSettings> {
     let needs_majority = values.switch(MAJORITY_KEY).unwrap_or_default();
-    let databases = take_databases(values)?;
+    let databases = match take_databases(values, DATABASES_KEY)? {
+        u16::MAX => !caches.0,
+        listed if listed & caches.0 == 0 => listed,
+        _ => {
+            return values
+                .invalid(DATABASES_KEY, "no database that CAUSEWAY_REDIS_CACHE names, too; all leaves these out");
+        }
+    };
     if needs_majority && databases == 0 {
         return values.invalid(MAJORITY_KEY, "0, or CAUSEWAY_REDIS_ORDERED beside it");
     }
@@ -74,13 +87,18 @@ pub(super) fn take_ordered(
     (databases != 0 && has_port).then_some(OrderedSettings { databases, needs_majority })
 }
 
-fn take_databases(values: &mut MergedValues) -> Option<u16> {
-    match &values.optional_list(DATABASES_KEY, EXPECTED_DATABASES)?[..] {
+/// A node without a Redis port has the caches of its peers, too, because it must agree to their evictions.
+pub(super) fn take_caches(values: &mut MergedValues) -> CacheDatabases {
+    CacheDatabases(take_databases(values, CACHES_KEY).unwrap_or(0))
+}
+
+fn take_databases(values: &mut MergedValues, key: &str) -> Option<u16> {
+    match &values.optional_list(key, EXPECTED_DATABASES)?[..] {
         [word] if word.eq_ignore_ascii_case("all") => Some(u16::MAX),
         [word] if word.eq_ignore_ascii_case("none") => Some(0),
         numbers => {
             let mut databases = 0;
-            values.check_each(DATABASES_KEY, numbers, |text| {
+            values.check_each(key, numbers, |text| {
                 let database = parse::number::<usize>(text).filter(|it| *it < DATABASES.len());
                 databases |= 1 << database.ok_or(EXPECTED_DATABASES)?;
                 Ok(())

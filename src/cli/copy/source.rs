@@ -122,7 +122,8 @@ pub(super) async fn warn_of_differences(
 ) -> Result<(), CliError> {
     if let Some(policy) = eviction_policy(source_info) {
         output::note(format_args!(
-            "FROM evicts keys ({policy}), but a node never does: give them an expiry, or they fill its disk"
+            "FROM evicts keys ({policy}), but a node does that only in cache databases: name those of your caches in \
+             CAUSEWAY_REDIS_CACHE, or keys without an expiry fill its disk"
         ));
     }
     let counts = source.probe(&[b"INFO", b"commandstats"]).await?;

@@ -51,6 +51,18 @@ pub(super) struct MemberSettings {
     redis_ordered: Value,
     #[serde(default)]
     redis_ordered_majority: u8,
+    #[serde(default)]
+    redis_cache: Value,
+    redis_cache_max_bytes: Option<Value>,
+}
+
+/// Returns a setting of databases as one text. The user may have made it a number or a list.
+fn databases_text(setting: &Value) -> String {
+    match &setting.kind {
+        ValueKind::Nil => "none".to_owned(),
+        ValueKind::Array(parts) => parts.iter().map(Value::to_string).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
 }
 
 impl MemberSettings {
@@ -59,6 +71,8 @@ impl MemberSettings {
         Self {
             redis_ordered: Value::from(init.ordered.as_str()),
             redis_ordered_majority: u8::from(init.ordered_majority),
+            redis_cache: Value::from(init.cache.as_str()),
+            redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
             ..Self::default()
         }
     }
@@ -66,15 +80,6 @@ impl MemberSettings {
     fn parse(text: &str) -> Result<Self, ConfigError> {
         let file = File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml);
         Config::builder().add_source(file).build()?.try_deserialize()
-    }
-
-    /// Returns the setting `redis_ordered` as one text. The user may have made it a number or a list.
-    fn ordered_text(&self) -> String {
-        match &self.redis_ordered.kind {
-            ValueKind::Nil => "none".to_owned(),
-            ValueKind::Array(parts) => parts.iter().map(Value::to_string).collect::<Vec<_>>().join(","),
-            other => other.to_string(),
-        }
     }
 
     /// Returns the id and the host of each entry `ID=https://HOST:PORT`.
@@ -175,10 +180,12 @@ impl HostFolder {
         let has_same_peers = BTreeSet::from_iter(&ours.peers) == BTreeSet::from_iter(&theirs.peers);
         let difference = if !has_same_peers || ours.removed != theirs.removed {
             "peers or removed"
-        } else if ours.ordered_text() != theirs.ordered_text() {
+        } else if databases_text(&ours.redis_ordered) != databases_text(&theirs.redis_ordered) {
             "redis_ordered"
         } else if ours.redis_ordered_majority != theirs.redis_ordered_majority {
             "redis_ordered_majority"
+        } else if databases_text(&ours.redis_cache) != databases_text(&theirs.redis_cache) {
+            "redis_cache"
         } else {
             return Ok(());
         };
@@ -213,7 +220,9 @@ impl HostFolder {
             cluster = settings.cluster.as_deref().unwrap_or("causeway"),
             peers = peers.join("\n"),
             removed = Vec::from_iter(&settings.removed),
-            redis_ordered = settings.ordered_text(),
+            redis_ordered = databases_text(&settings.redis_ordered),
+            redis_cache = databases_text(&settings.redis_cache),
+            redis_cache_max_bytes = settings.redis_cache_max_bytes.as_ref().map_or("1GiB".into(), Value::to_string),
             redis_ordered_majority = settings.redis_ordered_majority,
             peer_listen = host.listen(PEER_PORT),
             listen = host.listen(CLIENT_PORT),

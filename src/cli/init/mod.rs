@@ -11,6 +11,7 @@ mod plan;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use bytesize::ByteSize;
 use causeway_net::security::secrets;
 use causeway_protocol::types::key_name::DATABASES;
 use causeway_util::text;
@@ -22,6 +23,7 @@ use self::folder::{
 };
 use self::host::SiteHost;
 use self::plan::FilePlan;
+use super::config::CACHE_BYTES;
 use super::failure::CliError;
 use super::{credentials, output};
 
@@ -53,7 +55,7 @@ pub struct InitArgs {
     /// How long the hosts' certificates are valid
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
-    // The next two options apply to a new cluster. An added host gets the settings of the others.
+    // The next four options apply to a new cluster. An added host gets the settings of the others.
     /// The Redis databases whose writes run at one primary: all, or a list such as 0,2. For ids, locks and queues,
     /// add --ordered-majority
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
@@ -61,9 +63,20 @@ pub struct InitArgs {
     /// Refuses these writes at a node without a majority. Otherwise that node goes on writing, and ids can repeat
     #[arg(long, conflicts_with = "action")]
     ordered_majority: bool,
+    /// The Redis databases that evict keys and don't wait for the disk: a list such as 1,2
+    #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
+    cache: String,
+    /// The limit for the keys and values of these databases together
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = cache_size, conflicts_with = "action")]
+    cache_max_bytes: u64,
     /// For Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
+}
+
+fn cache_size(text: &str) -> Result<u64, String> {
+    let bytes = text.parse::<ByteSize>().ok().map(|size| size.0).filter(|bytes| CACHE_BYTES.contains(bytes));
+    bytes.ok_or_else(|| "expected a size of at least 1MiB, such as 256MiB".to_owned())
 }
 
 fn databases(text: &str) -> Result<String, String> {
@@ -103,7 +116,11 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
         )));
     }
     // The nodes would not start with these options.
-    if init.ordered_majority && init.ordered == "none" {
+    let is_cache = |database: &str| init.cache == "all" || init.cache.split(',').any(|cache| cache == database);
+    if let Some(both) = init.ordered.split(',').find(|it| !["all", "none"].contains(it) && is_cache(it)) {
+        return Err(CliError::Usage(format!("database {both} is in --ordered and in --cache: choose one")));
+    }
+    if init.ordered_majority && (init.ordered == "none" || init.cache == "all") {
         return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered all".to_owned()));
     }
     if init.ordered_majority && hosts.len() < MIN_MAJORITY_HOSTS {

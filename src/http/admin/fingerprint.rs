@@ -132,7 +132,7 @@ fn whole(state: &AdminState, walk: &FingerprintWalk) -> Result<StoreFingerprint,
         Ok(())
     })?;
     Ok(StoreFingerprint {
-        instant: instant(state, walk.snapshot),
+        instant: instant(state, walk.snapshot)?,
         keys,
         fingerprint: text(chained(&buckets)),
         buckets: buckets.into_iter().map(text).collect(),
@@ -154,16 +154,20 @@ fn of_bucket(state: &AdminState, walk: &FingerprintWalk, bucket: u8) -> Result<B
         }
         Ok(())
     })?;
-    Ok(BucketFingerprint { instant: instant(state, walk.snapshot), bucket, keys, left_out })
+    Ok(BucketFingerprint { instant: instant(state, walk.snapshot)?, bucket, keys, left_out })
 }
 
-fn instant(state: &AdminState, snapshot: &dyn Snapshot) -> FingerprintInstant {
+fn instant(state: &AdminState, snapshot: &dyn Snapshot) -> Result<FingerprintInstant, Problem> {
+    // A context names only ops that are on a disk.
+    if snapshot.last_synced().is_some() {
+        state.node.disk().sync_log()?;
+    }
     let version = snapshot.vector();
-    FingerprintInstant {
+    Ok(FingerprintInstant {
         node: state.node.members().own.0,
         vector: vector(version.entries()),
         context: context::encode(&CausalContext::of_state(version.clone())),
-    }
+    })
 }
 
 /// A walk over all keys of a snapshot. It ends early if nobody waits for it.

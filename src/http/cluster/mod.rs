@@ -1,5 +1,6 @@
 //! The routes about nodes and the links between them: status, receipts, latencies and draining.
 
+mod caches;
 pub(super) mod draining;
 pub(super) mod latency;
 mod ordered;

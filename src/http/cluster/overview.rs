@@ -17,6 +17,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use super::caches::CachesView;
 use super::ordered::OrderedDatabasesView;
 use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
 use super::{ClusterState, SharedClusterState};
@@ -89,6 +90,9 @@ struct NodeReportView {
     #[schema(required)]
     primary: Option<u32>,
     ordered: OrderedDatabasesView,
+    /// `null` if the node has no cache databases.
+    #[schema(required)]
+    caches: Option<CachesView>,
     waiting_requests: u64,
     /// The number of received ops that can't be made visible yet.
     delivery_buffer: u64,
@@ -159,6 +163,7 @@ impl From<&NodeReport> for NodeReportView {
             twins: report.duplicate_ids.clone(),
             primary: report.primary,
             ordered: report.into(),
+            caches: report.cache.map(CachesView::from),
             waiting_requests: report.waiting_requests,
             delivery_buffer: report.waiting_ops,
             log_ops: report.log_ops.unwrap_or(report.position),

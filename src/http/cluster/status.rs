@@ -12,6 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::SharedClusterState;
+use super::caches::CachesView;
 use super::draining::DrainView;
 use super::ordered::OrderedDatabasesView;
 use crate::common::problem::{self, Problem};
@@ -80,6 +81,9 @@ struct StatusView {
     ordered: OrderedDatabasesView,
     /// The peers whose settings for ordered databases differ from this node's, as last heard.
     ordered_differs: Vec<u32>,
+    /// `null` if the node has no cache databases.
+    #[schema(required)]
+    caches: Option<CachesView>,
     /// The progress of draining this node; `null` if it is not being drained.
     #[schema(required)]
     draining: Option<DrainView>,
@@ -294,6 +298,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusVie
         twins: twins.collect(),
         primary: report.primary,
         ordered,
+        caches: report.cache.map(CachesView::from),
         ordered_differs: node.inspector().differently_ordered_peers(),
         draining: node.inspector().drain().map(DrainView::from),
         removed: members.removed,

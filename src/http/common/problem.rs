@@ -190,6 +190,7 @@ impl From<SubmitError> for Problem {
         match error {
             SubmitError::Draining(draining) => draining.into(),
             SubmitError::DiskFull(no_room) => no_room.into(),
+            SubmitError::CacheFull(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_REDIS_CACHE_MAX_BYTES"),
             SubmitError::Overloaded(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_MAX_WAITING"),
             SubmitError::Stopping => {
                 Self::new(Kind::Stopping, "this node is stopping; whether the write was still made is unknown")

@@ -2,15 +2,17 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_protocol::causality::{CausalContext, Dot};
+use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_protocol::replica::Replaces;
 use causeway_protocol::types::{Change, Key};
+use causeway_storage::Snapshot;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::session::{self, ReadScope, SessionState};
 use super::write::{self, WriteRequest};
-use super::{DataState, SharedDataState, session};
+use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::params::{Acks, ReplacesParam, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
@@ -77,11 +79,17 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
     KeyAccess::of(request.extensions()).to_prefix(&prefix)?;
     write.session.reached(&state.node).await?;
 
-    let (scanned, replaces) = (state.clone(), write.replaces.clone());
-    let DeleteBatch { entries, deleted, more, context } =
-        state.answers.scan(0, move || DeleteBatch::select(&scanned, &prefix, replaces)).await?;
+    let (scanned, session, replaces) = (state.clone(), write.session.clone(), write.replaces.clone());
+    let select = move || {
+        let SessionState { snapshot, context, .. } = session.blocking_state(&scanned, ReadScope::Prefix(&prefix))?;
+        Ok((DeleteBatch::select(&scanned, &*snapshot, &prefix, replaces)?, context))
+    };
+    let (DeleteBatch { entries, deleted, more }, held) = state.answers.scan(0, select).await?;
     if entries.is_empty() {
-        let context = &context::encode(&context);
+        let context = &match &write.replaces {
+            Replaces::Held => held.text.clone(),
+            Replaces::Seen(context) => context::encode(context),
+        };
         let answer = DeletedPrefix { dot: None, context, durable_on: &[], deleted, more };
         return Ok(view::json_with_context(&answer, context));
     }
@@ -97,22 +105,20 @@ struct DeleteBatch {
     /// How many of the keys have a live value.
     deleted: usize,
     more: bool,
-    /// The client's context if nothing is written.
-    context: CausalContext,
 }
 
 impl DeleteBatch {
     /// Selects only keys that will lose a sibling, so that repeated requests come to an end. Expired siblings are
     /// included, because a touch on another node could bring them back.
-    fn select(state: &DataState, prefix: &str, replaces: Replaces) -> Result<Self, Problem> {
+    fn select(state: &DataState, snapshot: &dyn Snapshot, prefix: &str, replaces: Replaces) -> Result<Self, Problem> {
         let limits = &state.options.limits;
-        let (snapshot, view, now) = (state.node.snapshot()?, state.node.view(), state.node.cluster_time());
+        let (view, now) = (state.node.view(), state.node.cluster_time());
         let is_replaced = |dot| match &replaces {
             Replaces::Held => true,
             Replaces::Seen(context) => context.seen.covers(dot, &view.ancestry),
         };
         let (mut entries, mut deleted, mut more) = (Vec::new(), 0, false);
-        let reader = ValueReader::new(&*snapshot, now, 0);
+        let reader = ValueReader::new(snapshot, now, 0);
         let mut room = ValueBudget::new(limits.request_bytes);
         for found in snapshot.walk(prefix, None) {
             let (key, siblings) = found?;
@@ -126,10 +132,6 @@ impl DeleteBatch {
             deleted += usize::from(!reader.show(&key, &siblings.blanked())?.is_empty());
             entries.push((key, Change::Delete));
         }
-        let context = match replaces {
-            Replaces::Held => CausalContext::of_state(snapshot.vector().clone()),
-            Replaces::Seen(context) => context,
-        };
-        Ok(Self { entries, deleted, more, context })
+        Ok(Self { entries, deleted, more })
     }
 }

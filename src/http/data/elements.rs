@@ -10,7 +10,7 @@ use causeway_protocol::types::{CollectionType, Element, EntryContent, Name, Name
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::session::{self, RequestSession};
+use super::session::{self, ReadScope, RequestSession, SessionState};
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::Encoding;
@@ -19,7 +19,7 @@ use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::values::ValueReader;
-use crate::common::view::{self, CatchingUp, Resolve, ValueBudget};
+use crate::common::view::{self, Resolve, ValueBudget};
 
 /// A page of the elements of a collection.
 #[derive(Default, Serialize, ToSchema)]
@@ -170,15 +170,15 @@ pub(super) async fn elements(State(state): SharedDataState, request: Request) ->
         limit: query::page_limit(limit.as_deref(), state.options.limits.page_keys)?,
         encoding: Encoding::of(values.as_deref())?,
     };
-    RequestSession::of(request.headers(), &state.options)?.reached(&state.node).await?;
-    state.answers.clone().make(state.options.limits.answer_bytes, move || page(&state, query)).await
+    let session = RequestSession::of(request.headers(), &state.options)?;
+    session.reached(&state.node).await?;
+    state.answers.clone().make(state.options.limits.answer_bytes, move || page(&state, &session, query)).await
 }
 
-fn page(state: &DataState, query: ElementQuery) -> Result<Response, Problem> {
+fn page(state: &DataState, session: &RequestSession, query: ElementQuery) -> Result<Response, Problem> {
     let ElementQuery { key, kind, after, limit, encoding } = query;
-    let catching_up = CatchingUp::of(&state.node);
-    let (snapshot, max_bytes) = (state.node.snapshot()?, state.options.limits.answer_bytes);
-    let context = state.contexts.of(snapshot.vector());
+    let SessionState { catching_up, snapshot, context } = session.blocking_state(state, ReadScope::Key(&key))?;
+    let max_bytes = state.options.limits.answer_bytes;
     let mut page = ElementsPage { context: &context.text, ..ElementsPage::default() };
     let siblings = ValueReader::new(&*snapshot, state.node.cluster_time(), max_bytes).read_blanked(&key)?;
     if siblings.is_empty() {

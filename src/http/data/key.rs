@@ -9,7 +9,7 @@ use causeway_protocol::types::key_name::counted_bytes;
 use causeway_protocol::types::{Change, ExpiryChange, Key, Value};
 
 use super::read::{self, ReadQuery};
-use super::session::{self, RequestSession};
+use super::session;
 use super::write::{self, WriteRequest};
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
@@ -42,7 +42,6 @@ pub(super) async fn get(State(state): SharedDataState, request: Request) -> Resu
     let key = key_in(request.uri())?;
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
-    RequestSession::of(request.headers(), &state.options)?.reached(&state.node).await?;
     read::answer(&state, &key, query, request.headers()).await
 }
 

@@ -9,7 +9,7 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::session::{self, RequestSession};
+use super::session::{self, ReadScope, RequestSession, SessionState};
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::Encoding;
@@ -18,7 +18,7 @@ use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::values::ValueReader;
-use crate::common::view::{self, CatchingUp, KeySiblings, Resolve, ValueDetails};
+use crate::common::view::{self, KeySiblings, Resolve, ValueDetails};
 
 /// The keys that a client asks for.
 struct KeyRange {
@@ -27,6 +27,7 @@ struct KeyRange {
     after: Option<String>,
     /// The most keys on the page.
     limit: usize,
+    session: RequestSession,
 }
 
 impl KeyRange {
@@ -39,9 +40,14 @@ impl KeyRange {
     ) -> Result<Self, Problem> {
         access.to_prefix(prefix.as_deref().unwrap_or_default())?;
         let limit = query::page_limit(limit.as_deref(), state.options.limits.page_keys)?;
-        RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
         let (prefix, after) = (prefix.unwrap_or_default().into_owned(), after.map(|after| after.into_owned()));
-        Ok(Self { prefix, after, limit })
+        let session = RequestSession::of(headers, &state.options)?;
+        session.reached(&state.node).await?;
+        Ok(Self { prefix, after, limit, session })
+    }
+
+    fn blocking_state(&self, state: &DataState) -> Result<SessionState, Problem> {
+        self.session.blocking_state(state, ReadScope::Prefix(&self.prefix))
     }
 }
 
@@ -118,8 +124,8 @@ pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Res
 
 /// Without an `encoding`, the page has no values.
 fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<Encoding>) -> Result<Response, Problem> {
-    let catching_up = CatchingUp::of(&state.node);
-    let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
+    let SessionState { catching_up, snapshot, context } = range.blocking_state(state)?;
+    let (now, limit) = (state.node.cluster_time(), range.limit);
     let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut keys, mut next) = (Vec::<ListedKeyView>::new(), None);
     for found in snapshot.walk(&range.prefix, range.after.as_deref()) {
@@ -140,7 +146,7 @@ fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<E
         };
         keys.push(ListedKeyView { key: key.to_string(), siblings: siblings.len(), value, details });
     }
-    let page = KeysPage { keys, context: state.contexts.of(snapshot.vector()).text.clone(), next };
+    let page = KeysPage { keys, context: context.text.clone(), next };
     Ok(view::json_of_state(catching_up, &page, &page.context))
 }
 
@@ -188,8 +194,8 @@ pub(super) async fn conflicts(State(state): SharedDataState, request: Request) -
 }
 
 fn conflicts_page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Response, Problem> {
-    let catching_up = CatchingUp::of(&state.node);
-    let (snapshot, now, limit) = (state.node.snapshot()?, state.node.cluster_time(), range.limit);
+    let SessionState { catching_up, snapshot, context } = range.blocking_state(state)?;
+    let (now, limit) = (state.node.cluster_time(), range.limit);
     let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
     let (mut shown, mut more) = (Vec::new(), false);
     for found in snapshot.walk_conflicts(&range.prefix, range.after.as_deref()) {
@@ -208,6 +214,5 @@ fn conflicts_page(state: &DataState, range: KeyRange, encoding: Encoding) -> Res
         }
     }
     let next = shown.last().filter(|_| more).map(KeySiblings::key);
-    let context = state.contexts.of(snapshot.vector());
     Ok(view::json_of_state(catching_up, &ConflictsPage { keys: &shown, context: &context.text, next }, &context.text))
 }

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{ByteString, ShownValue, Siblings, Value};
 
-use super::session::{self, RequestSession, StateContext};
+use super::session::{self, ReadScope, RequestSession, SessionState, StateContext};
 use super::sibling_json::AllSiblings;
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
@@ -21,7 +21,7 @@ use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::values::{ValueReader, has_collection};
-use crate::common::view::{self, CatchingUp, NO_STORE, Resolve};
+use crate::common::view::{self, NO_STORE, Resolve};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -91,7 +91,6 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
     let key = key.filter(|key| !key.is_empty()).ok_or_else(missing)?;
     KeyAccess::of(request.extensions()).to_key(&key)?;
     let query = ReadQuery::of(&state, resolve.as_deref(), values.as_deref())?;
-    RequestSession::of(headers, &state.options)?.reached(&state.node).await?;
     answer(&state, &key, query, headers).await
 }
 
@@ -108,21 +107,21 @@ impl ReadQuery {
     }
 }
 
-/// Reads a key. The node must have reached the request's context.
+/// Reads a key, once the node has reached the request's context.
 pub(super) async fn answer(
     state: &Arc<DataState>,
     key: &str,
     query: ReadQuery,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    // One snapshot, taken after the wait, so that value and context are from the same instant.
-    let catching_up = CatchingUp::of(&state.node);
-    let snapshot = state.node.snapshot()?;
+    let session = RequestSession::of(headers, &state.options)?;
+    session.reached(&state.node).await?;
+    let SessionState { catching_up, snapshot, context } = session.state(state, ReadScope::Key(key)).await?;
     let stored = snapshot.siblings(key)?;
     // Most reads need no clock.
     let can_expire = stored.iter().any(|sibling| sibling.expiry.is_set());
     let now = if can_expire { state.node.cluster_time() } else { WallMs(0) };
-    let (siblings, context) = (stored.show(now), state.contexts.of(snapshot.vector()));
+    let siblings = stored.show(now);
     let is_json = query.resolve == Resolve::All || query.encoding == Encoding::Base64 || headers::wants_json(headers);
     let max_bytes = state.options.limits.answer_bytes;
     let body = if has_collection(&siblings) {

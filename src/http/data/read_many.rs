@@ -10,7 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::read::ReadQuery;
-use super::session::{self, RequestSession};
+use super::session::{self, ReadScope, RequestSession, SessionState};
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::EncodedValue;
@@ -18,7 +18,7 @@ use crate::common::params::{Base64Values, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::values::ValueReader;
-use crate::common::view::{self, CatchingUp, KeySiblings, Resolve};
+use crate::common::view::{self, KeySiblings, Resolve};
 use crate::common::{body, json, query};
 
 /// One value for each key; with `resolve=all`, all siblings.
@@ -87,13 +87,11 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
     let _held = text.made_into(keys.len())?;
     session.reached(&state.node).await?;
 
-    state.answers.clone().make(state.options.limits.answer_bytes, move || answer(&state, &keys, query)).await
+    state.answers.clone().make(state.options.limits.answer_bytes, move || answer(&state, &session, &keys, query)).await
 }
 
-fn answer(state: &DataState, keys: &[Key], query: ReadQuery) -> Result<Response, Problem> {
-    let catching_up = CatchingUp::of(&state.node);
-    let snapshot = state.node.snapshot()?;
-    let context = state.contexts.of(snapshot.vector());
+fn answer(state: &DataState, session: &RequestSession, keys: &[Key], query: ReadQuery) -> Result<Response, Problem> {
+    let SessionState { catching_up, snapshot, context } = session.blocking_state(state, ReadScope::Keys(keys))?;
     let reader = ValueReader::new(&*snapshot, state.node.cluster_time(), state.options.limits.answer_bytes);
     let answer = match query.resolve {
         Resolve::All => all(keys, query, reader)?,

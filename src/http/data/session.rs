@@ -1,5 +1,8 @@
 //! Sessions: a request that carries a causal context is answered from a state that includes it. The answer carries
 //! the context of that state.
+//!
+//! A context names only ops that are on a disk, because no node could ever reach one that a power cut has taken. So a read of a
+//! cache waits for a sync. Any other read leaves the last writes to caches out of its context.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +13,17 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use causeway_node::NodeHandle;
 use causeway_protocol::causality::{CausalContext, VersionVector};
 use causeway_protocol::format::context;
+use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::types::Key;
+use causeway_storage::Snapshot;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use super::DataState;
 use crate::common::headers::{CAUSAL_CONTEXT, context_value, single};
 use crate::common::options::HttpOptions;
 use crate::common::problem::{Kind, Problem};
+use crate::common::view::CatchingUp;
 
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
@@ -25,6 +34,7 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(2);
 pub(super) const REFUSALS: &[Kind] = &[Kind::BadContext, Kind::ContextNotReached];
 
 /// The session of a request: its causal context, and how long it may wait.
+#[derive(Clone)]
 pub(super) struct RequestSession {
     /// What the client has seen; `None` without the header.
     pub(super) context: Option<CausalContext>,
@@ -50,6 +60,68 @@ impl RequestSession {
             None => Ok(()),
         }
     }
+
+    /// Like [`state`](Self::state), on a blocking thread. A read of many keys takes its state only when it has its turn.
+    pub(super) fn blocking_state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
+        Handle::current().block_on(self.state(state, scope))
+    }
+
+    /// Returns the state for a read of keys that are all in this `scope`. The node must have [reached](Self::reached) the context.
+    pub(super) async fn state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
+        let DataState { node, contexts, .. } = state;
+        let (catching_up, snapshot) = (CatchingUp::of(node), node.snapshot()?);
+        let context = match snapshot.last_synced() {
+            None => contexts.of(snapshot.vector()),
+            Some(_) if scope.meets(node.caches().configured()) => {
+                Box::pin(node.views().until_synced(snapshot.position())).await;
+                contexts.of(snapshot.vector())
+            }
+            Some(synced) => {
+                let mut vector = synced.clone();
+                self.context.iter().for_each(|seen| node.view().ancestry.join(&mut vector, &seen.wait));
+                contexts.of(&vector)
+            }
+        };
+        if !node.caches().configured().is_empty() {
+            scope.note_use(node);
+        }
+        Ok(SessionState { catching_up, snapshot, context })
+    }
+}
+
+/// The keys that a request may read.
+#[derive(Clone, Copy)]
+pub(super) enum ReadScope<'a> {
+    Key(&'a str),
+    Keys(&'a [Key]),
+    Prefix(&'a str),
+}
+
+impl ReadScope<'_> {
+    fn meets(self, caches: CacheDatabases) -> bool {
+        match self {
+            Self::Key(key) => caches.has_key(key),
+            Self::Keys(keys) => keys.iter().any(|key| caches.has_key(key)),
+            Self::Prefix(prefix) => caches.may_have_prefix(prefix),
+        }
+    }
+
+    /// A listing saves no key from eviction.
+    fn note_use(self, node: &NodeHandle) {
+        let note = |key: &str| node.caches().note_use(key, node.cluster_time());
+        match self {
+            Self::Key(key) => note(key),
+            Self::Keys(keys) => keys.iter().for_each(|key| note(key)),
+            Self::Prefix(_) => {}
+        }
+    }
+}
+
+/// The keys as of one instant, with the context that a read of them returns.
+pub(super) struct SessionState {
+    pub(super) catching_up: CatchingUp,
+    pub(super) snapshot: Arc<dyn Snapshot>,
+    pub(super) context: Arc<StateContext>,
 }
 
 /// Parses the header `Causal-Context`.

@@ -88,6 +88,7 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
         None => cursor_at(&state, view.position).await?,
     };
 
+    state.node.views().until_synced(view.position).await;
     let context = state.contexts.of(&view.vector).text.clone();
     let first = sse::event(EventName::Start, Some(&cursor), &WatchStart { node: state.node.members().own.0, context });
     let watch = WatchStream {

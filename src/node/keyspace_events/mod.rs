@@ -3,6 +3,8 @@
 //! The committer derives the events of each [`commit`]. They wait in a queue until the owner makes their op visible, and
 //! leave just before its messages. A task announces the keys that expire, from a [`schedule`]. Its events join the same
 //! queue, so the events of a key keep their order.
+//!
+//! The same two sources tell the clients that track keys. Their invalidations need no order, so they leave at once.
 
 mod commit;
 mod schedule;
@@ -15,7 +17,7 @@ use std::time::Duration;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::replica::{Append, Checkpoint, MonoMs};
 use causeway_protocol::types::key_name::{database_of, name_of};
-use causeway_protocol::types::{EventFlags, Key, KeyEvent, Message, Siblings, Unreadable};
+use causeway_protocol::types::{EventFlags, Key, KeyCause, KeyEvent, Message, Siblings, Unreadable};
 use causeway_storage::{CommitBatch, Snapshot, Storage, StorageError};
 use parking_lot::Mutex;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -23,7 +25,7 @@ use tokio::time::sleep;
 
 use self::commit::CommitEvents;
 use self::schedule::{Deadline, ExpirySchedule, MAX_BYTES};
-use super::messages::MessageOutlet;
+use super::messages::{KeyChanges, MessageOutlet, MessageSink};
 use super::views::Views;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -90,6 +92,14 @@ impl KeyspaceEvents {
         EventFlags(if has_subscribers { self.flags.load(SeqCst) } else { 0 })
     }
 
+    fn trackers(&self) -> Option<&dyn MessageSink> {
+        self.outlet.sink().filter(|sink| sink.has_trackers())
+    }
+
+    fn needs_schedule(&self) -> bool {
+        self.wanted().sends(KeyEvent::EXPIRED) || self.trackers().is_some()
+    }
+
     /// Commits a batch, and queues its events.
     pub(super) fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         debug_assert!(self.state.lock().queue.is_empty(), "the events of the last commit have left");
@@ -101,13 +111,12 @@ impl KeyspaceEvents {
         state.before_commit = None;
         outcome?;
         // Only now: a client that subscribes during the commit may still read the old state.
-        let flags = self.wanted();
-        if !flags.sends(KeyEvent::EXPIRED) {
+        let (flags, trackers, now) = (self.wanted(), self.trackers(), || self.views.cluster_time());
+        if !self.needs_schedule() {
             state.schedule.clear();
         }
-        if flags.has_channels()
-            && let Err(error) =
-                state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, self.views.cluster_time())
+        if (flags.has_channels() || trackers.is_some())
+            && let Err(error) = state.derive(batch.appends(), [&*before, &*disk.snapshot()?], flags, trackers, now())
         {
             tracing::warn!(%error, "keyspace notifications are missing, so subscribers are disconnected");
             state.schedule.clear();
@@ -141,20 +150,25 @@ impl KeyspaceEvents {
     /// Announces a batch of the keys that have expired. Returns whether more may be due.
     fn announce_expired(&self) -> bool {
         let (mut state, now) = (self.state.lock(), self.views.cluster_time());
-        if !self.wanted().sends(KeyEvent::EXPIRED) || now.0 + MAX_CLOCK_STEP_BACK_MS < state.schedule.time().0 {
+        if !self.needs_schedule() || now.0 + MAX_CLOCK_STEP_BACK_MS < state.schedule.time().0 {
             state.schedule = ExpirySchedule::new(now, MAX_BYTES);
             return false;
         }
         let keys = state.schedule.take_ended(now, BATCH_KEYS);
         let is_full = keys.len() == BATCH_KEYS;
-        state.queue.extend(keys.into_iter().map(|key| (None, key, KeyEvent::EXPIRED)));
+        if let Some(trackers) = self.trackers().filter(|_| !keys.is_empty()) {
+            trackers.invalidate(KeyChanges::Expired(&keys));
+        }
+        if self.wanted().sends(KeyEvent::EXPIRED) {
+            state.queue.extend(keys.into_iter().map(|key| (None, key, KeyEvent::EXPIRED)));
+        }
         self.send_ready(&mut state, None);
         is_full
     }
 
     /// Returns the state to walk over, if the schedule needs a walk.
     fn begin_walk(&self) -> Option<Arc<dyn Snapshot>> {
-        let mut state = self.wanted().sends(KeyEvent::EXPIRED).then(|| self.state.lock())?;
+        let mut state = self.needs_schedule().then(|| self.state.lock())?;
         let snapshot = state.before_commit.clone().or_else(|| self.storage.disk().snapshot().ok())?;
         state.schedule.begin_walk(self.views.cluster_time()).then_some(snapshot)
     }
@@ -183,14 +197,27 @@ impl EventState {
         appends: &[Append],
         states: [&dyn Snapshot; 2],
         flags: EventFlags,
+        trackers: Option<&dyn MessageSink>,
         now: WallMs,
     ) -> Result<(), Unreadable> {
         let ([before, after], now) = (states.map(Snapshot::records), now.max(self.schedule.time()));
         let mut commit = CommitEvents { before, after, now, schedule: &mut self.schedule, written: HashMap::new() };
         for Append { op, states, .. } in appends {
+            let mut changed = Vec::new();
             for (entry, update) in op.entries.iter().zip(states) {
-                let events = commit.of_entry(op, entry, update)?.into_iter().filter(|event| flags.sends(*event));
-                self.queue.extend(events.map(|event| (Some(op.dot), update.key.clone(), event)));
+                let events = commit.of_entry(op, entry, update)?;
+                // Such a delete removes a value whose expiry was announced, or it flushes.
+                let is_silent_delete = events.is_empty() && update.siblings.value_count() == 0;
+                changed.extend(trackers.filter(|_| !is_silent_delete).map(|_| update.key.clone()));
+                let wanted = events.into_iter().filter(|event| flags.sends(*event));
+                self.queue.extend(wanted.map(|event| (Some(op.dot), update.key.clone(), event)));
+            }
+            let Some(trackers) = trackers else { continue };
+            if op.entries.iter().any(|entry| entry.cause == Some(KeyCause::Flush)) {
+                trackers.invalidate(KeyChanges::All);
+            }
+            if !changed.is_empty() {
+                trackers.invalidate(KeyChanges::Written(op.dot, &changed));
             }
         }
         Ok(())

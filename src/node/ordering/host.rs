@@ -53,6 +53,10 @@ impl GroupHost for NodeHost {
         self.views.subscribe()
     }
 
+    fn sync(&self) {
+        self.views.request_sync();
+    }
+
     fn readable(&self) -> VersionVector {
         self.storage.snapshot().map_or_else(|_| self.views.latest().vector.clone(), |it| it.vector().clone())
     }

@@ -13,6 +13,9 @@ impl Owner {
         if self.catch_up.take_joined() {
             return Some(Work::NoteJoined);
         }
+        if let Some(peers) = self.peer_versions.take_changed_caches(&self.view) {
+            return Some(Work::PeerCaches(peers));
+        }
         let work = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
         work.or_else(|| std::mem::take(&mut self.state.is_directory_check_due).then_some(Work::CheckDirectory))
     }
@@ -42,7 +45,7 @@ impl Owner {
     /// Tells the parts that free space how urgent that is.
     pub(super) fn note_shortage(&mut self) {
         let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
-        let is_low = shortage != DiskShortage::Nothing;
+        let is_low = shortage != DiskShortage::Nothing || self.caches.is_short_of_disk();
         self.replica.set_disk_shortage(shortage);
         self.storage.disk().set_low_on_space(is_low);
         self.trimming.low_on_space = is_low.then(|| self.storage.disk().key_bytes());

@@ -35,6 +35,14 @@ impl MessageSink for RecordingSink {
     fn has_event_subscribers(&self) -> bool {
         self.has_subscribers.load(Ordering::SeqCst)
     }
+
+    fn has_trackers(&self) -> bool {
+        false
+    }
+
+    fn invalidate(&self, _: crate::KeyChanges<'_>) {
+        unreachable!("the sink has no trackers");
+    }
 }
 
 impl RecordingSink {

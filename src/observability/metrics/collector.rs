@@ -29,6 +29,7 @@ impl NodeCollector {
         self.add_group(scrape);
         self.add_storage(&status.view, scrape);
         self.add_expiry(&status.view, scrape);
+        self.add_caches(scrape);
         self.add_queues(&status, scrape);
         add_counters(&status, scrape);
         add_transfer("causeway_state_transfer_receiving", status.incoming, &[], scrape);
@@ -129,6 +130,20 @@ impl NodeCollector {
         let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);
         gauge("causeway_clock_offset_seconds", "This node's clock minus the median of the members' clocks.", offset);
         gauge("causeway_horizon_lag_seconds", "Time since this node had all ops of a majority; delays removals.", lag);
+    }
+
+    /// Without cache databases, all values are 0.
+    fn add_caches(&self, scrape: &mut Scrape) {
+        let report = self.node.caches().report().unwrap_or_default();
+        let differing = (report.configured & !report.common).count_ones().into();
+        let mut gauge = |name, help, value: u64| scrape.gauge(name, help, &[], value as f64);
+        gauge("causeway_redis_cache_bytes", "Size of the keys and values in cache databases.", report.bytes);
+        gauge("causeway_redis_cache_max_bytes", "Limit of that size; lower while the disk is short.", report.max_bytes);
+        gauge("causeway_redis_cache_differing_databases", "Caches that some member has not reported.", differing);
+        let mut counter = |name, help, value| scrape.counter(name, help, &[], value);
+        counter("causeway_redis_cache_hits_total", "Reads in cache databases that found a key.", report.hits);
+        counter("causeway_redis_cache_misses_total", "Reads in cache databases that found no key.", report.misses);
+        counter("causeway_redis_cache_evicted_keys_total", "Keys that any node has evicted.", report.evicted_keys);
     }
 
     fn add_queues(&self, status: &NodeStatus, scrape: &mut Scrape) {

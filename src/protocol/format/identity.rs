@@ -37,6 +37,9 @@ pub struct StoredIdentity {
     /// Whether the node has never caught up with a peer. Releases before 0.5.0 drop this field.
     #[cbor(n(7), skip_if = "std::ops::Not::not")]
     pub is_new: bool,
+    /// For the address of each configured peer that last reported caches, a bit for each of these databases.
+    #[cbor(n(8), skip_if = "BTreeMap::is_empty")]
+    pub peer_caches: BTreeMap<String, u16>,
 }
 
 pub fn encode(identity: &StoredIdentity) -> Vec<u8> {

@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 use super::dto::List;
 use super::{FormatError, dto, op};
 use crate::causality::{Dot, NodeId, WallMs};
-use crate::replica::{Echo, Protocol, Push, PushAnswer, Rejection, Statement};
+use crate::replica::{CacheDatabases, Echo, Protocol, Push, PushAnswer, Rejection, Statement};
 
 /// The media type of messages between nodes.
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.replication";
@@ -59,6 +59,15 @@ struct StatementDto {
     clock: Option<WallMs>,
     #[cbor(n(11), skip_if = "std::ops::Not::not")]
     is_full: bool,
+    #[n(12)]
+    synced: Option<Vec<Dot>>,
+    /// A bit for each database.
+    #[n(13)]
+    caches: Option<u16>,
+    #[cbor(n(14), skip_if = "std::ops::Not::not")]
+    holds_cache_writes: bool,
+    #[cbor(n(15), skip_if = "std::ops::Not::not")]
+    wants_sync: bool,
 }
 
 /// The oldest and the newest version.
@@ -185,13 +194,24 @@ pub(super) fn read_answer(what: &'static str, dto: PushAnswerDto<'_>) -> Result<
 }
 
 fn write_statement(statement: &Statement) -> StatementDto {
-    let Statement { node, boot, number, ref vector, protocol, wants_state, is_full, clock } = *statement;
-    let protocol = Some(ProtocolDto(protocol.oldest, protocol.newest));
-    StatementDto { node, boot, number, vector: dto::write_vector(vector), protocol, wants_state, is_full, clock }
+    StatementDto {
+        node: statement.node,
+        boot: statement.boot,
+        number: statement.number,
+        vector: dto::write_vector(&statement.vector),
+        protocol: Some(ProtocolDto(statement.protocol.oldest, statement.protocol.newest)),
+        wants_state: statement.wants_state,
+        clock: statement.clock,
+        is_full: statement.is_full,
+        synced: statement.synced.as_ref().map(dto::write_vector),
+        caches: Some(statement.caches.0).filter(|bits| *bits != 0),
+        holds_cache_writes: statement.holds_cache_writes,
+        wants_sync: statement.wants_sync,
+    }
 }
 
 fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, FormatError> {
-    let StatementDto { node, boot, number, vector, protocol, wants_state, is_full, clock } = dto;
+    let StatementDto { node, protocol, .. } = dto;
     let protocol = protocol.map_or(Protocol::UNVERSIONED, |ProtocolDto(oldest, newest)| Protocol { oldest, newest });
     if protocol.oldest > protocol.newest {
         return Err(FormatError::malformed(what, "its oldest version of the protocol is newer than its newest"));
@@ -199,6 +219,18 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
     if !protocol.meets(Protocol::OWN) {
         return Err(FormatError::Protocol { node, found: protocol });
     }
-    let vector = dto::read_vector(what, vector)?;
-    Ok(Statement { node, boot, number, vector, protocol, wants_state, is_full, clock })
+    Ok(Statement {
+        node,
+        boot: dto.boot,
+        number: dto.number,
+        vector: dto::read_vector(what, dto.vector)?,
+        protocol,
+        wants_state: dto.wants_state,
+        is_full: dto.is_full,
+        clock: dto.clock,
+        synced: dto.synced.map(|synced| dto::read_vector(what, synced)).transpose()?,
+        caches: CacheDatabases(dto.caches.unwrap_or(0)),
+        holds_cache_writes: dto.holds_cache_writes,
+        wants_sync: dto.wants_sync,
+    })
 }

@@ -106,6 +106,34 @@ pub struct NodeReport {
     /// `None` if it has not written apart since its start.
     #[n(23)]
     pub apart: Option<ApartWrites>,
+    /// `None` if its settings name no cache database.
+    #[n(24)]
+    pub cache: Option<CacheReport>,
+}
+
+/// The cache databases of a node. Its counts begin at its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct CacheReport {
+    /// A bit for each database that its settings name.
+    #[n(0)]
+    pub configured: u16,
+    /// Those of them that all members last reported as caches.
+    #[n(1)]
+    pub common: u16,
+    /// The bytes of their keys and values.
+    #[n(2)]
+    pub bytes: u64,
+    /// The limit of these bytes. It is below the setting while the disk is nearly full.
+    #[n(3)]
+    pub max_bytes: u64,
+    #[n(4)]
+    pub hits: u64,
+    #[n(5)]
+    pub misses: u64,
+    /// By any node.
+    #[n(6)]
+    pub evicted_keys: u64,
 }
 
 /// The encoding of [`TwoPrimaries`].

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Unreadable;
+use super::caches::{CacheDatabases, SyncedOps};
 use super::cluster_clock::ClusterTime;
 use super::idempotency::KeyedOps;
 use super::message::{Push, PushAnswer, Rejection};
@@ -81,6 +82,12 @@ pub enum Input {
     WantsState(bool),
     /// Everything appended up to this position of the log is durable.
     Persisted { through: u64 },
+    /// Like `Persisted`, for a commit that did not [need a sync](super::Replica::needs_sync) and has skipped it.
+    Stored { through: u64 },
+    /// A sync between commits has ended.
+    Synced(SyncedOps),
+    /// Whether the disk is so full that cache writes must wait, also at peers.
+    HoldsCacheWrites(bool),
     /// A commit failed. Ops appended but not persisted are lost to this process, though a restart may bring them back.
     /// Nothing more may be appended.
     PersistFailed,
@@ -105,6 +112,8 @@ pub enum Effect {
     /// Make this op durable, then feed [`Input::Persisted`]. Ops are persisted in order. Several may share a commit,
     /// which also stores the [`Checkpoint`] of the last one, atomically.
     Append(Append),
+    /// A peer waits until the visible ops are on the disk. Sync the log, then feed [`Input::Synced`].
+    Sync,
     /// Answer a client's write.
     Written { request: RequestId, outcome: Result<AcceptedWrite, WriteError> },
     /// Answer a peer's push.
@@ -151,12 +160,22 @@ pub struct Write {
     pub messages: Vec<Message>,
     /// Whether this node makes it as the primary of an ordered database. False if `once` is set.
     pub is_ordered: bool,
+    /// Whether its client does not expect it on the disk, if it only concerns caches.
+    pub may_skip_sync: bool,
 }
 
 impl Write {
     /// Returns a write that replaces all siblings of its keys.
     pub fn new(entries: Vec<(Key, Change)>) -> Self {
-        Self { entries, replaces: Replaces::Held, trace: None, once: None, messages: Vec::new(), is_ordered: false }
+        Self {
+            entries,
+            replaces: Replaces::Held,
+            trace: None,
+            once: None,
+            messages: Vec::new(),
+            is_ordered: false,
+            may_skip_sync: false,
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -475,6 +494,10 @@ pub struct View {
     pub vector: VersionVector,
     /// The log position of the last visible op; 0 before the first.
     pub position: u64,
+    /// The visible ops that are on the disk; `None` if all are.
+    pub synced: Option<SyncedOps>,
+    /// The databases that all members last reported as caches.
+    pub caches: CacheDatabases,
     /// The ancestry that belongs to `vector`.
     pub ancestry: Arc<Ancestry>,
     /// The visible ops that the log does not contain.
@@ -546,7 +569,7 @@ pub struct LinkView {
     pub away_since: Option<WallMs>,
     /// When the peer last answered or pushed.
     pub heard: Option<WallMs>,
-    /// The version vector of the peer's newest statement.
+    /// The ops that the peer has on its disk, by its newest statement.
     pub vector: Option<VersionVector>,
     /// Ops that the peer reported as implied by its vector, the last one of each origin. [`View::lacks`] uses this to
     /// compute what the peer lacks when it is asked, and not for each view.
@@ -555,4 +578,8 @@ pub struct LinkView {
     pub protocol: Option<Protocol>,
     /// Whether the peer's newest statement asks for a state.
     pub wants_state: bool,
+    /// The databases that the peer last reported as caches.
+    pub caches: CacheDatabases,
+    /// Whether the peer's newest statement asks that cache writes wait.
+    pub holds_cache_writes: bool,
 }

@@ -11,6 +11,7 @@ mod outcomes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::caches::CacheDatabases;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
 use super::log::LogState;
 use super::message::{Echo, Push, Statement};
@@ -60,6 +61,10 @@ struct Link {
     window: SendWindow,
     /// Whether a request waits for a new statement of the peer.
     is_asked: bool,
+    /// Whether the last message asked the peer for a sync.
+    has_asked_for_sync: bool,
+    /// By the peer's last statement, which may be from before this start.
+    caches: CacheDatabases,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
     refusals: u32,
@@ -112,15 +117,28 @@ enum LinkAction {
 impl Link {
     fn view(&self) -> LinkView {
         let progress = self.progress.as_ref();
+        let statement = progress.map(|progress| &progress.statement);
+        // An incarnation that is not synced may be what implies these ops.
+        let implied = progress.filter(|_| !self.has_unsynced_ops()).map(|progress| progress.implied.clone());
         LinkView {
             node: self.node,
             away_since: self.away.map(|since| since.wall),
             heard: self.heard,
-            vector: progress.map(|progress| progress.statement.vector.clone()),
-            implied: progress.map_or_else(Vec::new, |progress| progress.implied.clone()),
-            protocol: progress.map(|progress| progress.statement.protocol),
+            vector: statement.map(|statement| statement.synced.as_ref().unwrap_or(&statement.vector).clone()),
+            implied: implied.unwrap_or_default(),
+            protocol: statement.map(|statement| statement.protocol),
             wants_state: self.wants_state(),
+            caches: self.caches,
+            holds_cache_writes: statement.is_some_and(|statement| statement.holds_cache_writes),
         }
+    }
+
+    fn lacks_sync_request(&self) -> bool {
+        self.has_unsynced_ops() && !self.caches.is_empty() && !self.has_asked_for_sync
+    }
+
+    fn has_unsynced_ops(&self) -> bool {
+        self.progress.as_ref().is_some_and(|progress| progress.statement.synced.is_some())
     }
 
     fn lacks(&mut self, log: &LogState) -> Arc<[OpRange]> {
@@ -151,6 +169,7 @@ impl Link {
             implied.retain(|dot| !ancestry.covers(&statement.vector, *dot));
         }
         let boot = statement.boot;
+        self.caches = statement.caches;
         // If a statement is still there, it belongs to another boot: the peer has restarted.
         if let Some(old) = self.progress.replace(PeerProgress::new(statement, implied, answered)) {
             self.old_boots.retain(|old| *old != boot);
@@ -251,8 +270,16 @@ impl Link {
 
 impl Links {
     pub(super) fn new(options: ReplicaOptions) -> Self {
-        let link = |node: &Option<NodeId>| Link { node: *node, configured: node.is_some(), ..Link::default() };
-        Self { links: options.peers.iter().map(link).collect(), options, hurried: None }
+        let link = |(index, node): (usize, &Option<NodeId>)| {
+            let caches = options.caches_of_peers.get(index).copied().unwrap_or_default();
+            Link { node: *node, configured: node.is_some(), caches, ..Link::default() }
+        };
+        Self { links: options.peers.iter().enumerate().map(link).collect(), options, hurried: None }
+    }
+
+    /// Returns the databases that all members last reported as caches.
+    pub(super) fn common_caches(&self) -> CacheDatabases {
+        self.links.iter().fold(self.options.caches, |common, link| common.common(link.caches))
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = Option<NodeId>> {
@@ -390,6 +417,10 @@ impl Links {
         if !link.sent.is_empty() && self.hurried.is_some_and(|at| last_sent.0 < at.0 + interval_ms) {
             return MonoMs(last_sent.0 + BEAT_MS);
         }
+        // The last message has left before a client began to wait.
+        if link.lacks_sync_request() && self.hurried.is_some_and(|at| last_sent <= at) {
+            return MonoMs(0);
+        }
         if link.stuck {
             return MonoMs(last_sent.0 + interval_ms);
         }
@@ -406,6 +437,9 @@ impl Links {
             (false, false) => PushPayload::Ops,
         };
         link.window.send(now, payload, ops.clone(), link.failures);
+        let is_hurried = self.hurried.is_some_and(|at| now.0 < at.0 + self.options.digest_interval_ms);
+        link.has_asked_for_sync = (link.is_asked || is_hurried) && !link.caches.is_empty();
+        let sender = Statement { wants_sync: link.has_asked_for_sync, ..sender };
         link.is_asked = false;
         link.in_state_transfer = state || (link.in_state_transfer && probe);
         link.last_sent = Some(now);

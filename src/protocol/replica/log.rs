@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::caches::SyncedOps;
 use super::effect::{Append, Checkpoint, Replaces, RequestId, Totals, WriteResults};
 use super::op::Op;
 use crate::causality::{Ancestry, Dot, Hlc, NodeId, VersionVector, WallMs};
@@ -12,8 +13,12 @@ use crate::causality::{Ancestry, Dot, Hlc, NodeId, VersionVector, WallMs};
 pub(super) struct LogState {
     /// All ops that have a position in the log.
     staged: LogPrefix,
-    /// All ops that are durable and visible.
+    /// All ops that are committed and visible.
     applied: LogPrefix,
+    /// The applied ops that are on the disk; `None` if all are.
+    synced: Option<SyncedOps>,
+    /// The position of the last staged op whose commit must not skip its sync.
+    must_sync: u64,
     pending: VecDeque<StagedOp>,
     /// The memory for the values that the pending ops [keep](super::apply).
     kept_bytes: usize,
@@ -58,7 +63,17 @@ impl LogState {
         let Checkpoint { vector, position, totals, .. } = checkpoint;
         let applied = LogPrefix { vector, position, totals };
         let (pending, ancestry) = (VecDeque::new(), Arc::new(ancestry));
-        Self { staged: applied.clone(), applied, pending, kept_bytes: 0, ancestry, floor, read_only: false }
+        Self {
+            staged: applied.clone(),
+            applied,
+            synced: None,
+            must_sync: 0,
+            pending,
+            kept_bytes: 0,
+            ancestry,
+            floor,
+            read_only: false,
+        }
     }
 
     /// Returns a log that begins with the staged ops of this one.
@@ -66,6 +81,8 @@ impl LogState {
         Self {
             staged: self.staged.clone(),
             applied: self.staged.clone(),
+            synced: None,
+            must_sync: 0,
             pending: VecDeque::new(),
             kept_bytes: 0,
             ancestry: self.ancestry.clone(),
@@ -80,6 +97,37 @@ impl LogState {
 
     pub(super) fn applied(&self) -> &LogPrefix {
         &self.applied
+    }
+
+    pub(super) fn synced(&self) -> Option<&SyncedOps> {
+        self.synced.as_ref()
+    }
+
+    /// Notes that the last staged op must be on the disk before it is applied.
+    pub(super) fn require_sync(&mut self) {
+        self.must_sync = self.staged.position;
+    }
+
+    pub(super) fn needs_sync(&self) -> bool {
+        self.must_sync > self.applied.position
+    }
+
+    pub(super) fn note_all_synced(&mut self) {
+        self.synced = None;
+    }
+
+    /// Call before the ops of that commit are applied.
+    pub(super) fn note_skipped_sync(&mut self) {
+        let LogPrefix { vector, position, .. } = &self.applied;
+        self.synced.get_or_insert_with(|| SyncedOps { position: *position, vector: vector.clone() });
+    }
+
+    /// A commit may have synced more meanwhile.
+    pub(super) fn note_sync(&mut self, synced: SyncedOps) {
+        debug_assert!(synced.position <= self.applied.position, "a sync is about the ops of a view");
+        if self.synced.as_ref().is_some_and(|before| before.position < synced.position) {
+            self.synced = Some(synced).filter(|synced| synced.position < self.applied.position);
+        }
     }
 
     pub(super) fn ancestry(&self) -> &Arc<Ancestry> {

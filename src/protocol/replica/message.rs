@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::caches::CacheDatabases;
 use super::op::Op;
 use super::protocol::Protocol;
 use crate::causality::{Dot, NodeId, VersionVector, WallMs};
@@ -27,12 +28,33 @@ pub struct Statement {
     pub is_full: bool,
     /// The node's own wall clock; `None` from nodes before version 3 of the protocol.
     pub clock: Option<WallMs>,
+    /// The visible ops that are on the node's disk; `None` if all are.
+    pub synced: Option<VersionVector>,
+    /// The databases that the node's settings name as caches.
+    pub caches: CacheDatabases,
+    /// Whether the node's disk is so full that cache writes must wait.
+    pub holds_cache_writes: bool,
+    /// In a push: whether the answer must wait until the receiver has synced.
+    pub wants_sync: bool,
 }
 
 impl Statement {
     /// Returns the statement of a healthy node of this release, without its clock.
     pub fn new(node: NodeId, boot: u64, number: u64, vector: VersionVector) -> Self {
-        Self { node, boot, number, vector, protocol: Protocol::OWN, wants_state: false, is_full: false, clock: None }
+        Self {
+            node,
+            boot,
+            number,
+            vector,
+            protocol: Protocol::OWN,
+            wants_state: false,
+            is_full: false,
+            clock: None,
+            synced: None,
+            caches: CacheDatabases::default(),
+            holds_cache_writes: false,
+            wants_sync: false,
+        }
     }
 }
 
@@ -58,7 +80,7 @@ pub struct Echo {
     pub number: u64,
 }
 
-/// The answer to a [`Push`], given once all of its ops that could be delivered are durable and visible.
+/// The answer to a [`Push`], given once all of its ops that could be delivered are committed and visible.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushAnswer {
     /// The receiver's statement. It acknowledges all ops that its vector includes.

@@ -72,6 +72,11 @@
 //! The primary of the ordered databases computes ops in a [`draft`], and stages nothing. Once the group has committed them,
 //! each replica takes them as [`Input::Committed`], or from a peer like the ops of any third node.
 //!
+//! # Caches
+//!
+//! There is one exception to the rule that only durable ops are applied: a commit that only writes to cache databases skips its
+//! sync ([`caches`]).
+//!
 //! # Versions
 //!
 //! Nodes of different versions work together. A statement names the protocol versions that its node speaks, and a node
@@ -90,6 +95,7 @@
 //! but still accepts ops of peers. If two running processes have the same node id, both detect it ([`duplicate_ids`]).
 
 mod apply;
+mod caches;
 mod cluster_clock;
 mod deferred;
 mod delivery;
@@ -125,6 +131,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use apply::{ApplyError, KeptBytes, KeyBefore};
+pub use caches::{CacheDatabases, SyncedOps};
 use cluster_clock::ClusterClock;
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 use deferred::{DeferredWork, Scans};
@@ -206,6 +213,10 @@ pub struct ReplicaOptions {
     pub digests_per_interval: usize,
     /// A peer's messages are dropped if their op becomes visible later than this after they were published.
     pub max_message_age_ms: u64,
+    /// The databases that this node's settings name as caches.
+    pub caches: CacheDatabases,
+    /// For each peer, those that it last reported before this start. A peer without an item has reported none.
+    pub caches_of_peers: Vec<CacheDatabases>,
 }
 
 impl ReplicaOptions {
@@ -231,6 +242,8 @@ impl ReplicaOptions {
             digest_interval_ms: 500,
             digests_per_interval: 8,
             max_message_age_ms: 60_000,
+            caches: CacheDatabases::default(),
+            caches_of_peers: Vec::new(),
         }
     }
 }
@@ -283,7 +296,7 @@ impl Replica {
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
             deferred: DeferredWork::default(),
             answers: VecDeque::new(),
-            statements: OwnStatements::new(options.node, seed.boot),
+            statements: OwnStatements::new(options.node, seed.boot, options.caches),
             links: Links::new(options.clone()),
             unknown_members: UnknownMembers::default(),
             duplicate_ids: DuplicateIds::new(options.node, seed.boot),
@@ -307,7 +320,19 @@ impl Replica {
             Input::SendFailed { link, rejection } => {
                 self.links.send_failed(now, link, rejection, self.random.next(), &mut effects)
             }
-            Input::Persisted { through } => self.persisted(through, &mut effects),
+            Input::Persisted { through } => {
+                self.log.note_all_synced();
+                self.apply_through(through, &mut effects);
+            }
+            Input::Stored { through } => {
+                self.log.note_skipped_sync();
+                self.apply_through(through, &mut effects);
+            }
+            Input::Synced(synced) => {
+                self.log.note_sync(synced);
+                self.answer_durable(&mut effects);
+            }
+            Input::HoldsCacheWrites(holds) => self.statements.holds_cache_writes = holds,
             Input::PersistFailed => self.persist_failed(&mut effects),
             Input::ChunkAnswered { link, answer, accepted } => {
                 self.links.note_chunk(now.mono, link, accepted);
@@ -390,6 +415,11 @@ impl Replica {
         self.links.due().into_iter().chain(self.duplicate_ids.due()).min()
     }
 
+    /// Whether the commit of the staged ops needs a sync. Call it when the last commit has been reported.
+    pub fn needs_sync(&self) -> bool {
+        self.log.needs_sync()
+    }
+
     /// Returns what storage persists together with the last staged op.
     pub fn checkpoint(&self) -> Checkpoint {
         self.log.checkpoint(self.own.clock.last())
@@ -399,6 +429,8 @@ impl Replica {
         View {
             vector: self.log.applied().vector.clone(),
             position: self.log.applied().position,
+            synced: self.log.synced().cloned(),
+            caches: self.links.common_caches(),
             ancestry: self.log.ancestry().clone(),
             floor: self.log.floor().clone(),
             links: self.links.views(),

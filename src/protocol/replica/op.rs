@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::causality::{Dot, Hlc, Parents, WallMs};
-use crate::types::{ElementEntry, Entry, Message, OpSize, Value};
+use crate::types::{ElementEntry, Entry, KeyCause, Message, OpSize, Value};
 
 /// One accepted write, as the log stores it and peers receive it. It never changes once it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +103,11 @@ impl Op {
         };
         let touches = |entry: &Entry| entry.value.as_ref().is_none_or(Value::is_renewal);
         self.entries.iter().filter(move |entry| !(entry.is_delete() || touches(entry) || removes_elements(entry)))
+    }
+
+    /// Returns how many keys the op evicts from caches.
+    pub fn evicted_keys(&self) -> usize {
+        self.entries.iter().take_while(|entry| entry.cause == Some(KeyCause::Evict)).count()
     }
 
     /// Whether the op deletes a key or an element, whatever else it does.

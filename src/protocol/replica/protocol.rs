@@ -28,7 +28,7 @@ pub struct Protocol {
 }
 
 impl Protocol {
-    /// The versions that this program speaks. Version 6 has no new forms; it adds the calls of the consensus group.
+    /// The versions that this program speaks. Version 6 adds the calls of the consensus group, and caches.
     pub const OWN: Self = Self { oldest: 1, newest: 6 };
 
     /// The versions of a node whose statements name none: a build before release 0.1.0.

@@ -12,11 +12,13 @@ use crate::causality::{Dot, NodeId, Origin, VersionVector};
 /// How many missing ops an answer names. The sender pushes again, and the next answer names others.
 const MAX_NAMED_MISSING: usize = 16;
 
-/// The answer to a push. It waits until the log is durable up to position `after`.
+/// The answer to a push. It waits until the log is committed up to position `after`.
 #[derive(Debug)]
 pub(super) struct PendingAnswer {
     pub(super) request: RequestId,
     after: u64,
+    /// Whether these ops must also be on the disk.
+    needs_sync: bool,
     outcome: PushOutcome,
 }
 
@@ -49,6 +51,8 @@ impl Replica {
         outcome.of_ops.extend(push.ops.iter().map(|op| op.dot.origin));
         outcome.of_ops.dedup();
         let sender = push.sender.node;
+        // After a failure, no sync may ever end.
+        let needs_sync = push.sender.wants_sync && !self.log.is_read_only();
         let carries_ops = !push.ops.is_empty();
         self.statistics.received_pushes += u64::from(carries_ops);
         if sender != self.options.node {
@@ -66,8 +70,8 @@ impl Replica {
         }
         // An op that this node already had may not be durable yet. So the answer to a push with ops waits for
         // everything that is staged.
-        let after = if carries_ops { self.log.staged().position } else { 0 };
-        self.answers.push_back(PendingAnswer { request, after, outcome });
+        let after = if carries_ops { self.log.staged().position } else { self.log.applied().position };
+        self.answers.push_back(PendingAnswer { request, after, needs_sync, outcome });
         self.answer_durable(effects);
     }
 
@@ -147,10 +151,14 @@ impl Replica {
 
     /// Answers the pushes whose ops are durable now, and those without ops.
     pub(super) fn answer_durable(&mut self, effects: &mut Vec<Effect>) {
-        let durable = self.log.applied().position;
-        let (ready, waiting) =
-            std::mem::take(&mut self.answers).into_iter().partition(|answer| answer.after <= durable);
+        let applied = self.log.applied().position;
+        let synced = self.log.synced().map_or(applied, |synced| synced.position);
+        let is_ready = |answer: &PendingAnswer| answer.after <= if answer.needs_sync { synced } else { applied };
+        let (ready, waiting) = std::mem::take(&mut self.answers).into_iter().partition(is_ready);
         self.answers = waiting;
+        if self.answers.iter().any(|answer| answer.after <= applied) {
+            effects.push(Effect::Sync);
+        }
         for PendingAnswer { request, outcome, .. } in Vec::from(ready) {
             let answer = self.answer(outcome);
             effects.push(Effect::Pushed { request, outcome: Ok(answer) });

@@ -81,6 +81,9 @@ impl Replica {
         self.idempotency.note(received, position, &op);
         let append = Append { position, op, states };
         self.log.stage(&append, source, received.wall, kept.used);
+        if !self.links.common_caches().may_lose(&append.op) {
+            self.log.require_sync();
+        }
         effects.push(Effect::Append(append));
     }
 
@@ -168,8 +171,8 @@ impl Replica {
         }
     }
 
-    /// Everything up to `through` is durable: makes it visible and answers the waiting requests.
-    pub(super) fn persisted(&mut self, through: u64, effects: &mut Vec<Effect>) {
+    /// Everything up to `through` is committed: makes it visible and answers the waiting requests.
+    pub(super) fn apply_through(&mut self, through: u64, effects: &mut Vec<Effect>) {
         // At most two effects for each op. Without this, the vector would be copied each time it grows.
         effects.reserve(2 * self.log.pending_ops());
         let (mut origins, mut own_keys) = (BTreeSet::new(), 0);

@@ -1,5 +1,6 @@
 //! Makes this node's [`Statement`]s, and knows the troubles that they tell peers of.
 
+use super::caches::CacheDatabases;
 use super::deferred::DeferredWork;
 use super::log::LogState;
 use super::message::Statement;
@@ -14,11 +15,21 @@ pub(super) struct OwnStatements {
     /// Whether stored keys are damaged, so that this node needs a peer's state.
     pub(super) is_damaged: bool,
     pub(super) disk_shortage: DiskShortage,
+    caches: CacheDatabases,
+    pub(super) holds_cache_writes: bool,
 }
 
 impl OwnStatements {
-    pub(super) fn new(node: NodeId, boot: u64) -> Self {
-        Self { node, boot, count: 0, is_damaged: false, disk_shortage: DiskShortage::Nothing }
+    pub(super) fn new(node: NodeId, boot: u64, caches: CacheDatabases) -> Self {
+        Self {
+            node,
+            boot,
+            count: 0,
+            is_damaged: false,
+            disk_shortage: DiskShortage::Nothing,
+            caches,
+            holds_cache_writes: false,
+        }
     }
 
     pub(super) fn next(&mut self, now: WallMs, log: &LogState, deferred: &DeferredWork) -> Statement {
@@ -28,6 +39,9 @@ impl OwnStatements {
             wants_state: self.is_damaged || deferred.has_oversized_op() || is_full,
             is_full,
             clock: Some(now),
+            synced: log.synced().map(|synced| synced.vector.clone()),
+            caches: self.caches,
+            holds_cache_writes: self.holds_cache_writes,
             ..Statement::new(self.node, self.boot, self.count, log.applied().vector.clone())
         }
     }

@@ -39,7 +39,7 @@ impl Replica {
 
     /// Makes the op and stages it. `write` still has its changes if it has an idempotency key.
     fn accept(&mut self, request: RequestId, write: Write, prepared: PreparedWrite, effects: &mut Vec<Effect>) {
-        let Write { entries: changes, replaces, trace, once, messages, is_ordered } = write;
+        let Write { entries: changes, replaces, trace, once, messages, is_ordered, may_skip_sync } = write;
         let PreparedWrite { entries, before, notes, sums, removals } = prepared;
         for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
             effects.push(Effect::ResetsLeftOut { key });
@@ -71,6 +71,9 @@ impl Replica {
             is_ordered,
         });
         self.stage(op, before, OpSource::Client(request, replaces, results), self.now, effects);
+        if !may_skip_sync {
+            self.log.require_sync();
+        }
     }
 
     pub(super) fn publication(&self, messages: Vec<Message>) -> Option<Box<Publication>> {

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use causeway_net::security::auth::Scope;
 
 use super::server::subcommand_error;
+use super::tracking;
 use crate::call::{Call, ClientLibrary, ClientSession, ReplyMode};
 use crate::clients::{ClientActivity, ClientBuffers, ClientEntry, Unblocking};
 use crate::error::{Result, SYNTAX, error, shown};
 use crate::numbers::integer;
 use crate::reply::{OK, Reply};
+use crate::tracking::TrackingMode;
 
 const MAX_NAME_BYTES: usize = 1_024;
 
@@ -27,6 +29,10 @@ pub(super) fn client(call: &mut Call) -> Result<Reply> {
         (b"kill", 1) => kill_by_address(call),
         (b"kill", 2..) => kill_by_filters(call),
         (b"unblock", 1..) => unblock(call),
+        (b"tracking", 1..) => tracking::tracking(call),
+        (b"caching", 1) => tracking::caching(call),
+        (b"getredir", 0) => Ok(tracking::redirect_id(call.session.tracking.as_deref()).into()),
+        (b"trackinginfo", 0) => Ok(tracking::tracking_info(call)),
         _ => Err(subcommand_error(call, subcommand)),
     }
 }
@@ -177,24 +183,35 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
     Ok(Reply::Verbatim(lines))
 }
 
-/// The node has no tracking, and no buffers of a fixed size, so their fields are constant.
+fn flags(activity: &ClientActivity) -> String {
+    let (session, tracking) = (&activity.session, activity.session.tracking.as_deref());
+    let all = [
+        ('O', session.is_monitor),
+        ('P', session.is_subscribed()),
+        ('x', activity.queued.is_some()),
+        ('b', activity.is_blocked),
+        ('t', tracking.is_some()),
+        ('R', tracking.is_some_and(|options| options.is_redirect_broken())),
+        ('B', tracking.is_some_and(|options| options.mode == TrackingMode::Broadcast)),
+    ];
+    let set: String = all.into_iter().filter_map(|(letter, is_set)| is_set.then_some(letter)).collect();
+    if set.is_empty() { "N".to_owned() } else { set }
+}
+
+/// The node has no buffers of a fixed size, so their fields are constant.
 fn line(ClientEntry { id, endpoints, opened, .. }: &ClientEntry, activity: &ClientActivity) -> String {
     let ClientSession { name, library, database, resp, subscriptions: [channels, patterns, shard_channels], .. } =
         &activity.session;
     let ClientBuffers { input, incomplete, running, queued, output, output_chunks, .. } = activity.buffers;
     let input = input + incomplete;
     let ClientLibrary { name: library, version } = library.as_deref().cloned().unwrap_or_default();
-    let flags = match activity {
-        ClientActivity { is_blocked: true, .. } => 'b',
-        ClientActivity { queued: Some(_), .. } => 'x',
-        _ if activity.session.is_subscribed() => 'P',
-        _ => 'N',
-    };
     format!(
         "id={id} addr={remote} laddr={local} fd={descriptor} name={name} age={age} idle={idle} flags={flags} db={database} \
          sub={channels} psub={patterns} ssub={shard_channels} multi={multi} qbuf={input} qbuf-free=0 argv-mem={running} \
          multi-mem={queued} obl=0 oll={output_chunks} omem={output} tot-mem={total} cmd={command} user={user} \
-         redir=-1 resp={resp} lib-name={library} lib-ver={version}\n",
+         redir={redirect} resp={resp} lib-name={library} lib-ver={version}\n",
+        flags = flags(activity),
+        redirect = tracking::redirect_id(activity.session.tracking.as_deref()),
         remote = endpoints.remote,
         local = endpoints.local,
         descriptor = endpoints.descriptor,

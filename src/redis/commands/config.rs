@@ -18,15 +18,8 @@ const EVENTS: &str = "notify-keyspace-events";
 const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
 
 /// Those of a Redis that behaves like the node.
-const FIXED_PARAMETERS: [(&str, &str); 7] = [
-    ("appendfsync", "always"),
-    ("appendonly", "yes"),
-    ("databases", "16"),
-    ("maxmemory", "0"),
-    ("maxmemory-policy", "noeviction"),
-    ("save", ""),
-    ("timeout", "0"),
-];
+const FIXED_PARAMETERS: [(&str, &str); 5] =
+    [("appendfsync", "always"), ("appendonly", "yes"), ("databases", "16"), ("save", ""), ("timeout", "0")];
 
 pub(super) fn config(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
@@ -37,8 +30,17 @@ pub(super) fn config(call: &mut Call) -> Result<Reply> {
     }
 }
 
+/// Returns `maxmemory` and its policy. They are those of the client's database, because libraries for queues warn of any eviction.
+pub(super) fn eviction(call: &Call) -> (u64, &'static str) {
+    let caches = call.server.node.caches();
+    if caches.configured().has(call.session.database) { (caches.max_bytes(), "allkeys-lru") } else { (0, "noeviction") }
+}
+
 fn settings(call: &Call) -> impl Iterator<Item = (&'static str, String)> {
+    let (max_bytes, policy) = eviction(call);
     let others = [
+        ("maxmemory", max_bytes.to_string()),
+        ("maxmemory-policy", policy.to_owned()),
         ("maxclients", call.server.max_connections.to_string()),
         (EVENTS, call.server.node.events().flags().to_string()),
         (SLOW_THRESHOLD, call.server.slow_log.threshold_micros.load(Relaxed).to_string()),

@@ -10,7 +10,7 @@ use causeway_protocol::types::KeyCount;
 use causeway_protocol::types::key_name::DATABASES;
 
 use super::server::REDIS_VERSION;
-use super::{COMMANDS, replication, sentinel};
+use super::{COMMANDS, config, replication, sentinel};
 use crate::call::Call;
 use crate::error::Result;
 use crate::pubsub::Topic;
@@ -66,10 +66,14 @@ impl InfoText {
 
     fn status_bytes(&mut self, name: &str, bytes: Option<u64>) {
         let Some(bytes) = bytes else { return };
-        let (unit, shift) = if bytes < 1 << 30 { ('M', 20) } else { ('G', 30) };
         self.status(name, bytes);
-        self.status(format_args!("{name}_human"), format_args!("{:.2}{unit}", bytes as f64 / f64::from(1 << shift)));
+        self.status(format_args!("{name}_human"), for_people(bytes));
     }
+}
+
+fn for_people(bytes: u64) -> String {
+    let (unit, shift) = if bytes < 1 << 30 { ('M', 20) } else { ('G', 30) };
+    if bytes == 0 { "0B".to_owned() } else { format!("{:.2}{unit}", bytes as f64 / f64::from(1 << shift)) }
 }
 
 pub(super) fn info(call: &mut Call) -> Result<Reply> {
@@ -135,10 +139,10 @@ fn clients(Call { server, .. }: &Call, text: &mut InfoText) {
     text.status("connected_clients", open.len());
     text.field("maxclients", server.max_connections);
     text.status("blocked_clients", open.iter().filter(|entry| entry.activity().is_blocked).count());
-    text.field("tracking_clients", 0);
+    text.status("tracking_clients", server.tracking.counts()[0]);
 }
 
-fn memory(Call { server, .. }: &Call, text: &mut InfoText) {
+fn memory(call @ Call { server, .. }: &Call, text: &mut InfoText) {
     let process = usage::status();
     // `redis-cli --stat` takes the first field whose name begins with `used_memory`.
     text.status_bytes("used_memory", process.resident_bytes);
@@ -146,9 +150,11 @@ fn memory(Call { server, .. }: &Call, text: &mut InfoText) {
     text.status_bytes("used_memory_peak", process.peak_resident_bytes);
     text.status("number_of_cached_scripts", server.scripts.cache.count());
     text.status_bytes("used_memory_scripts", Some(server.scripts.cache.memory_bytes()));
-    text.field("maxmemory", 0);
-    text.field("maxmemory_human", "0B");
-    text.field("maxmemory_policy", "noeviction");
+    let (max_bytes, policy) = config::eviction(call);
+    text.status_bytes("causeway_cache_size", server.node.caches().report().map(|report| report.bytes));
+    text.field("maxmemory", max_bytes);
+    text.field("maxmemory_human", for_people(max_bytes));
+    text.field("maxmemory_policy", policy);
 }
 
 fn persistence(Call { server, .. }: &Call, text: &mut InfoText) {
@@ -168,7 +174,7 @@ fn stats(Call { server, .. }: &Call, text: &mut InfoText) {
     text.status("total_net_output_bytes", stats.sent_bytes.get());
     text.status("rejected_connections", server.listener.refused_connections());
     text.status("expired_keys", server.node.view().expired_keys);
-    text.field("evicted_keys", 0);
+    text.field("evicted_keys", server.node.caches().report().map_or(0, |report| report.evicted_keys));
     text.status("keyspace_hits", stats.hits.get());
     text.status("keyspace_misses", stats.misses.get());
     for (name, topic) in [
@@ -178,6 +184,7 @@ fn stats(Call { server, .. }: &Call, text: &mut InfoText) {
     ] {
         text.status(name, server.broker.registry().names(topic).len());
     }
+    text.status("tracking_total_keys", server.tracking.counts()[1]);
     text.status("total_error_replies", metrics.errors_by_code().values().sum::<u64>());
 }
 

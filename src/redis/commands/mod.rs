@@ -31,6 +31,7 @@ mod sorting;
 mod streams;
 mod strings;
 mod table;
+mod tracking;
 mod transactions;
 
 use std::sync::LazyLock;
@@ -203,6 +204,15 @@ impl CommandSpec {
     pub(super) fn is_allowed(&self, call: &Call, args: Words) -> bool {
         self.access.scopes().iter().all(|scope| call.session.has(*scope))
             && self.key_positions.select(args).all(|key| call.key_in(call.session.database, key).is_ok())
+    }
+
+    /// Whether a client that [tracks](crate::tracking) may keep the reply. A script counts as a read of the keys that it names.
+    pub(super) fn is_tracked(&self) -> bool {
+        matches!(self.access, Access::Read | Access::Script) && self.group != Group::Transactions
+    }
+
+    pub(super) fn flushes(&self) -> bool {
+        self.cause == Some(KeyCause::Flush)
     }
 
     /// Whether the command may change a key.

@@ -6,11 +6,13 @@ use tracing::warn;
 
 use super::client::set_name;
 use super::replication::role_in_hello;
-use super::server::REDIS_VERSION;
 use crate::call::{Call, ClientSession};
 use crate::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
 use crate::numbers::integer;
 use crate::reply::{OK, Reply, Resp};
+
+/// redis-py refuses to cache with an older server, and asks only `HELLO`. Libraries that choose commands by the version ask `INFO`.
+const VERSION_IN_HELLO: &str = "7.4.0";
 
 pub(super) fn hello(call: &mut Call) -> Result<Reply> {
     let resp = match call.args.next().map(integer) {
@@ -37,7 +39,7 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
     call.session.resp = resp;
     let mut fields: Vec<(&str, Reply)> = vec![
         ("server", "redis".into()),
-        ("version", REDIS_VERSION.into()),
+        ("version", VERSION_IN_HELLO.into()),
         ("proto", Reply::Integer(resp as i64)),
         ("id", call.session.id.cast_signed().into()),
         ("mode", call.server.mode().into()),

@@ -20,7 +20,7 @@ use super::key_positions::KeyPositions::{
 };
 use super::{
     CommandSpec, bitfields, bits, client, command, config, expiry, hyperloglogs, info, inspection, keys, pubsub,
-    replication, scans, scripting, sentinel, server, session, sorting, strings, transactions,
+    replication, scans, scripting, sentinel, server, session, sorting, strings, tracking, transactions,
 };
 use crate::reply::OK;
 
@@ -195,8 +195,11 @@ const OF_NODE: &[CommandSpec] = &[
     command(Connection, "select", 2, Keyless, NoKeys, session::select).help("index", "Chooses a database from 0 to 15"),
     command(Connection, "client", -2, Keyless, NoKeys, client::client)
         .help("ID|INFO|LIST [TYPE type|ID id ...]|GETNAME|SETNAME name|SETINFO attribute value|REPLY ON|OFF|SKIP|\
-            KILL filter value ...|UNBLOCK id [TIMEOUT|ERROR]",
+            KILL filter value ...|UNBLOCK id [TIMEOUT|ERROR]|\
+            TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]|CACHING YES|NO|GETREDIR|TRACKINGINFO",
             "Describes, sets up or ends connections").with(&[NotInScripts]),
+    command(Connection, "monitor", 1, Keyless, NoKeys, tracking::monitor)
+        .help("", "Shows the commands of this node's clients").with(&[NotInScripts]),
     command(Connection, "ping", -1, Keyless, NoKeys, session::ping).help("[message]", "Returns PONG or the message"),
     command(Connection, "echo", 2, Keyless, NoKeys, session::echo).help("message", "Returns the message"),
     command(Connection, "reset", 1, Open, NoKeys, session::reset)

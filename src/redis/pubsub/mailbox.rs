@@ -80,8 +80,8 @@ impl Mailbox {
         }
     }
 
-    /// Takes the next few KiB of the runs up to a number, encoded. They may end in the middle of a message.
-    pub(super) fn take(&self, through: u64, resp: Resp) -> Vec<u8> {
+    /// Takes the next few KiB of the runs up to a number, encoded. Also returns whether they end inside a message.
+    pub(super) fn take(&self, through: u64, resp: Resp) -> (Vec<u8>, bool) {
         let (mut guard, mut output) = (self.content.lock(), ReplyBuffer::new());
         let MailboxContent { deliveries, message, offset, .. } = &mut *guard;
         let has_room = |output: &ReplyBuffer| output.bytes.len() < ALLOWANCE_BYTES;
@@ -110,7 +110,7 @@ impl Mailbox {
             }
         }
         deliveries.shrink_to(4 * deliveries.len().max(1));
-        output.bytes
+        (output.bytes, *offset > 0)
     }
 }
 

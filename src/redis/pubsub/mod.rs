@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use causeway_node::MessageSink;
+use causeway_node::{KeyChanges, MessageSink};
 use causeway_protocol::types::Message;
 use causeway_util::background::PanicGuard;
 use causeway_util::budget::Budget;
@@ -30,6 +30,7 @@ use tokio::sync::oneshot;
 use self::dispatcher::{Dispatcher, Job};
 pub(super) use self::registry::{Registry, Topic};
 pub(super) use self::subscriber::Subscriber;
+use crate::tracking::TrackingTable;
 
 /// Clients' writes wait while the dispatcher has more messages than this ahead of it.
 const USUAL_QUEUE_BYTES: usize = 256 << 10;
@@ -41,6 +42,7 @@ pub(super) struct Broker {
     shared: Arc<BrokerState>,
     /// Counts the messages in `jobs`.
     queue: Arc<Budget>,
+    tracking: Arc<TrackingTable>,
 }
 
 /// What only the dispatcher changes.
@@ -53,7 +55,7 @@ struct BrokerState {
 
 impl Broker {
     /// `max_bytes` is the limit for subscriptions and unread messages. `dropped` counts subscribers by a reason.
-    pub(super) fn start(max_bytes: usize, dropped: IntCounterVec) -> Arc<Self> {
+    pub(super) fn start(max_bytes: usize, tracking: Arc<TrackingTable>, dropped: IntCounterVec) -> Arc<Self> {
         let ((jobs, taken), shared) = (mpsc::channel(), Arc::<BrokerState>::default());
         let dispatcher = Dispatcher::new(shared.clone(), max_bytes, dropped);
         // The thread ends when the broker is dropped.
@@ -62,7 +64,7 @@ impl Broker {
             dispatcher.run(&taken);
         });
         thread.expect("a starting node can create threads");
-        Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes) })
+        Arc::new(Self { jobs, shared, queue: Budget::new(2 * max_bytes), tracking })
     }
 
     pub(super) fn registry(&self) -> RwLockReadGuard<'_, Registry> {
@@ -100,10 +102,19 @@ impl MessageSink for Broker {
 
     fn lose(&self) {
         self.send(Job::DropAll("gap"));
+        self.tracking.invalidate(KeyChanges::All);
     }
 
     fn has_event_subscribers(&self) -> bool {
         self.shared.has_event_subscribers.load(Ordering::Acquire)
+    }
+
+    fn has_trackers(&self) -> bool {
+        self.tracking.has_trackers()
+    }
+
+    fn invalidate(&self, changes: KeyChanges<'_>) {
+        self.tracking.invalidate(changes);
     }
 }
 

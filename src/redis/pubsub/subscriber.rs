@@ -95,9 +95,15 @@ impl<'a> Subscriber<'a> {
                 written = socket.until(|socket| socket.output.is_empty()) => written?,
                 () = self.mailbox.changed.notified() => continue,
             }
-            socket.output.push(self.mailbox.take(last_run, session.resp));
+            self.send_part(last_run, socket, session);
         }
         Ok(())
+    }
+
+    fn send_part(&self, last_run: u64, socket: &mut Socket<'_, impl ClientStream>, session: &ClientSession) {
+        let (bytes, is_inside_message) = self.mailbox.take(last_run, session.resp);
+        socket.output.push(bytes);
+        socket.is_inside_message = is_inside_message;
     }
 
     /// Sends messages as they arrive, until the client sends something or ends. Can be cancelled without loss.
@@ -108,7 +114,7 @@ impl<'a> Subscriber<'a> {
     ) -> io::Result<()> {
         while !socket.has_input().await? && !socket.has_ended {
             if self.waiting(session)?.is_some() && socket.output.is_empty() {
-                socket.output.push(self.mailbox.take(u64::MAX, session.resp));
+                self.send_part(u64::MAX, socket, session);
             }
             let has_more = self.waiting(session)?.is_some();
             tokio::select! {

@@ -27,6 +27,8 @@ pub(crate) struct CommitState {
     pub(super) keys: Arc<KeyStore>,
     /// As of the last commit.
     pub(super) checkpoint: Checkpoint,
+    /// The version vector of the last commit with a sync, if others have followed it.
+    pub(super) last_synced: Option<Arc<VersionVector>>,
     pub(super) ancestry: Ancestry,
     /// The version vector of the ops that the state includes but the log does not have.
     pub(super) floor: VersionVector,
@@ -42,13 +44,19 @@ impl CommitState {
         checkpoint: &Checkpoint,
         is_cut_off: bool,
     ) -> Result<(), StorageError> {
-        let Self { value_file_gc, appender, keys, checkpoint: before, ancestry, floor, .. } = self;
+        let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, floor, .. } = self;
         let (engine, appends) = (keys.engine(), &batch.appends);
         engine.wait_for_room()?;
         let needed = appends.iter().map(|append| append.op.min_protocol()).max().unwrap_or_default();
         engine.directory.allow(needed)?;
-        let durable = appender.append(&batch.ops, checkpoint, || base(keys, before, floor))?;
-        engine.directory.check_lock()?;
+        if batch.skips_sync || appends.iter().any(|append| append.op.evicted_keys() > 0) {
+            engine.directory.allow_caches()?;
+        }
+        let durable = appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, floor))?;
+        // Writes to caches can wait for the node's regular check of its directory.
+        if !batch.skips_sync {
+            engine.directory.check_lock()?;
+        }
         let may_point = !batch.large_values.is_empty()
             && !is_cut_off
             && engine.directory.allow_pointers()
@@ -63,6 +71,7 @@ impl CommitState {
             engine.seal(checkpoint);
         }
         appends.iter().for_each(|append| ancestry.insert(append.op.dot.origin, &append.op.parents));
+        *last_synced = batch.skips_sync.then(|| last_synced.take().unwrap_or_else(|| before.vector.clone().into()));
         *before = checkpoint.clone();
         appender.publish(durable)
     }
@@ -118,7 +127,7 @@ impl CommitState {
             return Err(error);
         }
         self.keys.generation.stays(false);
-        self.value_file_gc = ValueFileGc::default();
+        (self.value_file_gc, self.last_synced) = (ValueFileGc::default(), None);
         (self.keys, self.checkpoint, self.ancestry, self.floor) = (keys, stored, ancestry, floor);
         Ok(installed)
     }

@@ -160,8 +160,14 @@ impl DiskStorage {
         let generations = Generations { store: store.clone(), directory: claimed.clone(), options, remover, found };
         let open = || {
             files::check_writable(&store)?;
-            let (appender, log) =
-                oplog::open(&store.join(LOG), options.segment_bytes, options.tail_bytes, generations.found.clone())?;
+            let found = generations.found.clone();
+            let (appender, log) = oplog::open(
+                &store.join(LOG),
+                options.segment_bytes,
+                options.tail_bytes,
+                found,
+                claimed.log_syncs.clone(),
+            )?;
             let keys = KeyStore::new(generations.open(log.last_base().generation)?, options);
             let recovered = recovery::recover(keys.engine(), &log, &appender)?;
             generations.remove_others(keys.generation.number)?;
@@ -170,13 +176,14 @@ impl DiskStorage {
         let (appender, log, keys, recovered) = open().map_err(|error| directory::unusable(path, error))?;
         claimed.allow_writes().map_err(|error| directory::io_error(path, error))?;
         let Recovered { checkpoint, ancestry, floor, .. } = recovered.clone();
-        let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint)));
+        let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint, None)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
         let shared = SharedParts { log, holds: Holds::default(), published, newest };
         let commits = Mutex::new(CommitState {
             appender,
             keys,
             checkpoint,
+            last_synced: None,
             ancestry,
             floor,
             failed: false,
@@ -245,6 +252,12 @@ impl DiskStorage {
         commits.drop_log(&self.shared.log, through)
     }
 
+    /// Returns when all commits so far are on the disk. Commits that skip their sync go on meanwhile. After an error, all
+    /// commits fail.
+    pub fn sync_log(&self) -> Result<(), StorageError> {
+        Ok(self.generations.directory.log_syncs.sync()?)
+    }
+
     /// Keeps all ops committed from now on in the log, until the hold is dropped.
     pub fn hold_log(&self) -> LogHold {
         self.shared.holds.hold(|| self.shared.published.load().position())
@@ -310,13 +323,16 @@ impl DiskStorage {
     }
 
     fn publish(&self, commits: &CommitState) {
-        let snapshot = DiskSnapshot::take(commits.keys.clone(), &commits.checkpoint);
+        let snapshot = DiskSnapshot::take(commits.keys.clone(), &commits.checkpoint, commits.last_synced.clone());
         self.shared.published.store(Arc::new(snapshot));
     }
 }
 
 impl Drop for DiskStorage {
     fn drop(&mut self) {
+        if let Err(error) = self.sync_log() {
+            tracing::warn!("the last writes to caches may not be on the disk: {error}");
+        }
         // When the directory is opened again, no thread of this store may be at work in it.
         self.generations.remover.wait();
     }
@@ -345,7 +361,7 @@ impl Storage for DiskStorage {
         commits.failed = true;
         check_order(commits.appender.last_position(), &batch.appends, checkpoint)?;
         commits.write(batch, checkpoint, self.is_cut_off.load(Relaxed))?;
-        self.publish_commit(batch, DiskSnapshot::take(commits.keys.clone(), checkpoint));
+        self.publish_commit(batch, DiskSnapshot::take(commits.keys.clone(), checkpoint, commits.last_synced.clone()));
         commits.failed = false;
         Ok(())
     }

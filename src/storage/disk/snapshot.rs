@@ -28,6 +28,7 @@ pub(crate) struct DiskSnapshot {
     version: ReadVersion,
     position: u64,
     vector: VersionVector,
+    last_synced: Option<Arc<VersionVector>>,
     /// Names the tables that the snapshot reads, or older ones.
     tables_version: u64,
     keys: Arc<KeyStore>,
@@ -35,10 +36,10 @@ pub(crate) struct DiskSnapshot {
 
 impl DiskSnapshot {
     /// Takes a snapshot of the engine's present state, which is as of this checkpoint.
-    pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint) -> Self {
+    pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint, last_synced: Option<Arc<VersionVector>>) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
         let (tables_version, version) = (keys.engine().compactor.tables_version(), keys.engine().now().for_reads());
-        Self { version, position: *position, vector: vector.clone(), tables_version, keys }
+        Self { version, position: *position, vector: vector.clone(), last_synced, tables_version, keys }
     }
 
     /// All records after `after`: each key, then its elements.
@@ -125,11 +126,6 @@ impl DiskSnapshot {
         self.keys.engine()
     }
 
-    /// The position of the last op that it includes.
-    pub(super) fn position(&self) -> u64 {
-        self.position
-    }
-
     /// The siblings of a key, without the values that are stored out of line. Does not cache them.
     pub(super) fn uncached_in_line(&self, key: &str) -> Result<Siblings, StorageError> {
         match self.keys.hot.get(key, self.position) {
@@ -164,6 +160,14 @@ impl DiskSnapshot {
 impl Snapshot for DiskSnapshot {
     fn vector(&self) -> &VersionVector {
         &self.vector
+    }
+
+    fn position(&self) -> u64 {
+        self.position
+    }
+
+    fn last_synced(&self) -> Option<&VersionVector> {
+        self.last_synced.as_deref()
     }
 
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError> {

@@ -1,7 +1,7 @@
 //! The op log: every op this node has, in order of arrival, in files that are only appended to.
 //!
-//! Promises: a commit is there as a whole or not at all, and durable once [`Appender::append`] returns. A read returns
-//! what was written, or an error. The log is also the store's journal: each start replays the ops that the keys lack
+//! Promises: a commit is there as a whole or not at all, and durable once [`Appender::append`] returns, unless it skips its
+//! sync. A read returns what was written, or an error. The log is also the store's journal: each start replays the ops that the keys lack
 //! ([`OpLog::replay`]). This module must not know what ops do to keys.
 //!
 //! The log is a directory of *segments* ([`segment`]). A segment begins with the state before it ([`Base`]), which also
@@ -10,10 +10,10 @@
 //! that a sync rarely has to store a new file length. A full segment gets a *summary* beside it, so that a start reads
 //! only the last segment.
 //!
-//! A power cut can leave any part of the commit that it interrupted. A commit begins only when the one before is on
-//! disk. So if a later commit follows a broken record, that record was once complete: the log is damaged, and opening
-//! fails. Otherwise the record belongs to the last commit, which was never acknowledged. Opening removes that commit.
-//! (Damage to the very last commit looks the same.)
+//! A power cut can leave any parts of what was not synced: of one commit, or of all that have skipped their [sync](syncs). Each commit
+//! names the offset up to which the segment was synced when it began. So if a later commit names an offset behind a broken
+//! record, that record was once on the disk: the log is damaged, and opening fails. Otherwise no commit from there on was
+//! acknowledged as durable, and opening removes them. (Damage to the commits of the very last sync looks the same.)
 
 mod index;
 mod large_records;
@@ -22,6 +22,7 @@ mod read;
 mod record;
 mod segment;
 mod summary;
+mod syncs;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ pub(super) use self::read::LogFileReader;
 pub(super) use self::record::CommitRecord;
 use self::record::LogRecord;
 use self::segment::{RecordStep, Segment};
+pub(super) use self::syncs::LogSyncs;
 use self::tail::LogTail;
 use super::damage::DamageCount;
 use super::files::{self, FileResult};
@@ -100,9 +102,10 @@ pub(super) struct Appender {
     /// The position of the next op.
     next: u64,
     segment_bytes: u64,
+    syncs: Arc<LogSyncs>,
 }
 
-/// A durable commit that readers don't see yet.
+/// A written commit that readers don't see yet.
 #[must_use]
 pub(super) struct DurableCommit<'a> {
     ops: &'a [StoredOp],
@@ -256,15 +259,17 @@ impl Appender {
         self.end
     }
 
-    /// Appends ops to the log and syncs them, with the clock reading and totals of the checkpoint. `base` returns
+    /// Appends ops to the log, with the clock reading and totals of the checkpoint. `base` returns
     /// the state before them, for a new segment. After an error, nothing may be appended: what is on disk is unknown
     /// until the log is opened again.
     pub(super) fn append<'a>(
         &mut self,
         ops: &'a [StoredOp],
         checkpoint: &Checkpoint,
+        skips_sync: bool,
         base: impl FnOnce() -> Base,
     ) -> Result<DurableCommit<'a>, StorageError> {
+        self.syncs.check()?;
         if self.end >= self.segment_bytes && self.end > self.segment.start {
             self.begin_segment(self.next, Some(base()))?;
         }
@@ -279,7 +284,8 @@ impl Appender {
             heads.push(head);
         }
         let Checkpoint { position, hlc, totals, .. } = *checkpoint;
-        record::write_commit(&mut buffer, salt, &CommitRecord { start, position, hlc, totals });
+        let synced = self.syncs.unsynced_from().unwrap_or(start);
+        record::write_commit(&mut buffer, salt, &CommitRecord { start, synced, position, hlc, totals });
         let (mut rest, mut parts) = (&buffer[..], Vec::with_capacity(2 * ops.len() + 1));
         for (op, head) in ops.iter().zip(&heads) {
             let (head, after) = rest.split_at((head.end - head.start) as usize);
@@ -288,26 +294,32 @@ impl Appender {
         }
         parts.push(IoSlice::new(rest));
         (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
-        self.write(&mut parts, start).at(&self.segment.path)?;
-        files::check_exists(&self.segment.path)?;
+        files::write_all_at(&self.segment.file, &mut parts, start).at(&self.segment.path)?;
+        self.syncs.note_commit(&self.segment, start, self.end);
+        if !skips_sync {
+            self.preallocate(start).at(&self.segment.path)?;
+            self.syncs.sync()?;
+            files::check_exists(&self.segment.path)?;
+        }
         Ok(DurableCommit { ops, heads, segment: self.segment.clone(), end: self.end })
     }
 
-    /// Checks that the next start would find the file that is appended to.
+    /// Checks that the next start would find the file that is appended to, and all that was written to it.
     pub(super) fn check_in_place(&self) -> io::Result<()> {
+        self.syncs.check()?;
         files::check_same_file(&self.segment.path, &self.segment.file)
     }
 
-    fn write(&mut self, commit: &mut [IoSlice], start: u64) -> io::Result<()> {
+    /// `start` is that of the commit that was just written.
+    fn preallocate(&mut self, start: u64) -> io::Result<()> {
         let Segment { file, .. } = &*self.segment;
-        files::write_all_at(file, commit, start)?;
         if self.end > self.preallocated && self.end - start < LARGE_COMMIT_BYTES {
             self.preallocated = self.end + PREALLOCATE_BYTES;
             for offset in (self.end..self.preallocated).step_by(ZEROS.len()) {
                 file.write_all_at(&ZEROS, offset)?;
             }
         }
-        file.sync_data()
+        Ok(())
     }
 
     /// Makes an appended commit visible to readers.
@@ -349,6 +361,7 @@ impl Appender {
     }
 
     fn begin_segment(&mut self, first: u64, base: Option<Base>) -> Result<(), StorageError> {
+        self.syncs.sync()?;
         self.close().at(&self.segment.path)?;
         let segment = Segment::create(&self.directory, first, base)?;
         (self.end, self.preallocated) = (segment.start, segment.start);

@@ -1,4 +1,4 @@
-//! Opening a log: reads its segments, and cuts off an unfinished last commit.
+//! Opening a log: reads its segments, and cuts off the commits that a crash has left unfinished.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use super::record::{self, LogRecord};
 use super::segment::{self, RecordStep, Segment};
 use super::summary::{self, SegmentSummary};
 use super::tail::LogTail;
-use super::{Appender, Committed, CommittedSegment, OpLog, broken, unreadable};
+use super::{Appender, Committed, CommittedSegment, LogSyncs, OpLog, broken, unreadable};
 use crate::StorageError;
 use crate::damage::DamageCount;
 use crate::files::{self, FileResult};
@@ -27,6 +27,7 @@ pub(crate) fn open(
     segment_bytes: u64,
     tail_bytes: usize,
     found: DamageCount,
+    syncs: Arc<LogSyncs>,
 ) -> Result<(Appender, Arc<OpLog>), StorageError> {
     files::check_writable(directory)?;
     let mut closed = open_segments(directory)?;
@@ -48,14 +49,14 @@ pub(crate) fn open(
     }
     let segment = last;
     begin(&segment, next, &mut index)?;
-    let (SegmentScan { begin, end, next, index: of_segment, .. }, rest) = scan_last(&segment)?;
+    let (SegmentScan { synced, end, next, index: of_segment, .. }, rest) = scan_last(&segment)?;
     index.extend(of_segment)?;
-    let preallocated = settle(&segment, begin, end, &rest).at(&segment.path)?;
+    let preallocated = settle(&segment, synced, end, &rest).at(&segment.path)?;
     segments.insert(segment.first, CommittedSegment { segment: segment.clone(), end, last: next - 1 });
     let committed = Committed { segments, index, tail: LogTail::new(tail_bytes), next };
     let log = Arc::new(OpLog { committed: RwLock::new(committed), damaged: AtomicU64::new(0), found });
     let directory = directory.to_owned();
-    let appender = Appender { directory, log: log.clone(), segment, end, preallocated, next, segment_bytes };
+    let appender = Appender { directory, log: log.clone(), segment, end, preallocated, next, segment_bytes, syncs };
     Ok((appender, log))
 }
 
@@ -99,8 +100,9 @@ fn begin(segment: &Segment, expected: Option<u64>, index: &mut LogIndex) -> Resu
 
 /// The complete commits from the start of a segment on.
 struct SegmentScan {
-    /// Where the last of them begins and ends.
-    begin: u64,
+    /// Up to where the segment was synced when the last of them began.
+    synced: u64,
+    /// Where the last of them ends.
     end: u64,
     /// The position after it.
     next: u64,
@@ -111,7 +113,7 @@ struct SegmentScan {
 
 fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError> {
     let mut scan = SegmentScan {
-        begin: segment.start,
+        synced: segment.start,
         end: segment.start,
         next: segment.first,
         index: LogIndex::default(),
@@ -136,7 +138,7 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
                 for (dot, position, offset, bytes) in open.drain(..) {
                     scan.index.note(dot, position, LogPlace { segment: segment.first, offset }, bytes)?;
                 }
-                (scan.begin, scan.end, scan.next) = (scan.end, walk.offset(), next);
+                (scan.synced, scan.end, scan.next) = (commit.synced, walk.offset(), next);
             }
             RecordStep::Record(offset, LogRecord::Base(_)) => return Err(broken(segment, offset)),
             RecordStep::End => return Ok(scan),
@@ -159,19 +161,22 @@ fn scan_last(segment: &Arc<Segment>) -> Result<(SegmentScan, Vec<u8>), StorageEr
     let scan = scan(segment, bytes)?;
     let rest = segment.read(scan.end, bytes)?;
     match scan.broken {
-        Some(at) if record::has_commit_from_behind(scan.end, &rest, segment.salt) => Err(broken(segment, at)),
+        Some(at) if record::has_commit_synced_beyond(scan.end, &rest, segment.salt) => Err(broken(segment, at)),
         _ => Ok((scan, rest)),
     }
 }
 
-/// Cuts off `rest`, which follows the last commit (from `begin` to `end`), unless it is zeros. Returns how far the file
+/// Cuts off `rest`, which follows the last commit at `end`, unless it is zeros. Returns how far the file
 /// goes then. Afterwards, all that was read is durable: a killed process may have left data that only the system's
 /// memory has.
 ///
 /// If a sync of that process failed, another sync is not enough, because Linux takes the lost data for written. Only
-/// the last commit can be affected, so this function writes it again.
-fn settle(segment: &Segment, begin: u64, end: u64, rest: &[u8]) -> io::Result<u64> {
-    segment.file.write_all_at(&segment.read(begin, end)?, begin)?;
+/// the commits after `synced` can be affected, so this function writes them again.
+fn settle(segment: &Segment, synced: u64, end: u64, rest: &[u8]) -> io::Result<u64> {
+    const PIECE_BYTES: u64 = 1 << 20;
+    for offset in (synced..end).step_by(PIECE_BYTES as usize) {
+        segment.file.write_all_at(&segment.read(offset, end.min(offset + PIECE_BYTES))?, offset)?;
+    }
     if rest.iter().all(|byte| *byte == 0) {
         segment.file.sync_data()?;
         return Ok(end + rest.len() as u64);

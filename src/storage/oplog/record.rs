@@ -16,6 +16,8 @@ const OP: u8 = 1;
 const COMMIT: u8 = 2;
 const BASE: u8 = 3;
 const OP_WITH_SUMS: u8 = 4;
+/// A commit that began while earlier ones were not synced. It has one more number, which says where these begin.
+const COMMIT_AFTER_UNSYNCED: u8 = 5;
 
 /// An [`EntrySum`] as nine numbers: the entry, the low and the high half of the sum, and two dots or zeros.
 pub(super) type SumBytes = [[u8; 8]; 9];
@@ -41,6 +43,8 @@ pub(super) enum LogRecord<'a> {
 pub(crate) struct CommitRecord {
     /// Where in the segment its first op is.
     pub(super) start: u64,
+    /// Up to where the segment was on the disk when the commit began. Mostly, that is its start.
+    pub(super) synced: u64,
     /// The position of its last op.
     pub(crate) position: u64,
     /// The highest clock reading after it.
@@ -90,8 +94,10 @@ pub(super) fn write_base(buffer: &mut Vec<u8>, salt: u32, base: &[u8]) {
 pub(super) fn write_commit(buffer: &mut Vec<u8>, salt: u32, commit: &CommitRecord) {
     let Totals { keys, conflicts, siblings } = commit.totals;
     write(buffer, salt, &[], |buffer| {
-        buffer.push(COMMIT);
-        for number in [commit.start, commit.position, commit.hlc.0, keys, conflicts, siblings] {
+        let synced = Some(commit.synced).filter(|synced| *synced < commit.start);
+        buffer.push(if synced.is_some() { COMMIT_AFTER_UNSYNCED } else { COMMIT });
+        for number in [commit.start, commit.position, commit.hlc.0, keys, conflicts, siblings].into_iter().chain(synced)
+        {
             buffer.extend_from_slice(&number.to_le_bytes());
         }
     });
@@ -139,22 +145,29 @@ fn read(body: &[u8]) -> Option<LogRecord<'_>> {
             Some(LogRecord::Op { position: u64::from_le_bytes(*position), bytes: &rest[size_of_val(sums)..], sums })
         }
         BASE => Some(LogRecord::Base(payload)),
-        COMMIT => {
+        COMMIT | COMMIT_AFTER_UNSYNCED => {
             let (numbers, []) = payload.as_chunks::<8>() else { return None };
-            let [start, position, hlc, keys, conflicts, siblings] =
-                <[[u8; 8]; 6]>::try_from(numbers).ok()?.map(u64::from_le_bytes);
+            let (numbers, further) = numbers.split_first_chunk()?;
+            let [start, position, hlc, keys, conflicts, siblings] = numbers.map(u64::from_le_bytes);
+            let synced = match (*kind, further) {
+                (COMMIT, []) => start,
+                (COMMIT_AFTER_UNSYNCED, [synced]) => u64::from_le_bytes(*synced),
+                _ => return None,
+            };
             let totals = Totals { keys, conflicts, siblings };
-            Some(LogRecord::Commit(CommitRecord { start, position, hlc: Hlc(hlc), totals }))
+            Some(LogRecord::Commit(CommitRecord { start, synced, position, hlc: Hlc(hlc), totals }))
         }
         _ => None,
     }
 }
 
-/// Whether a commit ends in `bytes` that began after `start` in the segment.
-pub(super) fn has_commit_from_behind(start: u64, bytes: &[u8], salt: u32) -> bool {
-    bytes.windows(HEADER_BYTES + COMMIT_BYTES).any(|window| {
-        let may_be = window[..4] == (COMMIT_BYTES as u32).to_le_bytes() && window[HEADER_BYTES] == COMMIT;
-        may_be && matches!(parse(window, salt), Some(LogRecord::Commit(commit)) if commit.start > start)
+/// Whether a commit ends in `bytes` that began when the segment was synced beyond `offset`.
+pub(super) fn has_commit_synced_beyond(offset: u64, bytes: &[u8], salt: u32) -> bool {
+    [(COMMIT, COMMIT_BYTES), (COMMIT_AFTER_UNSYNCED, COMMIT_BYTES + 8)].into_iter().any(|(kind, length)| {
+        bytes.windows(HEADER_BYTES + length).any(|window| {
+            let may_be = window[..4] == (length as u32).to_le_bytes() && window[HEADER_BYTES] == kind;
+            may_be && matches!(parse(window, salt), Some(LogRecord::Commit(commit)) if commit.synced > offset)
+        })
     })
 }
 

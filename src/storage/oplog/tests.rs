@@ -1,6 +1,8 @@
 //! Tests that only concern the log.
 #![allow(clippy::unwrap_used)]
 
+mod power_cuts;
+
 use std::fs;
 
 use causeway_protocol::causality::{Hlc, Origin};
@@ -32,16 +34,21 @@ impl Subject {
     fn new(tail_bytes: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         create(directory.path()).unwrap();
-        let (appender, log) = open(directory.path(), SEGMENT_BYTES, tail_bytes, DamageCount::default()).unwrap();
+        let (appender, log) =
+            open(directory.path(), SEGMENT_BYTES, tail_bytes, DamageCount::default(), Arc::default()).unwrap();
         let (all, counters, checkpoint, committed) = Default::default();
         Self { directory, appender, log, all, counters, checkpoint, committed }
     }
 
     /// Makes one commit. Each op has an origin and the length of its value.
     fn commit(&mut self, ops: &[(Origin, usize)]) {
+        self.commit_with(ops, false);
+    }
+
+    fn commit_with(&mut self, ops: &[(Origin, usize)], skips_sync: bool) {
         let before = self.base();
         let appends = self.append(ops);
-        let durable = self.appender.append(&appends, &self.checkpoint, || before).unwrap();
+        let durable = self.appender.append(&appends, &self.checkpoint, skips_sync, || before).unwrap();
         self.appender.publish(durable).unwrap();
         self.committed = self.checkpoint.clone();
     }
@@ -80,18 +87,19 @@ impl Subject {
     }
 
     fn reopen(&mut self) {
-        (self.appender, self.log) = open(self.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).unwrap();
+        (self.appender, self.log) =
+            open(self.directory.path(), SEGMENT_BYTES, 0, DamageCount::default(), Arc::default()).unwrap();
         assert_eq!(self.appender.last_position(), self.checkpoint.position);
     }
 
     fn refusal(&self) -> StorageError {
-        open(self.directory.path(), SEGMENT_BYTES, 0, DamageCount::default()).map(drop).unwrap_err()
+        open(self.directory.path(), SEGMENT_BYTES, 0, DamageCount::default(), Arc::default()).map(drop).unwrap_err()
     }
 
     /// The next commit of the origin reports the gap to this process, and the scan of the log reports it to a later start.
     fn check_gap(&mut self, missing: Dot) {
         let append = self.append(&[(missing.origin, 10)]);
-        let durable = self.appender.append(&append, &self.checkpoint, Base::default).unwrap();
+        let durable = self.appender.append(&append, &self.checkpoint, false, Base::default).unwrap();
         let expected = format!("op {missing} is damaged: it is missing from the log");
         assert_eq!(self.appender.publish(durable).unwrap_err().to_string(), expected);
         assert_eq!(self.refusal().to_string(), expected);
@@ -342,11 +350,11 @@ fn a_value_can_not_pass_for_a_commit() {
     let mut subject = Subject::new(0);
     subject.commit(&[(origins()[0], 10)]);
     let mut forged = Vec::new();
-    let commit = CommitRecord { start: 1 << 40, position: 9, hlc: Hlc(1), totals: Default::default() };
+    let commit = CommitRecord { start: 1 << 40, synced: 1 << 40, position: 9, hlc: Hlc(1), totals: Default::default() };
     record::write_commit(&mut forged, subject.appender.segment.salt ^ 1, &commit);
-    assert!(!record::has_commit_from_behind(0, &forged, subject.appender.segment.salt));
-    assert!(record::has_commit_from_behind(0, &forged, subject.appender.segment.salt ^ 1));
-    assert!(!record::has_commit_from_behind(1 << 40, &forged, subject.appender.segment.salt ^ 1));
+    assert!(!record::has_commit_synced_beyond(0, &forged, subject.appender.segment.salt));
+    assert!(record::has_commit_synced_beyond(0, &forged, subject.appender.segment.salt ^ 1));
+    assert!(!record::has_commit_synced_beyond(1 << 40, &forged, subject.appender.segment.salt ^ 1));
 }
 
 /// Directories of format 3 have such files.

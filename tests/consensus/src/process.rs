@@ -303,6 +303,10 @@ impl SimulatedHost {
 }
 
 impl GroupHost for SimulatedHost {
+    fn sync(&self) {
+        unreachable!("these nodes have no caches, so each commit is synced");
+    }
+
     fn views(&self) -> watch::Receiver<Arc<View>> {
         self.process().views.clone()
     }

@@ -132,6 +132,14 @@ impl Snapshot for UnreadableSnapshot {
         self.0.vector()
     }
 
+    fn position(&self) -> u64 {
+        self.0.position()
+    }
+
+    fn last_synced(&self) -> Option<&VersionVector> {
+        self.0.last_synced()
+    }
+
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError> {
         Err(StorageError::Damaged { record: format!("key {key}"), problem: "its checksum is wrong".to_owned() })
     }

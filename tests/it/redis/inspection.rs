@@ -37,13 +37,13 @@ async fn each_missing_command_is_logged_once_up_to_a_limit() {
     let (node, [issued]) = RedisNode::with_tokens(["all --scope read,write"]).await;
     node.client().expect_error("STRANGER", "unknown command");
     let mut client = node.client_with(&issued);
-    client.pipeline("GEOADD private; geoadd private; CLIENT TRACKING on; EVAL redis.pcall('FCALL') 0; GET");
+    client.pipeline("GEOADD private; geoadd private; CLIENT PAUSE 1; EVAL redis.pcall('FCALL') 0; GET");
     client.pipeline(&issued.token);
     for (first, second) in ('a'..='z').flat_map(|first| ('a'..='e').map(move |second| (first, second))) {
         client.pipeline(&format!("module.{first}{second}"));
     }
     node.process.until_logged("no more than 100").await;
     let log = node.process.log().to_uppercase();
-    let counts = ["GEOADD", "CLIENT TRACKING", "FCALL", "MODULE.", "STRANGER", "PRIVATE", &issued.token.to_uppercase()];
+    let counts = ["GEOADD", "CLIENT PAUSE", "FCALL", "MODULE.", "STRANGER", "PRIVATE", &issued.token.to_uppercase()];
     assert_eq!(counts.map(|text| log.matches(text).count()), [1, 1, 1, 97, 0, 0, 0]);
 }

@@ -46,13 +46,11 @@ async fn a_long_read_in_a_pipeline_leaves_the_writer_and_keeps_its_place() {
 async fn a_read_leaves_the_writer_once_its_reply_has_over_2_mib() {
     let node = RedisNode::start(&[]).await;
     let mut client = node.client();
-    let ops = async || node.process.api.metric("causeway_commit_ops_sum").await.unwrap();
-    for (bytes, expected_ops) in [(2 << 20, 1.0), ((2 << 20) + 1, 2.0)] {
+    let alone = r#"causeway_redis_request_duration_seconds_count{command="mget"}"#;
+    for (bytes, batches_of_its_own) in [(2 << 20, 0.0), ((2 << 20) + 1, 1.0)] {
         client.call(&format!("SET large {}", "v".repeat(bytes)));
-        let before = ops().await;
-        let read = client.pipeline("SET a 1; MGET large a; SET b 1");
-        assert!(read[1] == json!(["v".repeat(bytes), "1"]));
-        assert_eq!(ops().await - before, expected_ops);
+        assert!(client.call("SET a 1; MGET large a") == json!(["v".repeat(bytes), "1"]));
+        assert_eq!(node.process.api.metric(alone).await.unwrap_or(0.0), batches_of_its_own);
     }
 }
 

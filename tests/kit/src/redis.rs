@@ -2,6 +2,7 @@
 
 mod bulk;
 mod busy_client;
+pub mod caches;
 mod client;
 pub mod copy;
 mod costs;

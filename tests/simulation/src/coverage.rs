@@ -161,6 +161,16 @@ pub const MESSAGES: &[&str] = &[
     "late message dropped",
 ];
 
+/// The situations that must occur in schedules with caches.
+pub const CACHES: &[&str] = &[
+    "write acknowledged before its sync",
+    "commit during a sync",
+    "peer asked for a sync",
+    "crash kept unsynced commits",
+    "all unsynced commits lost",
+    "some unsynced commits lost",
+];
+
 /// The situations that must occur in schedules for data types.
 pub const TYPES: &[&str] = &[
     "transaction of several keys",
@@ -207,7 +217,7 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [TYPES, streams::SITUATIONS, EXPECTED, EXTENDED, MESSAGES].iter().any(|list| list.contains(&what)),
+            [TYPES, streams::SITUATIONS, EXPECTED, EXTENDED, MESSAGES, CACHES].iter().any(|list| list.contains(&what)),
             "'{what}' is not in the list"
         );
         *self.0.entry(what).or_default() += 1;
@@ -236,6 +246,7 @@ impl Coverage {
             Suite::Plain => &[EXPECTED],
             Suite::Extended => &[EXPECTED, EXTENDED],
             Suite::Messages => &[EXPECTED, EXTENDED, MESSAGES],
+            Suite::Caches => &[CACHES, &["split", "sync error", "log trimmed", "state installed"]],
             Suite::Types => &[TYPES],
             Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
             Suite::Streams => &[streams::SITUATIONS],

@@ -1,7 +1,7 @@
 //! Simulates whole Causeway clusters in one thread: the real replica and formats with a simulated network, disks,
 //! clocks and clients. A seed decides everything. The checker judges what the clients saw. In *extended* schedules,
 //! clients also use bytes, expiries and counters, and the checker judges a journal of the nodes. Schedules with
-//! *messages* are extended ones whose clients also publish.
+//! *messages* are extended ones whose clients also publish. Schedules with *caches* are plain ones with power cuts.
 //!
 //! - [`schedule`]: client steps and faults with their times, all generated from the seed before the simulation starts.
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
@@ -41,6 +41,7 @@ pub enum Suite {
     Plain,
     Extended,
     Messages,
+    Caches,
     Types,
     HyperLogLogs,
     Streams,
@@ -53,6 +54,7 @@ impl Suite {
             Self::Plain => schedule::generate(seed).steps.len(),
             Self::Extended => schedule::generate_extended(seed).steps.len(),
             Self::Messages => schedule::generate_with_messages(seed).steps.len(),
+            Self::Caches => schedule::generate_with_caches(seed).steps.len(),
             Self::HyperLogLogs => hyperloglogs::generate(seed).moves.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
             Self::Streams => data_types::streams::generate(seed).moves.len(),
@@ -65,6 +67,7 @@ impl Suite {
             Self::Plain => schedule::generate(seed),
             Self::Extended => schedule::generate_extended(seed),
             Self::Messages => schedule::generate_with_messages(seed),
+            Self::Caches => schedule::generate_with_caches(seed),
             Self::Streams => return data_types::streams::play(&data_types::streams::generate(seed), only, traced),
             Self::HyperLogLogs => return hyperloglogs::play(&hyperloglogs::generate(seed), only, traced),
             Self::Types => {

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::replica::{Append, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
 use causeway_protocol::types::MinProtocol;
 use fastrand::Rng;
 
 use crate::Micros;
 use crate::network::OpenAttempt;
-use crate::schedule::Settings;
+use crate::schedule::{CACHES, CacheNodes, Settings};
 use crate::volume::{Commit, Volume};
 use crate::world::WorldEvent;
 use crate::world::state_transfer::{IncomingTransfer, Installation, OutgoingTransfer, PendingPush};
@@ -30,6 +30,10 @@ pub struct Machine {
     pub disk_fault: Option<DiskFault>,
     /// A commit whose `fdatasync` failed. The next start decides whether it is on disk.
     pub unsure: Option<Commit>,
+    /// For each commit that has skipped its sync, and that no sync has followed: its time, and the volume before it.
+    pub unsynced: Vec<(Micros, Volume)>,
+    /// The time of the first commit that a power cut has taken since the last start.
+    pub lost_since: Option<Micros>,
     pub slow: bool,
     /// How far its wall clock is off.
     pub skew_ms: i64,
@@ -110,6 +114,8 @@ impl Machine {
             paused: None,
             disk_fault: None,
             unsure: None,
+            unsynced: Vec::new(),
+            lost_since: None,
             slow: false,
             skew_ms: 0,
             skipped_ms: 0,
@@ -130,6 +136,9 @@ impl Machine {
         options.max_waiting_ops = settings.waiting_ops;
         options.max_siblings = settings.siblings;
         options.digests_per_interval = settings.digests_per_interval;
+        if settings.caches == CacheNodes::All || (settings.caches == CacheNodes::AllButFirst && index > 0) {
+            options.caches = CACHES;
+        }
         let seed = Seed { boot, random: self.rng.u64(..) };
         // The cache hides many reads of the store, so only some processes have it.
         options.dot_cache_bytes = (seed.random % 2) << 18;
@@ -176,6 +185,11 @@ impl Machine {
     /// The time that a correct wall clock shows.
     pub fn true_ms(&self, now: Micros) -> u64 {
         BEGIN_MS + now / 1_000 + self.skipped_ms
+    }
+
+    /// Whether the volume has an op, also after a power cut.
+    pub fn has_synced(&self, dot: Dot) -> bool {
+        self.unsynced.first().map_or(&self.volume, |(_, before)| before).has_op(dot)
     }
 
     /// Whether the machine runs, is not paused, and has no disk fault.

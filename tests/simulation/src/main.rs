@@ -28,6 +28,9 @@ struct Arguments {
     /// Play short schedules with a stream and its consumer groups, and judge what each node shows.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs"])]
     streams: bool,
+    /// Play schedules with a cache database and power cuts.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams"])]
+    caches: bool,
 }
 
 #[derive(Subcommand)]
@@ -61,11 +64,12 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages, hyperloglogs, streams } = Arguments::parse();
+    let Arguments { command, extended, types, messages, hyperloglogs, streams, caches } = Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
         (_, true, _) => Suite::Types,
         (.., true) => Suite::Messages,
+        _ if caches => Suite::Caches,
         _ if streams => Suite::Streams,
         _ if hyperloglogs => Suite::HyperLogLogs,
         _ => Suite::Plain,

@@ -1,9 +1,11 @@
 //! Schedules: all client steps and faults with their times, generated from a seed before the simulation starts. So
 //! steps can be removed from a schedule, and the others keep their meaning.
 
+mod caches;
 mod extended;
 mod state_transfer;
 
+pub use caches::{CACHES, CacheNodes, generate_with_caches};
 use causeway_checker::history::Resolve;
 use causeway_protocol::types::{Change, Ttl};
 pub use extended::{generate_extended, generate_with_messages};
@@ -57,6 +59,7 @@ pub struct Settings {
     pub is_extended: bool,
     /// Whether they also publish.
     pub has_messages: bool,
+    pub caches: CacheNodes,
 }
 
 #[derive(Clone, Debug)]
@@ -156,6 +159,8 @@ pub enum Fault {
     HealAll,
     /// Kills the process. An unfinished commit is lost, torn, or complete.
     Kill(usize),
+    /// Kills the process. The volume keeps only the first of the commits that have skipped their sync, or none.
+    PowerCut(usize),
     /// Kills the process, starts it, and kills it again before it does anything.
     KillInRecovery(usize),
     Start(usize),
@@ -228,6 +233,7 @@ fn settings(rng: &mut Rng) -> Settings {
         digests_per_interval: 8,
         is_extended: false,
         has_messages: false,
+        caches: CacheNodes::None,
     }
 }
 

@@ -51,13 +51,14 @@ pub struct Section {
 pub struct Commit {
     /// The position of its last op.
     pub through: u64,
+    pub skips_sync: bool,
     appends: Vec<Append>,
     checkpoint: Checkpoint,
 }
 
 impl Commit {
     pub fn new(appends: Vec<Append>, checkpoint: Checkpoint) -> Self {
-        Self { through: checkpoint.position, appends, checkpoint }
+        Self { through: checkpoint.position, skips_sync: false, appends, checkpoint }
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
@@ -113,6 +114,10 @@ impl Volume {
     pub fn checkpoint(&self) -> Checkpoint {
         let bytes = self.checkpoint.as_ref();
         bytes.map_or_else(Checkpoint::default, |bytes| format::checkpoint::decode(bytes).expect("as it was encoded"))
+    }
+
+    pub fn has_op(&self, dot: Dot) -> bool {
+        self.ancestry().covers(&self.vector(), dot)
     }
 
     fn ancestry(&self) -> Ancestry {

@@ -9,6 +9,7 @@ mod pubsub;
 mod scripts;
 mod small_collections;
 mod streams;
+mod tracking;
 
 use std::collections::BTreeSet;
 

@@ -109,3 +109,19 @@ fn sentinel_names_stand_for_nearest_or_primary() {
         assert!(problems(&with(wrong))[0].contains("such as mymaster=primary"), "{wrong}");
     }
 }
+
+#[test]
+fn a_database_is_a_cache_or_ordered_but_not_both() {
+    let with = |caches, ordered| {
+        let port = ("CAUSEWAY_REDIS_LISTEN", "127.0.0.1:6379");
+        node0(&[port, ("CAUSEWAY_REDIS_CACHE", caches), ("CAUSEWAY_REDIS_ORDERED", ordered)])
+    };
+    for (caches, ordered, bits) in [("", "all", (0, 0xffff)), ("2, 1", "all", (6, 0xfff9)), ("1", "0", (2, 1))] {
+        let config = load(&with(caches, ordered)).unwrap();
+        assert_eq!((config.caches.0, config.ordered.unwrap().databases), bits, "{caches} and {ordered}");
+    }
+    assert!(problems(&with("1,2", "0,2"))[0].contains("CAUSEWAY_REDIS_CACHE names, too"));
+    assert!(problems(&with("16", ""))[0].contains("such as 0,2"));
+    assert_eq!(load(&node0(&[("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1MiB")])).unwrap().redis_cache_max_bytes, 1 << 20);
+    assert!(problems(&node0(&[("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1048575")]))[0].contains("1048576"));
+}

@@ -7,7 +7,7 @@ import { graph } from "./graph.js";
 import { Latency } from "./latency.js";
 import { isPrimary, orderedDatabases } from "./ordering.js";
 import { story } from "./story.js";
-import { bytes, count, duration, plain, progress, span, when } from "./words.js";
+import { bytes, count, duration, list, plain, progress, span, when } from "./words.js";
 
 /** With more links than this, the table starts with only this node's links and those that need attention. */
 const MAX_LINKS = 12;
@@ -57,7 +57,8 @@ export class Overview {
     render(this.#findings, findings.map((finding) => this.#finding(finding)));
     render(this.#graph, h("h2", { id: "graph-title" }, "Who reaches whom"), graph(cluster), legend());
     const ordered = orderedDatabases(cluster);
-    render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster), ordered ? h("p", { id: "ordered" }, ordered) : null);
+    render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster), ordered ? h("p", { id: "ordered" }, ordered) : null,
+      cachesTable(cluster));
     render(this.#links, h("h2", { id: "links-title" }, "Links"), this.#linksTable());
   }
 
@@ -144,6 +145,21 @@ function nodesTable(cluster) {
       : [name, NOTHING, NOTHING, NOTHING, NOTHING, asOf(node)];
     return { key: node.key, level: node.fresh ? "" : "stale", cells };
   }));
+}
+
+/** Returns nothing unless a node has cache databases. */
+function cachesTable(cluster) {
+  const nodes = cluster.nodes.filter((node) => node.facts?.caches);
+  if (!nodes.length) return null;
+  const rows = nodes.map((node) => {
+    const { databases, differing, bytes: size, max_bytes, hits, misses, evicted_keys } = node.facts.caches;
+    const named = [list(databases.map(String), 16),
+      differing.length ? h("small", { class: "bad" }, ` ${list(differing.map(String), 16)}: no cache at all nodes, so not evicted`) : null];
+    const rate = hits + misses ? `${Math.round((100 * hits) / (hits + misses))}\u00a0% of ${plain(hits + misses)}` : NOTHING;
+    const cells = [node.name, named, `${bytes(size)} of ${bytes(max_bytes)}`, rate, plain(evicted_keys)];
+    return { key: node.key, level: node.fresh ? "" : "stale", cells };
+  });
+  return h("div", { id: "caches" }, h("h2", {}, "Caches"), table(["Node", "Databases", "Size", "Hits", "Evicted keys"], rows));
 }
 
 function linkRow(cluster, link) {

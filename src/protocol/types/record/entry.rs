@@ -104,6 +104,8 @@ pub enum KeyCause {
     PfAdd = 23,
     XSetId = 24,
     XGroupSetId = 25,
+    /// A node has removed the key from a full cache. Only protocol 6 has this cause.
+    Evict = 26,
 }
 
 impl KeyCause {
@@ -113,7 +115,7 @@ impl KeyCause {
         let all = [
             Set, LastRemoval, Append, SetRange, IncrByFloat, HIncrByFloat, SPop, SInterStore, SUnionStore, SDiffStore,
             ZInterStore, ZUnionStore, ZDiffStore, ZRangeStore, ZRemRangeByRank, ZRemRangeByScore, ZRemRangeByLex,
-            Rename, Move, Copy, Flush, SetBit, SortStore, PfAdd, XSetId, XGroupSetId,
+            Rename, Move, Copy, Flush, SetBit, SortStore, PfAdd, XSetId, XGroupSetId, Evict,
         ];
         all.into_iter().find(|cause| *cause as u8 == number)
     }

@@ -203,6 +203,7 @@ impl KeyTransition<'_> {
         let Some(old_end) = self.old_end else { return Ok(Vec::new()) };
         let mut events = match self.entry.cause {
             Some(KeyCause::Flush) => return Ok(Vec::new()),
+            Some(KeyCause::Evict) => return Ok(vec![KeyEvent { class: b'e', name: "evicted" }]),
             Some(KeyCause::Rename) => return Ok(vec![KeyEvent { name: "rename_from", ..KeyEvent::DEL }]),
             Some(KeyCause::Move) => return Ok(vec![KeyEvent { name: "move_from", ..KeyEvent::DEL }]),
             Some(KeyCause::LastRemoval) => match before(old_end)?.as_ref().and_then(ShownKey::collection) {

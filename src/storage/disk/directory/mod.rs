@@ -7,13 +7,14 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use causeway_protocol::format::identity::{self, StoredIdentity};
 use parking_lot::Mutex;
 
 use super::{STORE, migration};
 use crate::files::{self, FileResult};
+use crate::oplog::LogSyncs;
 use crate::{DiskSpace, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, has_redis_name};
 
 pub(super) const IDENTITY: &str = "identity";
@@ -31,6 +32,8 @@ pub(crate) struct LockedDirectory {
     /// The content of the identity file.
     pub(super) identity: Mutex<StoredIdentity>,
     has_hard_links: OnceLock<bool>,
+    /// The log and the engines of all generations share them.
+    pub(super) log_syncs: Arc<LogSyncs>,
     /// Holds the lock while it is open.
     lock: File,
 }
@@ -51,7 +54,13 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
         }
         None => begin(path, identity).map_err(|error| io_error(path, error))?,
     };
-    Ok(LockedDirectory { path: path.to_owned(), identity: Mutex::new(stored), has_hard_links: OnceLock::new(), lock })
+    Ok(LockedDirectory {
+        path: path.to_owned(),
+        identity: Mutex::new(stored),
+        has_hard_links: OnceLock::new(),
+        log_syncs: Arc::default(),
+        lock,
+    })
 }
 
 /// Locks a directory in which a backup can be restored: an unused one, or one with an [unfinished
@@ -179,6 +188,7 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
         peer_versions: BTreeMap::new(),
         is_plain: false,
         is_new: true,
+        peer_caches: BTreeMap::new(),
     };
     write_identity(path, &stored)?;
     Ok(stored)

@@ -27,6 +27,7 @@ use crate::StorageError;
 use crate::damage::DamageTracker;
 use crate::disk::directory;
 use crate::disk::record::Section;
+use crate::oplog::LogSyncs;
 
 /// Writers wait when so many write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
@@ -72,6 +73,7 @@ struct CompactorShared {
     tree: AnyTree,
     versions: ReadVersions,
     damage: DamageTracker,
+    log_syncs: Arc<LogSyncs>,
     state: Mutex<CompactorState>,
     changed: Condvar,
     /// Held to add a table to level 0. A rewritten table must not get above a newer one.
@@ -119,11 +121,16 @@ pub(crate) struct SealedBuffer {
 }
 
 impl Compactor {
-    pub(crate) fn start(tree: AnyTree, versions: ReadVersions, damage: DamageTracker) -> io::Result<Self> {
+    pub(crate) fn start(
+        tree: AnyTree,
+        versions: ReadVersions,
+        damage: DamageTracker,
+        log_syncs: Arc<LogSyncs>,
+    ) -> io::Result<Self> {
         let tables_version = tree.current_version().id();
         let state = Mutex::new(CompactorState { may_compact: true, tables_version, ..CompactorState::default() });
         let (changed, level_0) = Default::default();
-        let shared = Arc::new(CompactorShared { tree, versions, damage, state, changed, level_0 });
+        let shared = Arc::new(CompactorShared { tree, versions, damage, log_syncs, state, changed, level_0 });
         let mut compactor = Self { shared: shared.clone(), threads: Vec::new() };
         for (name, work) in
             [("flush", CompactorShared::flush as fn(&CompactorShared)), ("merge", CompactorShared::compact)]
@@ -246,6 +253,8 @@ impl CompactorShared {
         while self.wait_for_buffer() {
             let SealedBuffer { buffer, position } = self.state.lock().sealed[0].clone();
             if self.attempt("write a table", move || {
+                // After a power cut, no table may have an op that the log lacks.
+                self.log_syncs.sync()?;
                 self.write_tables(&buffer).map_err(|error| table_error(&self.tree, error))
             }) {
                 self.versions.remove_oldest_buffer();

@@ -141,7 +141,7 @@ impl Engine {
         let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
         let versions = ReadVersions::new(seqno.clone());
-        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone())
+        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone(), directory.log_syncs.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
@@ -234,7 +234,7 @@ impl Engine {
         self.versions.newest_buffer()
     }
 
-    /// Seals the write buffer, to be flushed to a table. The checkpoint must be durable in the log already.
+    /// Seals the write buffer, to be flushed to a table. The checkpoint must be in the log already.
     pub(super) fn seal(&self, checkpoint: &Checkpoint) {
         let write = self.begin_write();
         if let Some(usage) = self.files.save() {
@@ -281,6 +281,11 @@ impl Engine {
     /// Returns the bytes of the tables, of the write buffers and of the values in value files.
     pub(super) fn bytes(&self) -> u64 {
         self.reader.tree.disk_space() + self.unflushed_bytes() + self.files.used_bytes()
+    }
+
+    #[cfg(test)]
+    pub(super) fn pinned_index_bytes(&self) -> usize {
+        self.reader.tree.pinned_block_index_size()
     }
 
     /// Writes a record to a table as it is.

@@ -33,9 +33,10 @@ const POINTER_FORMAT: u32 = 7;
 const PROTOCOL_4_FORMAT: u32 = 8;
 /// Adds the forms of protocol 5.
 const PROTOCOL_5_FORMAT: u32 = 9;
-/// Adds the [journal](super::journal). An older release would write without the group, and leave a journal that seems valid.
-const JOURNAL_FORMAT: u32 = 10;
-pub(super) const NEWEST_FORMAT: u32 = JOURNAL_FORMAT;
+/// Adds the [journal](super::journal), evictions, and commits without a sync. An older release would write without the group, and
+/// leave a journal that seems valid.
+const PROTOCOL_6_FORMAT: u32 = 10;
+pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_6_FORMAT;
 
 /// What a store remembers about the versions in its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,6 +59,16 @@ impl DiskStorage {
     /// Replaces [`StoredVersions::peers`], durably.
     pub fn store_peer_versions(&self, peers: BTreeMap<String, u32>) -> Result<(), StorageError> {
         Ok(self.generations.directory.update(|identity| identity.peer_versions = peers)?)
+    }
+
+    /// Returns the databases that the peer at each address last reported as caches, with a bit for each.
+    pub fn peer_caches(&self) -> BTreeMap<String, u16> {
+        self.generations.directory.identity.lock().peer_caches.clone()
+    }
+
+    /// Replaces the [`peer_caches`](Self::peer_caches), durably.
+    pub fn store_peer_caches(&self, peers: BTreeMap<String, u16>) -> Result<(), StorageError> {
+        Ok(self.generations.directory.update(|identity| identity.peer_caches = peers)?)
     }
 }
 
@@ -108,7 +119,12 @@ impl LockedDirectory {
 
     /// Must be called before the journal is written.
     pub(super) fn allow_journal(&self) -> io::Result<()> {
-        self.raise_format(JOURNAL_FORMAT)
+        self.raise_format(PROTOCOL_6_FORMAT)
+    }
+
+    /// Must be called before a commit skips its sync, or has an eviction.
+    pub(super) fn allow_caches(&self) -> io::Result<()> {
+        self.raise_format(PROTOCOL_6_FORMAT)
     }
 
     /// Returns whether values may get records of their own.

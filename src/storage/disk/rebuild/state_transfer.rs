@@ -21,7 +21,7 @@ use crate::disk::engine::{CommitChanges, Engine};
 use crate::disk::record;
 use crate::disk::snapshot::DiskSnapshot;
 use crate::oplog::{self, OpLog};
-use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, StorageError, StoredOp};
+use crate::{BatchLimit, Holds, LogHold, MergeBase, PeerState, Snapshot, StorageError, StoredOp};
 
 /// Ops of the log that are read at once, and records that are written at once.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };

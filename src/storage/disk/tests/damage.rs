@@ -19,7 +19,7 @@ fn store() -> TestStore {
 fn put(store: &DiskStorage, key: &[u8], value: Vec<u8>) {
     keys(store).engine().plant(key, value);
     // Readers see it, as after a commit.
-    let snapshot = DiskSnapshot::take(keys(store), &Checkpoint::default());
+    let snapshot = DiskSnapshot::take(keys(store), &Checkpoint::default(), None);
     store.shared.published.store(Arc::new(snapshot));
 }
 

@@ -73,6 +73,7 @@ fn identity_of_format(format: u32) -> StoredIdentity {
         peer_versions: Default::default(),
         is_plain: false,
         is_new: false,
+        peer_caches: Default::default(),
     }
 }
 

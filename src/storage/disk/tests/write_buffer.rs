@@ -58,7 +58,6 @@ fn read_versions_survive_flushes_and_compactions() {
 
 #[test]
 fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_parts() {
-    use lsm_tree::AbstractTree;
     const RECORDS: usize = 5_000;
     let directory = OnDisk::new();
     let keys = keys(&directory.open().0);
@@ -67,8 +66,7 @@ fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_parts() {
     (0..RECORDS).for_each(|number| put(engine, &key(2 * number), Some(vec![0; 1_000])));
     engine.seal_without_checkpoint();
     engine.compactor.wait_for_flush().unwrap();
-    let tree = &engine.reader.tree;
-    assert!(tree.pinned_block_index_size() as u64 * 500 < tree.disk_space());
+    assert!(engine.pinned_index_bytes() < 2 * RECORDS);
     for _ in 0..1_000 {
         let first = random.usize(..2 * RECORDS);
         let (end, is_reverse) = (first + random.usize(..400), random.bool());

@@ -91,6 +91,17 @@ fn first_and_added_hosts_get_the_ordered_databases() {
 }
 
 #[test]
+fn first_and_added_hosts_get_the_caches() {
+    let place = InitDirectory::with(&["--cache", "1, 2", "--cache-max-bytes", "2MiB", "a", "b"]);
+    place.init_succeeds(&["--add", "c"]);
+    for config in ["a/causeway.toml", "c/causeway.toml"].map(|file| place.read(file)) {
+        assert!(config.contains("\nredis_cache = \"1,2\"\nredis_cache_max_bytes = \"2097152\"\n"), "{config}");
+    }
+    let run = place.init(&["--dir=new", "--cache=1", "--ordered=0,1", "a"]);
+    assert!(run.code != Some(0) && run.err.contains("--cache"), "{run:?}");
+}
+
+#[test]
 fn ordered_option_needs_real_databases_and_a_new_cluster() {
     let place = InitDirectory::with(&["a"]);
     for (arguments, reason) in [

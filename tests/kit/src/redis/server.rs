@@ -9,7 +9,7 @@ use crate::command::KillOnDrop;
 use crate::redis::client::Client;
 use crate::{free_ports, until};
 
-/// An empty `redis-server` 7.0, which ends when this is dropped.
+/// An empty `redis-server` 7.0 or `valkey-server`, which ends when this is dropped.
 pub struct RealRedis {
     pub port: u16,
     _process: KillOnDrop,
@@ -21,12 +21,16 @@ impl RealRedis {
         let version = Command::new("redis-server").arg("--version").output();
         let is_known = version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0."));
         assert!(is_known, "this test needs redis-server 7.0");
+        Self::start_program("redis-server", options).await
+    }
+
+    pub async fn start_program(program: &str, options: &[&str]) -> Self {
         let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
-        let mut command = Command::new("redis-server");
+        let mut command = Command::new(program);
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]).args(options);
         // `SORT … ALPHA` follows the locale.
         command.env("LC_ALL", "C");
-        let process = command.current_dir(&directory).stdout(Stdio::null()).spawn().unwrap();
+        let process = command.current_dir(&directory).stdout(Stdio::null()).spawn().expect(program);
         let redis = Self { port, _process: KillOnDrop(process), _directory: directory };
         until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
         redis

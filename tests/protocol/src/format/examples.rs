@@ -9,14 +9,15 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
 use causeway_protocol::format::identity::StoredIdentity;
 use causeway_protocol::format::report::{
-    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport,
+    CacheReport, DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, ReportRequest, TransferReport,
     TwoPrimariesReport, UnknownMember, WriteReceipt,
 };
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::format::siblings::{KeyRecord, ValuePointer};
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals, TraceContext,
+    CacheDatabases, Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals,
+    TraceContext,
 };
 use causeway_protocol::types::{Address, Entry, Expiry, LegacyValue, Map, Sibling, Siblings, StringDigest, Ttl, Value};
 
@@ -116,6 +117,7 @@ pub(super) fn identity() -> StoredIdentity {
         peer_versions: Default::default(),
         is_plain: false,
         is_new: false,
+        peer_caches: Default::default(),
     }
 }
 
@@ -333,4 +335,25 @@ pub(super) fn identity_with_versions() -> StoredIdentity {
 pub(super) fn answer_with_clock() -> PushAnswer {
     let (protocol, clock) = (Protocol { oldest: 1, newest: 3 }, Some(WallMs(1_000)));
     PushAnswer { receiver: Statement { protocol, clock, ..answer().receiver }, ..answer() }
+}
+
+pub(super) fn answer_with_caches() -> PushAnswer {
+    let (synced, caches) = (Some([dot(1, 2, 3)].into_iter().collect()), CacheDatabases(6));
+    let receiver = Statement { synced, caches, holds_cache_writes: true, wants_sync: true, ..answer().receiver };
+    PushAnswer { receiver, ..answer() }
+}
+
+pub(super) fn report_with_caches() -> NodeReport {
+    let cache =
+        CacheReport { configured: 6, common: 2, bytes: 10, max_bytes: 11, hits: 12, misses: 13, evicted_keys: 14 };
+    NodeReport { cache: Some(cache), ..NodeReport::default() }
+}
+
+pub(super) fn identity_with_caches() -> StoredIdentity {
+    StoredIdentity { format: 10, peer_caches: [("http://a".to_owned(), 6)].into(), ..identity() }
+}
+
+pub(super) fn eviction() -> Op {
+    let entry = Entry::new("db1/k".into(), None, vec![dot(1, 2, 3)]);
+    Op::new(dot(4, 5, 7), Hlc(99), vec![Entry { cause: Some(causeway_protocol::types::KeyCause::Evict), ..entry }])
 }

@@ -35,7 +35,11 @@ pub(super) fn renewed_hyperloglog() -> Siblings {
 /// Each key is the name of its cause.
 pub(super) fn op_with_causes() -> Op {
     let entry = |cause| Entry { cause: Some(cause), ..Entry::new(format!("{cause:?}").into(), None, Vec::new()) };
-    Op::new(dot(4, 5, 7), Hlc(99), (0..=u8::MAX).filter_map(KeyCause::of_number).map(entry).collect())
+    Op::new(
+        dot(4, 5, 7),
+        Hlc(99),
+        (0..=KeyCause::XGroupSetId as u8).filter_map(KeyCause::of_number).map(entry).collect(),
+    )
 }
 
 pub(super) fn role_report_with_peers() -> RoleReport {

@@ -9,8 +9,8 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    Checkpoint, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals,
-    TraceContext,
+    CacheDatabases, Checkpoint, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection, RequestRecord, Statement,
+    Totals, TraceContext,
 };
 use causeway_protocol::types::{
     Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, KeyCause,
@@ -223,12 +223,16 @@ pub(super) fn any_base() -> impl Strategy<Value = Base> {
 
 fn any_statement() -> impl Strategy<Value = Statement> {
     let fields = (any_node(), any::<(u64, u64, bool, bool)>(), any_vector(), any_protocol(), option::of(any_time()));
-    fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| Statement {
-        protocol,
-        wants_state,
-        is_full,
-        clock,
-        ..Statement::new(node, boot, number, vector)
+    let of_caches = (option::of(any_vector()), any::<(u16, bool, bool)>());
+    let statements = fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| {
+        Statement { protocol, wants_state, is_full, clock, ..Statement::new(node, boot, number, vector) }
+    });
+    (statements, of_caches).prop_map(|(statement, (synced, (caches, holds_cache_writes, wants_sync)))| Statement {
+        synced,
+        caches: CacheDatabases(caches),
+        holds_cache_writes,
+        wants_sync,
+        ..statement
     })
 }
 

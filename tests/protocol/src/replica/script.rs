@@ -133,6 +133,7 @@ impl Names {
             Effect::Acknowledged { peer, ops, .. } => format!("n{peer} has {}, by state", self.ranges(ops)),
             Effect::DuplicateId { node, seen: true } => format!("two processes are n{node}"),
             Effect::DuplicateId { node, seen: false } => format!("one process is n{node}"),
+            Effect::Sync => "sync".to_owned(),
             Effect::DoublePop { key } => format!("{key} was popped twice"),
             Effect::LostUpdate { key } => format!("{key} has lost an update"),
             Effect::ResetsLeftOut { key } => format!("{key} lacks resets"),

@@ -28,6 +28,7 @@ impl World {
             Fault::Split(ref side) => self.cut("split", |from, to| side.contains(&from) != side.contains(&to)),
             Fault::HealAll => self.network.heal(),
             Fault::Kill(machine) => self.kill(machine, "crash"),
+            Fault::PowerCut(machine) => self.cut_power(machine),
             Fault::KillInRecovery(machine) => {
                 self.kill(machine, "crash");
                 self.start(machine, VolumeOf::Kept);

@@ -1,5 +1,7 @@
 //! Carries out a schedule, one event after the other.
 
+mod caches;
+mod commits;
 mod duplicate_ids;
 mod expiry;
 mod faults;
@@ -23,19 +25,15 @@ use causeway_checker::history::{Outcome, Volume as VolumeOf, What};
 use causeway_checker::values::journal::{Fact, MessageId};
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::state_transfer::TransferChunk;
-use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, TICK_MS};
+use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, SyncedOps, TICK_MS};
 use causeway_protocol::types::{Change, Key};
 
 use crate::Micros;
-use crate::machine::{DiskFault, Machine};
+use crate::machine::Machine;
 use crate::network::{Network, Packet};
 use crate::recorder::{Record, short_dot, short_dots};
-use crate::schedule::{Action, ClientStep, Fault, Schedule, Settings};
+use crate::schedule::{Action, CacheNodes, ClientStep, Fault, Schedule, Settings};
 use crate::session::{ClientContext, Request, Session};
-use crate::volume::Commit;
-
-/// How much longer a commit of a slow disk can take.
-const SLOW_COMMIT: Micros = 400_000;
 
 /// An event that only one run of a process waits for.
 #[derive(Clone, Debug)]
@@ -46,7 +44,13 @@ pub enum ProcessEvent {
     /// The disk has finished a commit.
     Synced,
     /// The process learns the result of the commit.
-    Committed(Result<u64, ()>),
+    Committed(Box<Input>),
+    /// The timer for the sync of cache writes.
+    SyncDue,
+    /// A sync between commits has ended.
+    LogSynced(SyncedOps),
+    /// A client begins to wait for peers.
+    Hurry,
     /// The process learns the new floor of its log, which was trimmed.
     Trimmed(VersionVector),
     /// The disk has written a chunk of a state transfer. The replica has already answered the push in it.
@@ -155,6 +159,8 @@ impl World {
     fn new(schedule: &Schedule, traced: bool) -> Self {
         let Schedule { seed, settings, .. } = schedule;
         let machine = |index| Machine::new(index, NodeId(index as u32), *seed);
+        let is_cached = |key: usize| settings.caches != CacheNodes::None && !key.is_multiple_of(2);
+        let key = |key| if is_cached(key) { format!("db1/k{key}").into() } else { format!("k{key}").into() };
         Self {
             now: 0,
             settings: settings.clone(),
@@ -167,7 +173,7 @@ impl World {
             next_try: 0,
             next_value: 0,
             last_message: 0,
-            keys: (0..settings.keys).map(|key| format!("k{key}").into()).collect(),
+            keys: (0..settings.keys).map(key).collect(),
             clients: fastrand::Rng::with_seed(seed ^ 0x0063_6c69),
             triggers: Vec::new(),
             record: Record::new(traced),
@@ -232,7 +238,13 @@ impl World {
             ProcessEvent::Tick => self.tick(machine),
             ProcessEvent::ExtraTick => self.feed(machine, Input::Tick),
             ProcessEvent::Synced => self.synced(machine),
-            ProcessEvent::Committed(outcome) => self.committed(machine, outcome),
+            ProcessEvent::Committed(outcome) => self.committed(machine, *outcome),
+            ProcessEvent::SyncDue => {
+                self.begin_sync(machine);
+                self.wake_after(caches::SYNC_INTERVAL, machine, ProcessEvent::SyncDue);
+            }
+            ProcessEvent::LogSynced(synced) => self.end_sync(machine, synced),
+            ProcessEvent::Hurry => self.feed(machine, Input::Hurry),
             ProcessEvent::Trimmed(floor) => self.trimmed(machine, floor),
             ProcessEvent::ChunkWritten(packet, chunk, answer) => self.chunk_written(machine, packet, &chunk, *answer),
             ProcessEvent::Switched => self.switched(machine),
@@ -256,6 +268,7 @@ impl World {
 
     fn start(&mut self, machine: usize, volume: VolumeOf) {
         let (now, settings) = (self.now, self.settings.clone());
+        let volume = self.settle_volume(machine, volume);
         self.machines[machine].start(machine, &settings, now);
         self.record.coverage.count_if(self.machines[machine].volume.is_trimmed(), "start with a trimmed log");
         self.record.note_node(now, machine, What::Up(volume));
@@ -266,6 +279,9 @@ impl World {
         self.journal_listener(machine, Fact::Started);
         if settings.is_extended {
             self.wake_after(expiry::REMOVAL_INTERVAL, machine, ProcessEvent::FindExpired);
+        }
+        if settings.caches != CacheNodes::None {
+            self.wake_after(caches::SYNC_INTERVAL, machine, ProcessEvent::SyncDue);
         }
     }
 
@@ -286,7 +302,11 @@ impl World {
             _ => None,
         };
         let is_commit = matches!(input, Input::Persisted { .. });
+        let is_answer = matches!(input, Input::Answered { .. });
         let effects = process.replica.handle(now, input, volume);
+        if is_answer && self.settings.caches != CacheNodes::None {
+            self.check_links(machine);
+        }
         if let Some((write, before)) = journaled {
             self.journal_write(machine, &write, &before, &effects);
         }
@@ -311,6 +331,10 @@ impl World {
                 self.record.coverage.count_if(append.op.parents.len() > 1, "incarnation with several parents");
                 process.staged.push(append);
             }
+            Effect::Sync => {
+                self.record.coverage.count("peer asked for a sync");
+                self.begin_sync(machine);
+            }
             Effect::Written { request, outcome } => self.written(machine, request, outcome),
             Effect::Pushed { request, outcome } => self.pushed(machine, request, outcome),
             Effect::Send(send) if send.state && !send.probe => self.send_chunk(machine, send),
@@ -326,72 +350,5 @@ impl World {
             }
             Effect::DuplicateId { node, seen } => self.duplicate_id(machine, node, seen),
         }
-    }
-
-    /// If the disk is idle, starts the first of these that is due: trim the log, commit the staged ops, install a
-    /// state.
-    fn commit(&mut self, machine: usize) {
-        if self.machines[machine].process.as_ref().is_none_or(|process| process.is_committing) || self.trim(machine) {
-            return;
-        }
-        let (shortest, longest) = self.settings.commit;
-        let Machine { process, rng, slow, .. } = &mut self.machines[machine];
-        let Some(process) = process.as_mut() else { return };
-        if process.staged.is_empty() && process.installation.is_none() {
-            return;
-        }
-        let takes = if *slow { rng.u64(longest..longest + SLOW_COMMIT) } else { rng.u64(shortest..longest) };
-        if process.staged.is_empty() {
-            self.begin_installation(machine, takes);
-            return;
-        }
-        let commit = Commit::new(std::mem::take(&mut process.staged), process.replica.checkpoint());
-        process.committing = Some(commit);
-        process.is_committing = true;
-        self.wake_after(takes, machine, ProcessEvent::Synced);
-    }
-
-    fn trimmed(&mut self, machine: usize, floor: VersionVector) {
-        let Some(process) = self.machines[machine].process.as_mut() else { return };
-        process.is_committing = false;
-        self.feed(machine, Input::Trimmed { floor });
-    }
-
-    /// The disk has finished a commit: readers see it, and the process will learn the result.
-    fn synced(&mut self, machine: usize) {
-        let now = self.now;
-        let Machine { process, volume, disk_fault, unsure, .. } = &mut self.machines[machine];
-        let Some(process) = process.as_mut() else { return };
-        let Some(commit) = process.committing.take() else { return };
-        let outcome = match disk_fault {
-            None => {
-                volume.apply(&commit, now);
-                if self.settings.is_extended {
-                    self.journal_commit(machine, &commit);
-                }
-                Ok(commit.through)
-            }
-            Some(fault) => {
-                if *fault == DiskFault::Sync {
-                    *unsure = Some(commit);
-                }
-                Err(())
-            }
-        };
-        self.wake_after(20, machine, ProcessEvent::Committed(outcome));
-    }
-
-    fn committed(&mut self, machine: usize, outcome: Result<u64, ()>) {
-        let Some(process) = self.machines[machine].process.as_mut() else { return };
-        process.is_committing = false;
-        match outcome {
-            Ok(through) => self.feed(machine, Input::Persisted { through }),
-            Err(()) => {
-                process.staged.clear();
-                self.record.say(self.now, || format!("node{machine}: a commit failed, it is read-only"));
-                self.feed(machine, Input::PersistFailed);
-            }
-        }
-        self.look_at_waiting(machine);
     }
 }

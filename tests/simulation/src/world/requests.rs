@@ -10,7 +10,7 @@ use causeway_protocol::types::{Change, Key, Sibling, Siblings};
 
 use super::{World, WorldEvent};
 use crate::Micros;
-use crate::schedule::{ClientCall, ClientStep, ContextFrom};
+use crate::schedule::{CacheNodes, ClientCall, ClientStep, ContextFrom};
 use crate::session::{ClientContext, Request, context_of, dot};
 
 /// How long a node waits until it includes a request's context.
@@ -211,7 +211,10 @@ impl World {
                 };
                 let is_named = self.sessions[step.session].names_writes;
                 let once = is_named.then(|| IdempotentRequest { key: value.to_string().into(), context: seen });
-                self.submit(index, Write { replaces, once, ..Write::new(entries) });
+                self.submit(
+                    index,
+                    Write { replaces, once, may_skip_sync: self.may_skip_sync(index), ..Write::new(entries) },
+                );
             }
             ClientCall::Transaction(commands) => match self.transact(machine, &commands.clone()) {
                 write if write.is_empty() => {
@@ -249,6 +252,9 @@ impl World {
             Ok(written) => {
                 if self.settings.is_extended {
                     self.journal_answer(machine, &written);
+                }
+                if self.settings.caches != CacheNodes::None {
+                    self.check_acknowledgement(index, &written);
                 }
                 let context = ClientContext::new(&written.context);
                 let (dot, decoded) = (dot(written.dot), context.decoded.clone());

@@ -250,7 +250,7 @@ impl World {
 
     /// The disk has finished the installation: readers see the new state, and the process will learn the result.
     pub(super) fn switched(&mut self, machine: usize) {
-        let Machine { process, volume, disk_fault, replaced, .. } = &mut self.machines[machine];
+        let Machine { process, volume, disk_fault, replaced, unsynced, .. } = &mut self.machines[machine];
         let Some(Process { installation: Some(installation), .. }) = process.as_mut() else { return };
         let Some(incoming) = installation.incoming.take() else { return };
         let (sender, from) = (installation.packet.sender.0, incoming.from);
@@ -263,6 +263,7 @@ impl World {
             if let Some(what) = replaced.take() {
                 self.record.coverage.count(what);
             }
+            unsynced.clear();
             Ok(Box::new(volume.install(incoming.builder)))
         };
         let owners = |of: usize| self.machines.iter().filter(|other| other.node == self.machines[of].node).count();
@@ -315,10 +316,11 @@ impl World {
     /// Decides which state a crash during an installation leaves: the new one or the old one.
     pub(super) fn crash_while_installing(&mut self, machine: usize, installation: Option<Installation>) {
         let Some(Installation { incoming, is_under_way: true, .. }) = installation else { return };
-        let Machine { volume, rng, .. } = &mut self.machines[machine];
+        let Machine { volume, rng, unsynced, .. } = &mut self.machines[machine];
         match incoming {
             None => self.record.coverage.count("crash before an installation was heard of"),
             Some(IncomingTransfer { builder, .. }) if rng.bool() => {
+                unsynced.clear();
                 volume.install(builder);
                 self.record.coverage.count("crash while installing: new state");
             }

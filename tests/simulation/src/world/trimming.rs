@@ -19,7 +19,7 @@ impl World {
     pub(super) fn trim(&mut self, machine: usize) -> bool {
         let Some(most) = self.settings.log_runs else { return false };
         let now = self.now;
-        let Machine { process, volume, remembers_since, .. } = &mut self.machines[machine];
+        let Machine { process, volume, remembers_since, unsynced, .. } = &mut self.machines[machine];
         let process = process.as_mut().expect("the caller checked that it runs");
         if now < process.next_trim {
             return false;
@@ -41,6 +41,8 @@ impl World {
         let held = outgoing.chain(incoming).chain(installing).min();
         let (floor, ended) = volume.trim(held.map_or(through, |held| held.min(through)));
         let Some(ended) = ended else { return false };
+        // A node trims only what it has flushed, and a flush syncs the log.
+        unsynced.clear();
         // Idempotency keys are stored in the log.
         *remembers_since = ended.max(*remembers_since);
         self.record.coverage.count("log trimmed");

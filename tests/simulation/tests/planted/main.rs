@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bugs;
+mod caches;
 mod consensus;
 mod data_types;
 mod extended;
@@ -29,13 +30,14 @@ const SEEDS: &str = "tests/simulation/tests/planted/seeds.txt";
 const CONSENSUS_SEEDS: &str = "tests/simulation/tests/planted/consensus-seeds.txt";
 
 /// The bugs, and the options of the simulator that find them.
-const SUITES: [(&[Bug], &[&str]); 6] = [
+const SUITES: [(&[Bug], &[&str]); 7] = [
     (BUGS, &[]),
     (extended::EXTENDED_BUGS, &["--extended"]),
     (data_types::TYPES_BUGS, &["--types"]),
     (messages::MESSAGE_BUGS, &["--messages"]),
     (data_types::HYPERLOGLOG_BUGS, &["--hyperloglogs"]),
     (streams::STREAM_BUGS, &["--streams"]),
+    (caches::CACHE_BUGS, &["--caches"]),
 ];
 
 fn root() -> &'static Path {

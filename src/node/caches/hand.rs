@@ -1,0 +1,111 @@
+//! The hand chooses the keys to evict. It circles the keys of the caches in their order, as in the CLOCK algorithm.
+//!
+//! A key's *last use* is its last write at any node, or its last read at this one. During each lap, the hand takes a random sample of
+//! the last uses of the keys that it spares. In the next lap, it takes the keys that are as old as the oldest third of that sample.
+//! So keys go by their age, and not by their names.
+
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::types::key_name::{DATABASES, database_of};
+use causeway_protocol::types::{Key, Siblings, Unreadable};
+use causeway_storage::Snapshot;
+
+use super::recent_reads::RecentReads;
+use super::size::estimated_bytes;
+
+const SAMPLE_SIZE: usize = 1_024;
+/// The limits of one round. Other writes wait while the owner deletes its victims.
+const MAX_VISITS: usize = 4_096;
+const MAX_RECORDS: u64 = 256;
+const MAX_KEY_BYTES: usize = 256 << 10;
+
+#[derive(Default)]
+pub(super) struct Hand {
+    database: usize,
+    /// The last key that it has passed in that database.
+    after: Option<Key>,
+    /// A key whose last use is not later is a victim. In the first lap, only expired keys are.
+    threshold: WallMs,
+    sample: Vec<WallMs>,
+    spared: usize,
+}
+
+pub(super) struct Victim {
+    pub(super) key: Key,
+    /// The siblings that the hand has met. A key that is written afterwards stays.
+    pub(super) dots: Vec<Dot>,
+    pub(super) bytes: u64,
+}
+
+/// What a round of the hand looks at.
+pub(super) struct CacheKeys<'a> {
+    pub(super) snapshot: &'a dyn Snapshot,
+    pub(super) databases: CacheDatabases,
+    pub(super) reads: &'a RecentReads,
+    pub(super) now: WallMs,
+}
+
+impl CacheKeys<'_> {
+    fn last_use(&self, key: &str, siblings: &Siblings) -> WallMs {
+        if siblings.shown_until().is_some_and(|end| end <= self.now) {
+            return WallMs(0);
+        }
+        let written = siblings.iter().map(|sibling| sibling.hlc.max(sibling.expiry.stamp).wall());
+        written.chain(self.reads.last(key)).max().unwrap_or_default()
+    }
+}
+
+impl Hand {
+    /// Moves on until it has victims of so many bytes, or the round is full, or the database ends.
+    pub(super) fn round(&mut self, keys: &CacheKeys<'_>, wanted_bytes: u64) -> Result<Vec<Victim>, Unreadable> {
+        let (mut victims, mut bytes, mut records, mut key_bytes) = (Vec::new(), 0, 0, 0);
+        if !keys.databases.has(self.database) {
+            self.next_database(keys.databases);
+            return Ok(victims);
+        }
+        let after = self.after.clone();
+        for (visit, found) in keys.snapshot.walk(DATABASES[self.database], after.as_deref()).enumerate() {
+            if visit == MAX_VISITS || bytes >= wanted_bytes || records >= MAX_RECORDS || key_bytes >= MAX_KEY_BYTES {
+                return Ok(victims);
+            }
+            // The next round must not meet a damaged record again.
+            let (key, siblings) = found.inspect_err(|_| self.next_database(keys.databases))?;
+            self.after = Some(key.clone());
+            if database_of(&key) != self.database || siblings.value_count() == 0 {
+                continue;
+            }
+            let last_use = keys.last_use(&key, &siblings);
+            if last_use > self.threshold {
+                self.note_spared(last_use);
+                continue;
+            }
+            let own_bytes = estimated_bytes(&key, &siblings, keys.snapshot.records())?.cast_unsigned();
+            bytes += own_bytes;
+            records += 1 + siblings.tally.records();
+            key_bytes += key.len();
+            victims.push(Victim { dots: siblings.dots().collect(), key, bytes: own_bytes });
+        }
+        self.next_database(keys.databases);
+        Ok(victims)
+    }
+
+    /// This is reservoir sampling: each spared key has the same chance to be in the sample.
+    fn note_spared(&mut self, last_use: WallMs) {
+        self.spared += 1;
+        if self.sample.len() < SAMPLE_SIZE {
+            self.sample.push(last_use);
+        } else if let Some(replaced) = self.sample.get_mut(fastrand::usize(..self.spared)) {
+            *replaced = last_use;
+        }
+    }
+
+    fn next_database(&mut self, databases: CacheDatabases) {
+        if let Some(database) = databases.numbers().find(|database| *database > self.database) {
+            (self.database, self.after) = (database, None);
+            return;
+        }
+        self.sample.sort_unstable();
+        let threshold = self.sample.get(self.sample.len() / 3).copied().unwrap_or_default();
+        *self = Self { database: databases.numbers().next().unwrap_or(0), threshold, ..Self::default() };
+    }
+}

@@ -1,0 +1,204 @@
+//! Cache databases: their size, their eviction, and the wait of writes for room. `docs/redis/caches.md` describes them for users,
+//! and [`causeway_protocol::replica`] has the rule by which their commits skip the sync.
+//!
+//! Each node knows the [`size`] of the caches. Above the limit, it deletes the keys that the [`hand`] finds, with ordinary ops. With a
+//! limit of 1,000 bytes:
+//!
+//! | size | then |
+//! |---|---|
+//! | above 1,000 | the node with the lowest id evicts, of those that reach each other |
+//! | above 1,040 | every node evicts, because that one may be slow, drained or read-only |
+//! | above 1,080 | writes that add wait. Each round of evictions lets them add half of what it has freed |
+//!
+//! Deleted keys give their disk space back only later, and a compaction takes space first. So caches keep a *headroom* free above the
+//! disk reserve. Near it, the limit falls. Within it, writes to caches wait, here and at the peers.
+
+mod hand;
+mod recent_reads;
+mod size;
+mod upkeep;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::format::report::CacheReport;
+use causeway_protocol::replica::{CacheDatabases, Op, Write};
+use causeway_protocol::types::{Change, Key};
+use causeway_storage::{CommitBatch, Snapshot};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use self::recent_reads::RecentReads;
+use self::size::CacheSize;
+pub use self::upkeep::keep_caches;
+use super::views::Views;
+
+/// How long a client's write waits for room.
+const WRITE_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a peer's push does. Its ops exist already, and others may depend on them.
+const PUSH_PATIENCE: Duration = Duration::from_millis(500);
+
+/// A write has waited too long for room in the caches. Nothing changed.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum CacheFull {
+    #[error("the caches are over their limit, and eviction does not keep up (CAUSEWAY_REDIS_CACHE_MAX_BYTES)")]
+    OverLimit,
+    #[error("the disk of a node has no room for caches above its reserve (CAUSEWAY_MIN_FREE_BYTES)")]
+    NearReserve,
+}
+
+pub struct Caches {
+    configured: CacheDatabases,
+    max_bytes: u64,
+    views: Arc<Views>,
+    size: CacheSize,
+    reads: RecentReads,
+    /// `max_bytes`, or less while the disk is nearly full.
+    limit: AtomicU64,
+    /// Writes wait while the caches have more bytes.
+    ceiling: AtomicU64,
+    is_near_headroom: AtomicBool,
+    is_in_headroom: AtomicBool,
+    over_limit: Notify,
+    /// Is notified whenever there may be room again.
+    changed: Notify,
+    hits: AtomicU64,
+    misses: AtomicU64,
+    evicted_keys: AtomicU64,
+}
+
+/// Returns the size from which every node evicts.
+fn shared_limit(limit: u64) -> u64 {
+    limit + limit / 25
+}
+
+/// Returns the size from which writes wait.
+fn hard_limit(limit: u64) -> u64 {
+    limit + limit / 25 * 2
+}
+
+impl Caches {
+    pub(super) fn new(configured: CacheDatabases, max_bytes: u64, views: Arc<Views>) -> Self {
+        Self {
+            configured,
+            max_bytes,
+            views,
+            size: CacheSize::default(),
+            reads: RecentReads::new(if configured.is_empty() { 0 } else { max_bytes }),
+            limit: max_bytes.into(),
+            ceiling: hard_limit(max_bytes).into(),
+            is_near_headroom: false.into(),
+            is_in_headroom: false.into(),
+            over_limit: Notify::new(),
+            changed: Notify::new(),
+            hits: 0.into(),
+            misses: 0.into(),
+            evicted_keys: 0.into(),
+        }
+    }
+
+    /// Returns the databases that this node's settings name as caches.
+    pub fn configured(&self) -> CacheDatabases {
+        self.configured
+    }
+
+    /// Returns the limit by the settings.
+    pub fn max_bytes(&self) -> u64 {
+        self.max_bytes
+    }
+
+    pub fn report(&self) -> Option<CacheReport> {
+        (!self.configured.is_empty()).then(|| CacheReport {
+            configured: self.configured.0,
+            common: self.views.latest().caches.0,
+            bytes: self.size.bytes(),
+            max_bytes: self.limit.load(Relaxed),
+            hits: self.hits.load(Relaxed),
+            misses: self.misses.load(Relaxed),
+            evicted_keys: self.evicted_keys.load(Relaxed),
+        })
+    }
+
+    /// Notes that a client has used a key at this cluster time.
+    pub fn note_use(&self, key: &str, now: WallMs) {
+        if self.configured.has_key(key) {
+            self.reads.note(key, now);
+        }
+    }
+
+    pub fn note_lookups(&self, database: usize, hits: u64, misses: u64) {
+        if self.configured.has(database) {
+            self.hits.fetch_add(hits, Relaxed);
+            self.misses.fetch_add(misses, Relaxed);
+        }
+    }
+
+    /// Whether the write must [wait](Self::until_room) first.
+    pub fn holds_back(&self, write: &Write) -> bool {
+        let adds = |(key, change): &(Key, Change)| {
+            self.configured.has_key(key) && !change.only_removes() && !change.is_touch()
+        };
+        !self.configured.is_empty() && write.entries.iter().any(adds) && self.check_room().is_err()
+    }
+
+    pub async fn until_room(&self) -> Result<(), CacheFull> {
+        // No eviction can make room then.
+        let is_hopeless = || self.is_in_headroom.load(Relaxed) && self.limit.load(Relaxed) == 0;
+        self.until(WRITE_PATIENCE, || self.check_room().is_ok() || is_hopeless()).await;
+        self.check_room()
+    }
+
+    /// Slows down a peer's writes to caches while this node frees space for them.
+    pub(super) async fn pace(&self, ops: &[Arc<Op>]) {
+        let is_freeing = || self.is_in_headroom.load(Relaxed) && self.size.bytes() > 0;
+        let adds = |op: &Arc<Op>| op.adding_entries().any(|entry| self.configured.has_key(&entry.key));
+        if is_freeing() && ops.iter().any(adds) {
+            self.until(PUSH_PATIENCE, || !is_freeing()).await;
+        }
+    }
+
+    async fn until(&self, patience: Duration, condition: impl Fn() -> bool) {
+        let waiting = async {
+            loop {
+                let changed = self.changed.notified();
+                if condition() {
+                    return;
+                }
+                changed.await;
+            }
+        };
+        let _ = timeout(patience, waiting).await;
+    }
+
+    fn check_room(&self) -> Result<(), CacheFull> {
+        let view = self.views.latest();
+        let is_held_by_peer = view.links.iter().any(|link| link.holds_cache_writes && link.away_since.is_none());
+        if self.is_in_headroom.load(Relaxed) || is_held_by_peer {
+            Err(CacheFull::NearReserve)
+        } else if self.size.bytes() > self.ceiling.load(Relaxed) {
+            Err(CacheFull::OverLimit)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the store should do much to free a little space.
+    pub(super) fn is_short_of_disk(&self) -> bool {
+        self.is_near_headroom.load(Relaxed) && self.size.bytes() > 0
+    }
+
+    /// Counts a commit, from the states before and after it.
+    pub(super) fn note_commit(&self, batch: &CommitBatch, states: [&dyn Snapshot; 2]) {
+        let evicted: usize = batch.appends().iter().map(|append| append.op.evicted_keys()).sum();
+        self.evicted_keys.fetch_add(evicted as u64, Relaxed);
+        if self.size.note_commit(batch.appends(), states) > self.limit.load(Relaxed) {
+            self.over_limit.notify_one();
+        }
+    }
+
+    pub(super) fn note_installed_state(&self) {
+        self.size.doubt();
+    }
+}

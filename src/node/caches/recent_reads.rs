@@ -1,0 +1,51 @@
+//! When keys of caches were last used at this node.
+//!
+//! A table of fixed size has a bucket of a few slots for each hash. A new key takes the slot with the oldest use. The key that
+//! loses its slot counts as never read, until it is read again.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use causeway_protocol::causality::WallMs;
+
+type Bucket = [AtomicU64; 8];
+
+/// The table has a bucket for so many bytes of the caches' limit.
+const BYTES_PER_BUCKET: u64 = 2_048;
+/// They take 8 MiB.
+const MAX_BUCKETS: u64 = 1 << 17;
+/// The low bits of a slot hold the time, which lasts until the year 2527. The others are those of the key's hash.
+const TIME_MASK: u64 = (1 << 44) - 1;
+
+pub(super) struct RecentReads {
+    buckets: Box<[Bucket]>,
+    hasher: RandomState,
+}
+
+impl RecentReads {
+    pub(super) fn new(cache_bytes: u64) -> Self {
+        let buckets = (cache_bytes / BYTES_PER_BUCKET).clamp(1, MAX_BUCKETS);
+        Self { buckets: (0..buckets).map(|_| Bucket::default()).collect(), hasher: RandomState::new() }
+    }
+
+    /// Also returns the bits by which a slot names the key.
+    fn bucket(&self, key: &str) -> (&Bucket, u64) {
+        let hash = self.hasher.hash_one(key);
+        (&self.buckets[(hash & TIME_MASK) as usize % self.buckets.len()], hash & !TIME_MASK)
+    }
+
+    pub(super) fn note(&self, key: &str, now: WallMs) {
+        let (bucket, name) = self.bucket(key);
+        let own_then_oldest = |slot: &&AtomicU64| {
+            let read = slot.load(Relaxed);
+            (read & !TIME_MASK != name, read & TIME_MASK)
+        };
+        bucket.iter().min_by_key(own_then_oldest).expect("a bucket has slots").store(name | now.0 & TIME_MASK, Relaxed);
+    }
+
+    pub(super) fn last(&self, key: &str) -> Option<WallMs> {
+        let (bucket, name) = self.bucket(key);
+        let read = bucket.iter().map(|slot| slot.load(Relaxed)).find(|read| read & !TIME_MASK == name)?;
+        Some(WallMs(read & TIME_MASK))
+    }
+}

@@ -1,0 +1,166 @@
+//! The bytes of the keys and values in the caches.
+//!
+//! A walk over a snapshot counts them, and each later commit adds its difference. A commit can't read all elements that a bulk
+//! removal takes, so it estimates many. The size is then *in doubt*, and the node counts again soon.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, Ordering::Relaxed};
+
+use causeway_protocol::replica::{Append, CacheDatabases, KeyUpdate};
+use causeway_protocol::types::key_name::{DATABASES, database_of};
+use causeway_protocol::types::{KeyStates, Name, NameRange, Siblings, Unreadable};
+use causeway_storage::{Snapshot, Storage};
+use parking_lot::Mutex;
+
+/// Of a larger collection, only so many elements are read for an estimate.
+const SAMPLED_ELEMENTS: usize = 256;
+
+#[derive(Default)]
+pub(super) struct CacheSize {
+    /// Those that are counted.
+    databases: AtomicU16,
+    bytes: AtomicI64,
+    is_in_doubt: AtomicBool,
+    last_count: Mutex<LastCount>,
+}
+
+#[derive(Default)]
+struct LastCount {
+    /// That of its snapshot.
+    position: u64,
+    /// The difference of all later commits.
+    growth: i64,
+}
+
+impl CacheSize {
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed).try_into().unwrap_or(0)
+    }
+
+    pub(super) fn databases(&self) -> CacheDatabases {
+        CacheDatabases(self.databases.load(Relaxed))
+    }
+
+    pub(super) fn doubt(&self) {
+        self.is_in_doubt.store(true, Relaxed);
+    }
+
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt.load(Relaxed)
+    }
+
+    /// Counts the keys of these databases. That may take long; calls must not overlap.
+    pub(super) fn count(&self, databases: CacheDatabases, storage: &dyn Storage) -> Result<(), Unreadable> {
+        let snapshot = {
+            let mut last_count = self.last_count.lock();
+            if self.databases.swap(databases.0, Relaxed) != databases.0 {
+                self.bytes.store(0, Relaxed);
+            }
+            self.is_in_doubt.store(false, Relaxed);
+            let snapshot = storage.snapshot()?;
+            *last_count = LastCount { position: snapshot.position(), growth: 0 };
+            snapshot
+        };
+        let mut bytes = 0;
+        for database in databases.numbers() {
+            for found in snapshot.walk(DATABASES[database], None) {
+                let (key, siblings) = found?;
+                if database_of(&key) == database {
+                    bytes += whole_bytes(&key, &siblings, snapshot.records(), usize::MAX)?;
+                }
+            }
+        }
+        let last_count = self.last_count.lock();
+        self.bytes.store(bytes + last_count.growth, Relaxed);
+        Ok(())
+    }
+
+    /// Returns the size after the commit.
+    pub(super) fn note_commit(&self, appends: &[Append], [before, after]: [&dyn Snapshot; 2]) -> u64 {
+        let mut last_count = self.last_count.lock();
+        if after.position() > last_count.position {
+            // The store reports the damage.
+            let growth = self.growth(appends, before.records(), after.records()).unwrap_or(0);
+            last_count.growth += growth;
+            self.bytes.fetch_add(growth, Relaxed);
+        }
+        self.bytes()
+    }
+
+    fn growth(&self, appends: &[Append], before: &dyn KeyStates, after: &dyn KeyStates) -> Result<i64, Unreadable> {
+        let (databases, mut by_key) = (self.databases(), HashMap::<&str, Vec<&KeyUpdate>>::new());
+        for update in appends.iter().flat_map(|append| &append.states).filter(|it| databases.has_key(&it.key)) {
+            by_key.entry(&update.key).or_default().push(update);
+        }
+        let mut growth = 0;
+        for (key, updates) in by_key {
+            let old = if updates[0].before.values == 0 { Siblings::default() } else { before.siblings_in_line(key)? };
+            let new = &updates[updates.len() - 1].siblings;
+            if updates.iter().all(|update| update.removals.is_empty()) {
+                growth += own_bytes(key, new, after)? - own_bytes(key, &old, before)?;
+                growth += growth_of_elements(key, &updates, before)?;
+            } else {
+                growth += estimated_bytes(key, new, after)? - estimated_bytes(key, &old, before)?;
+                if old.tally.records().max(new.tally.records()) > SAMPLED_ELEMENTS as u64 {
+                    self.doubt();
+                }
+            }
+        }
+        Ok(growth)
+    }
+}
+
+fn growth_of_elements(key: &str, updates: &[&KeyUpdate], before: &dyn KeyStates) -> Result<i64, Unreadable> {
+    let (mut growth, mut written) = (0, HashMap::new());
+    for change in updates.iter().flat_map(|update| &update.elements).filter(|change| !change.name.is_by_score()) {
+        let new = element_bytes(&change.name, &change.after);
+        // A change lacks the long values that it replaces.
+        let old = match written.insert(&change.name, new) {
+            Some(old) => old,
+            None if change.before.is_empty() => 0,
+            None => element_bytes(&change.name, &before.element(key, &change.name)?),
+        };
+        growth += new - old;
+    }
+    Ok(growth)
+}
+
+/// Returns the bytes of a key with its elements, without reading many of these.
+pub(super) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<i64, Unreadable> {
+    whole_bytes(key, siblings, records, SAMPLED_ELEMENTS)
+}
+
+/// The elements after the first `most` count as much as these do on average.
+fn whole_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates, most: usize) -> Result<i64, Unreadable> {
+    let (own, all) = (own_bytes(key, siblings, records)?, siblings.tally.records());
+    if all == 0 {
+        return Ok(own);
+    }
+    let mut bytes = 0;
+    for element in records.elements(key, &NameRange::all()).take(most) {
+        let (name, record) = element?;
+        bytes += element_bytes(&name, &record);
+    }
+    Ok(own + if all > most as u64 { bytes / most as i64 * all as i64 } else { bytes })
+}
+
+/// Returns the bytes of a key without its elements.
+fn own_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<i64, Unreadable> {
+    if siblings.value_count() == 0 {
+        return Ok(0);
+    }
+    let mut bytes = key.len();
+    for sibling in siblings.iter() {
+        bytes += match sibling.value.is_loaded() {
+            true => sibling.value.size(),
+            false => records.digest(key, sibling.dot)?.map_or(0, |digest| digest.length as usize),
+        };
+    }
+    Ok(bytes as i64)
+}
+
+fn element_bytes(name: &Name, record: &Siblings) -> i64 {
+    let long_name = record.iter().find_map(|sibling| Some(sibling.meta.as_ref()?.name.as_ref()?.len()));
+    let values: usize = record.iter().map(|sibling| sibling.value.size()).sum();
+    if record.has_value() { (long_name.unwrap_or(name.as_bytes().len()) + values) as i64 } else { 0 }
+}

@@ -1,0 +1,199 @@
+//! The tasks of a node that has caches: they sync the log, watch the disk, count the size, and evict.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use causeway_protocol::replica::{CacheDatabases, Input, Write};
+use causeway_protocol::types::{Change, KeyCause, Unreadable};
+use causeway_storage::StorageError;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use super::hand::{CacheKeys, Hand, Victim};
+use super::{hard_limit, shared_limit};
+use crate::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
+
+/// With the time that a sync takes, a power cut loses less than a second of writes.
+const SYNC_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// After a count, the next one waits so many times as long as it took.
+const COUNT_PAUSE_FACTOR: u32 = 10;
+/// A peer that starts at the same time has reported its caches by then.
+const WARNING_DELAY: Duration = Duration::from_secs(10);
+
+/// The headroom has the bytes that a compaction may take, and some more for the writes that are under way.
+const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
+const UNDER_WAY_BYTES: u64 = 64 << 20;
+/// Near the headroom, the limit falls by an eighth after each such time. The store needs it to give space back.
+const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Never returns.
+pub async fn keep_caches(node: NodeHandle) {
+    if node.caches().configured.is_empty() {
+        return std::future::pending().await;
+    }
+    if node.caches().configured.has(0) {
+        tracing::warn!("database 0 is a cache (CAUSEWAY_REDIS_CACHE), so the keys of the HTTP API are evicted, too");
+    }
+    tokio::join!(
+        keep_syncing(&node),
+        keep_checking_disk(&node),
+        keep_counting(&node),
+        keep_evicting(&node),
+        keep_warning(&node)
+    );
+}
+
+async fn keep_syncing(node: &NodeHandle) {
+    loop {
+        let _ = timeout(SYNC_INTERVAL, node.views().sync_requests.notified()).await;
+        let (view, syncing) = (node.view(), node.clone());
+        // After a failure, the store's next check makes the node read-only.
+        if view.synced.is_some() && matches!(spawn_blocking(move || syncing.disk().sync_log()).await, Ok(Ok(()))) {
+            node.shared.inbox.feed(Input::Synced(view.after_sync()));
+        }
+    }
+}
+
+async fn keep_checking_disk(node: &NodeHandle) {
+    let (caches, mut next_shrink) = (node.caches(), Instant::now());
+    loop {
+        let asking = node.clone();
+        let space = spawn_blocking(move || asking.shared.storage.disk_space()).await;
+        let free = if let Ok(Ok(space)) = space { space.free } else { u64::MAX };
+        let spare = free.saturating_sub(node.shared.disk_reserve.min_free());
+        let headroom = UNDER_WAY_BYTES + node.disk().key_bytes().min(MAX_COMPACTION_BYTES);
+        let (is_near, is_within) = (spare < headroom + headroom / 4, spare < headroom);
+        if !is_near {
+            caches.limit.store(caches.max_bytes, Relaxed);
+        } else if next_shrink <= Instant::now() {
+            caches.limit.store(caches.max_bytes.min(caches.size.bytes() / 8 * 7), Relaxed);
+            next_shrink = Instant::now() + SHRINK_INTERVAL;
+        }
+        caches.is_near_headroom.store(is_near, Relaxed);
+        if caches.is_in_headroom.swap(is_within, Relaxed) != is_within {
+            node.shared.inbox.feed(Input::HoldsCacheWrites(is_within));
+        }
+        // A peer's disk may have room again, too.
+        caches.changed.notify_waiters();
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn keep_counting(node: &NodeHandle) {
+    let (size, mut next_count) = (&node.caches().size, Instant::now());
+    loop {
+        let databases = node.view().caches;
+        if databases != size.databases() || (size.is_in_doubt() && next_count <= Instant::now()) {
+            let (counting, began) = (node.clone(), Instant::now());
+            let count = move || counting.caches().size.count(databases, &*counting.shared.storage);
+            if !matches!(spawn_blocking(count).await, Ok(Ok(()))) {
+                size.doubt();
+            }
+            next_count = Instant::now() + began.elapsed() * COUNT_PAUSE_FACTOR;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Logs when the members begin or cease to differ in their caches, and that the disk limits them.
+async fn keep_warning(node: &NodeHandle) {
+    let (caches, mut has_warned_of_disk) = (node.caches(), false);
+    let mut logged = caches.configured;
+    loop {
+        sleep(WARNING_DELAY).await;
+        let common = node.view().caches;
+        let differing = Vec::from_iter(CacheDatabases(caches.configured.0 & !common.0).numbers());
+        match std::mem::replace(&mut logged, common) {
+            before if before == common => {}
+            _ if differing.is_empty() => tracing::info!("all members have this node's cache databases"),
+            _ => tracing::warn!(
+                "nothing is evicted from the databases {differing:?}, because a member has not reported them as caches: \
+                 give all nodes this release and the same CAUSEWAY_REDIS_CACHE"
+            ),
+        }
+        if caches.is_near_headroom.load(Relaxed) && !std::mem::replace(&mut has_warned_of_disk, true) {
+            tracing::warn!("the disk is too small for CAUSEWAY_REDIS_CACHE_MAX_BYTES, so the caches hold less");
+        }
+    }
+}
+
+async fn keep_evicting(node: &NodeHandle) {
+    let (caches, mut hand) = (node.caches(), Hand::default());
+    loop {
+        let limit = caches.limit.load(Relaxed);
+        let own_limit = if evicts_first(node) { limit } else { shared_limit(limit) };
+        let excess = caches.size.bytes().saturating_sub(own_limit);
+        if excess == 0 {
+            caches.ceiling.store(hard_limit(caches.max_bytes), Relaxed);
+            let _ = timeout(CHECK_INTERVAL, caches.over_limit.notified()).await;
+            continue;
+        }
+        let searching = node.clone();
+        // A little more than the excess, so that each op evicts many keys.
+        let round = move || (find_victims(&searching, &mut hand, excess + limit / 128), hand);
+        let Ok((victims, moved)) = spawn_blocking(round).await else { return };
+        hand = moved;
+        let freed = match victims {
+            Ok(victims) if victims.is_empty() => continue,
+            Ok(victims) => evict(node, victims).await.ok(),
+            Err(_) => None,
+        };
+        match freed {
+            Some(freed) => {
+                caches.ceiling.store(hard_limit(caches.max_bytes).max(caches.size.bytes() + freed / 2), Relaxed)
+            }
+            // The node is drained, read-only or damaged. The others evict meanwhile.
+            None => sleep(CHECK_INTERVAL).await,
+        }
+        caches.changed.notify_waiters();
+    }
+}
+
+/// Whether this node reaches no member with a lower id.
+fn evicts_first(node: &NodeHandle) -> bool {
+    let (view, own) = (node.views().latest(), node.members().own);
+    !view.links.iter().any(|link| link.away_since.is_none() && link.node.is_some_and(|peer| peer < own))
+}
+
+fn find_victims(node: &NodeHandle, hand: &mut Hand, bytes: u64) -> Result<Vec<Victim>, Unreadable> {
+    let (snapshot, reads) = (node.snapshot()?, &node.caches().reads);
+    hand.round(
+        &CacheKeys { snapshot: &*snapshot, databases: node.view().caches, reads, now: node.cluster_time() },
+        bytes,
+    )
+}
+
+/// Deletes the victims that were not written meanwhile. Returns their bytes.
+async fn evict(node: &NodeHandle, victims: Vec<Victim>) -> Result<u64, EvictionFailure> {
+    let key_bytes = victims.iter().map(|victim| victim.key.len()).sum();
+    let decide = move |reader: &KeyReader<'_>| {
+        let (mut entries, mut freed) = (Vec::with_capacity(victims.len()), 0);
+        for Victim { key, dots, bytes } in victims {
+            let siblings =
+                reader.with_records(|records| records.siblings_in_line(&key)).map_err(|_| EvictionFailure)?;
+            if siblings.dots().eq(dots) {
+                entries.push((key, Change::Caused(KeyCause::Evict, Change::Delete.into())));
+                freed += bytes;
+            }
+        }
+        let write = Write { may_skip_sync: true, ..Write::new(entries) };
+        Ok((freed, TransactionWrite { write, growth: Growth::None }))
+    };
+    node.transact(key_bytes, None, decide).await.map(|(freed, _)| freed)
+}
+
+/// The node reports the cause elsewhere.
+struct EvictionFailure;
+
+impl From<SubmitError> for EvictionFailure {
+    fn from(_: SubmitError) -> Self {
+        Self
+    }
+}
+
+impl From<StorageError> for EvictionFailure {
+    fn from(_: StorageError) -> Self {
+        Self
+    }
+}

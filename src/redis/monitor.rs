@@ -1,0 +1,112 @@
+//! `MONITOR`: shows a client the commands that this node's clients send, before they run.
+
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use parking_lot::RwLock;
+
+use super::ServerState;
+use super::clients::ClientEntry;
+use super::notices::Notice;
+use super::pipeline::{Invocation, Step};
+
+/// A line shows so many bytes of a command.
+const MAX_SHOWN_BYTES: usize = 16 << 10;
+const REDACTED: &[u8] = b"(redacted)";
+
+#[derive(Default)]
+pub(super) struct Monitors {
+    is_any: AtomicBool,
+    clients: RwLock<Vec<Arc<ClientEntry>>>,
+}
+
+/// Keeps a connection among the monitors until it is dropped.
+pub(super) struct Monitoring<'a> {
+    monitors: &'a Monitors,
+    id: u64,
+}
+
+impl Monitors {
+    pub(super) fn add(&self, client: &Arc<ClientEntry>) -> Monitoring<'_> {
+        self.change(|clients| clients.push(client.clone()));
+        Monitoring { monitors: self, id: client.id }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Vec<Arc<ClientEntry>>)) {
+        let mut clients = self.clients.write();
+        change(&mut clients);
+        self.is_any.store(!clients.is_empty(), Ordering::Release);
+    }
+
+    pub(super) fn is_any(&self) -> bool {
+        self.is_any.load(Ordering::Acquire)
+    }
+}
+
+impl Drop for Monitoring<'_> {
+    fn drop(&mut self) {
+        self.monitors.change(|clients| clients.retain(|client| client.id != self.id));
+    }
+}
+
+/// Shows a step of a client that has selected this database. The commands of a transaction come with its `EXEC`.
+pub(super) fn show(server: &ServerState, sender: &ClientEntry, database: usize, step: &Step) {
+    let exec = matches!(step, Step::Exec(_)).then(|| vec![&b"EXEC"[..]]);
+    for words in step.commands().iter().filter_map(public_words).chain(exec) {
+        let line: Arc<str> = line(sender, database, &words).into();
+        let mut slow = server.monitors.clients.read().clone();
+        slow.retain(|monitor| !monitor.notify(Notice::Command(line.clone()), &server.unread_notices));
+        for monitor in slow {
+            server.monitors.change(|clients| clients.retain(|client| client.id != monitor.id));
+            server.clients.kill(&monitor);
+            tracing::warn!(
+                client = %monitor.endpoints.remote,
+                "a client of MONITOR was disconnected: let it read faster, or raise CAUSEWAY_MAX_PUBSUB_BYTES"
+            );
+        }
+    }
+}
+
+/// Returns the words of a command without passwords. Like Redis, the node leaves out the commands that administer it.
+fn public_words(Invocation { spec, raw }: &Invocation) -> Option<Vec<&[u8]>> {
+    let public = match spec.name {
+        "config" | "sentinel" | "slowlog" | "monitor" => return None,
+        "auth" => 1,
+        // A password in a malformed command is a password, too.
+        "hello" => 1 + usize::from(matches!(raw.words().nth(1), Some(b"2" | b"3"))),
+        _ => usize::MAX,
+    };
+    Some(raw.words().enumerate().map(|(index, word)| if index < public { word } else { REDACTED }).collect())
+}
+
+fn line(sender: &ClientEntry, database: usize, words: &[&[u8]]) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut line = format!("{}.{:06} [{database} {}]", now.as_secs(), now.subsec_micros(), sender.endpoints.remote);
+    let mut room = MAX_SHOWN_BYTES;
+    for (index, word) in words.iter().enumerate() {
+        line += " \"";
+        word.iter().take(room).for_each(|byte| push_escaped(&mut line, *byte));
+        line += "\"";
+        if word.len() >= room {
+            let rest = words[index..].iter().map(|word| word.len()).sum::<usize>() - room;
+            return format!("{line} \"... ({rest} more bytes)\"");
+        }
+        room -= word.len().max(1);
+    }
+    line
+}
+
+fn push_escaped(line: &mut String, byte: u8) {
+    match byte {
+        b'\\' | b'"' => line.extend(['\\', byte.into()]),
+        b'\n' => *line += "\\n",
+        b'\r' => *line += "\\r",
+        b'\t' => *line += "\\t",
+        0x07 => *line += "\\a",
+        0x08 => *line += "\\b",
+        b' '..=b'~' => line.push(byte.into()),
+        _ => write!(line, "\\x{byte:02x}").expect("writing to memory can't fail"),
+    }
+}

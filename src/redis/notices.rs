@@ -1,0 +1,86 @@
+//! Notices: what a connection sends unasked, apart from the messages of channels. These are the invalidations of
+//! [tracking](super::tracking), and the lines of [`MONITOR`](super::monitor).
+//!
+//! Any thread may add one to a connection's queue. The connection's socket takes them when its client has read the earlier bytes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use causeway_util::budget::{Budget, Lease};
+use parking_lot::Mutex;
+
+use super::call::ClientSession;
+use super::memory::ALLOWANCE_BYTES;
+use super::reply::{Reply, ReplyBuffer, Resp};
+
+/// The channel on which a client of RESP2 gets the invalidations of another connection.
+const INVALIDATIONS: &str = "__redis__:invalidate";
+
+pub(super) enum Notice {
+    /// The names of keys; `None` stands for all keys.
+    Invalidation(Option<Vec<Arc<[u8]>>>),
+    /// The connection with this id has ended, so it can't take this one's invalidations.
+    BrokenRedirect(u64),
+    Command(Arc<str>),
+}
+
+impl Notice {
+    pub(super) fn memory_bytes(&self) -> usize {
+        const NAME_BYTES: usize = 48;
+        let content = match self {
+            Self::Invalidation(names) => names.iter().flatten().map(|name| NAME_BYTES + name.len()).sum(),
+            Self::BrokenRedirect(_) => 0,
+            Self::Command(line) => line.len(),
+        };
+        2 * size_of::<Self>() + content
+    }
+
+    /// As in Redis, a client that could not tell the notice from a reply gets none.
+    pub(super) fn encode(self, session: &ClientSession, to: &mut ReplyBuffer) {
+        let names = |names: Option<Vec<_>>| names.map_or(Reply::Null, Reply::array);
+        let parts: Vec<Reply> = match (self, session.resp) {
+            (Self::Command(line), _) if session.is_monitor => return to.line(b'+', line.as_bytes()),
+            (Self::Invalidation(keys), Resp::Three) => vec!["invalidate".into(), names(keys)],
+            (Self::Invalidation(keys), Resp::Two) if session.is_subscribed() => {
+                vec!["message".into(), INVALIDATIONS.into(), names(keys)]
+            }
+            (Self::BrokenRedirect(id), Resp::Three) => vec!["tracking-redir-broken".into(), id.cast_signed().into()],
+            _ => return,
+        };
+        to.begin_push(parts.len(), session.resp);
+        parts.iter().for_each(|part| to.push(part, session.resp));
+    }
+}
+
+#[derive(Default)]
+pub(super) struct NoticeQueue {
+    /// Spares most connections the lock.
+    has_notices: AtomicBool,
+    content: Mutex<Option<(Vec<Notice>, Lease)>>,
+}
+
+impl NoticeQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_notices.load(Ordering::Acquire)
+    }
+
+    /// Returns `false` if the budget has no room. The queue is then empty.
+    pub(super) fn push(&self, notice: Notice, budget: &Arc<Budget>) -> bool {
+        let mut content = self.content.lock();
+        let (notices, lease) = content.get_or_insert_with(|| (Vec::new(), budget.lease(0)));
+        let bytes = lease.counted() + notice.memory_bytes();
+        lease.resize(bytes);
+        // A client that keeps up must not pay for those that don't.
+        let fits = bytes <= ALLOWANCE_BYTES || budget.used() <= budget.capacity();
+        notices.push(notice);
+        content.take_if(|_| !fits);
+        self.has_notices.store(fits, Ordering::Release);
+        fits
+    }
+
+    pub(super) fn take(&self) -> Vec<Notice> {
+        let mut content = self.content.lock();
+        self.has_notices.store(false, Ordering::Release);
+        content.take().map_or_else(Vec::new, |(notices, _)| notices)
+    }
+}

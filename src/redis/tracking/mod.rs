@@ -1,0 +1,63 @@
+//! `CLIENT TRACKING`: tells a client when its copies of keys are out of date. `docs/redis/caches.md` describes it for users.
+//!
+//! The [`table`] knows who has read which key. The node reports each change of a key, whichever node or port has written it, and
+//! the table passes it to the [`Tracker`](tracker::Tracker) of each reader. That makes a [notice](super::notices) for its own connection, or for the
+//! one to which it redirects.
+//!
+//! A read and a write can meet in any order, so a connection does this around each batch:
+//!
+//! 1. It enters the batch's keys in the table, and lets its tracker hold the invalidations. No write after the read is missed.
+//! 2. It runs the batch, and waits until the node has reported all commits that the batch could see.
+//! 3. It sends the invalidations of other keys. So no reply shows a write whose causes the client still has in their old state.
+//! 4. It sends the replies, and then the invalidations of the batch's own keys, because a reply may be older than these.
+
+mod table;
+mod tracker;
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
+
+pub(super) use self::table::TrackingTable;
+pub(super) use self::tracker::Tracking;
+use super::clients::ClientEntry;
+
+/// The name of a key. As in Redis, it stands for that name in all databases.
+pub(super) type KeyName = Arc<[u8]>;
+
+/// Which keys a client hears of.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum TrackingMode {
+    /// Those that it has read.
+    #[default]
+    Reads,
+    /// Those that it has read right after `CLIENT CACHING YES`.
+    OptIn,
+    /// Those that it has read, unless right after `CLIENT CACHING NO`.
+    OptOut,
+    /// All that have one of its prefixes.
+    Broadcast,
+}
+
+/// What a client has asked for.
+#[derive(Clone, Default)]
+pub(super) struct TrackingOptions {
+    pub(super) mode: TrackingMode,
+    /// None begins with another.
+    pub(super) prefixes: BTreeSet<Vec<u8>>,
+    pub(super) redirect: Option<Arc<ClientEntry>>,
+    /// Whether the client wants to hear nothing of its own writes.
+    pub(super) skips_own_writes: bool,
+}
+
+impl TrackingOptions {
+    /// Returns the prefix with which a name begins.
+    pub(super) fn prefix_of(&self, name: &[u8]) -> Option<&[u8]> {
+        let last = self.prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(name))).next_back()?;
+        name.starts_with(last).then_some(last)
+    }
+
+    pub(super) fn is_redirect_broken(&self) -> bool {
+        self.redirect.as_ref().is_some_and(|target| target.has_ended())
+    }
+}

@@ -1,0 +1,55 @@
+//! The syncs of the log's last segment. A commit, a flush and the node's timer may each need one, on their own threads.
+//!
+//! Linux reports a failed write-back to only one of the threads that sync a file, and then takes the lost pages for written. So
+//! syncs take turns, and after one has failed, all fail.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use parking_lot::Mutex;
+
+use super::segment::Segment;
+use crate::files::FileResult;
+
+#[derive(Debug, Default)]
+pub(crate) struct LogSyncs {
+    turn: Mutex<()>,
+    has_failed: AtomicBool,
+    unsynced: Mutex<Option<UnsyncedCommits>>,
+}
+
+#[derive(Clone, Debug)]
+struct UnsyncedCommits {
+    segment: Arc<Segment>,
+    start: u64,
+    end: u64,
+}
+
+impl LogSyncs {
+    /// Returns where the commits begin that may not be on the disk, if there are any.
+    pub(super) fn unsynced_from(&self) -> Option<u64> {
+        self.unsynced.lock().as_ref().map(|commits| commits.start)
+    }
+
+    /// Notes a commit that was written. All commits of earlier segments must be synced.
+    pub(super) fn note_commit(&self, segment: &Arc<Segment>, start: u64, end: u64) {
+        self.unsynced.lock().get_or_insert_with(|| UnsyncedCommits { segment: segment.clone(), start, end }).end = end;
+    }
+
+    /// Returns when all commits that were noted before the call are on the disk.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        let _turn = self.turn.lock();
+        self.check()?;
+        let Some(UnsyncedCommits { segment, end, .. }) = self.unsynced.lock().clone() else { return Ok(()) };
+        segment.file.sync_data().at(&segment.path).inspect_err(|_| self.has_failed.store(true, SeqCst))?;
+        let mut unsynced = self.unsynced.lock();
+        *unsynced =
+            unsynced.take().filter(|later| later.end > end).map(|later| UnsyncedCommits { start: end, ..later });
+        Ok(())
+    }
+
+    pub(super) fn check(&self) -> io::Result<()> {
+        if self.has_failed.load(SeqCst) { Err(io::Error::other("a sync of the op log has failed")) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,169 @@
+//! Cache databases: what is evicted, and when.
+
+use std::ops::Range;
+
+use causeway_testkit::redis::caches::{CACHE, connect, size, until_size};
+use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes};
+use causeway_testkit::redis::{
+    Client, Generator, RedisNode, cluster, cluster_with, info, next_message, strings, with_all,
+};
+use causeway_testkit::{Random, send_ok, sized};
+use itertools::Itertools;
+use reqwest::Method;
+use serde_json::json;
+
+const LIMIT: usize = 1 << 20;
+const SMALL_CACHE: [(&str, &str); 2] = [CACHE, ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1MiB")];
+/// With its stored key, an entry has 1 KiB.
+const VALUE_BYTES: usize = 1_024 - "db1/k00000".len();
+
+fn write(client: &mut Client, numbers: Range<usize>) {
+    let value = "v".repeat(VALUE_BYTES);
+    for chunk in &numbers.chunks(8) {
+        client.call(&chunk.map(|number| format!("SET k{number:05} {value}")).join("; "));
+    }
+}
+
+fn evicted_keys(client: &mut Client) -> usize {
+    info(client, "INFO stats")["evicted_keys"].parse().unwrap()
+}
+
+#[tokio::test]
+async fn a_full_cache_evicts_the_keys_that_were_not_used_lately() {
+    let node = RedisNode::start(&SMALL_CACHE).await;
+    let (mut client, mut listener) = (connect(node.port), node.client());
+    node.client().call("CONFIG SET notify-keyspace-events Ee; SET session 1; SELECT 10; SET k00100 1");
+    listener.call("SUBSCRIBE __keyevent@1__:evicted");
+    write(&mut client, 0..1_024);
+    until_size(node.port, |bytes| bytes == LIMIT).await;
+    assert_eq!(evicted_keys(&mut client), 0);
+
+    let read_keys = format!("EXISTS {}", (0..20).map(|number| format!("k{number:05}")).join(" "));
+    for first in (1_024..5_120).step_by(16) {
+        assert_eq!(client.call(&read_keys), 20);
+        assert!(node.process.api.read("db1/k00020").await.is_some());
+        write(&mut client, first..first + 16);
+        assert!(size(&mut client) <= LIMIT / 10 * 11);
+    }
+    until_size(node.port, |bytes| bytes <= LIMIT).await;
+    let kept = strings(&client.call("KEYS *"));
+    assert!(kept.len() > 920 && kept[21].as_str() > "k03000", "{} keys, from {}", kept.len(), kept[21]);
+    assert_eq!((size(&mut client), evicted_keys(&mut client)), (kept.len() << 10, 5_120 - kept.len()));
+    assert_eq!(next_message(&mut listener)[0], "__keyevent@1__:evicted");
+    node.client().expect("GET session; SELECT 10; GET k00100", json!(["1", "+OK", "1"]));
+}
+
+#[tokio::test]
+async fn a_collection_is_evicted_as_a_whole() {
+    let node = RedisNode::start(&SMALL_CACHE).await;
+    let mut client = connect(node.port);
+    let elements = |prefix: &str| (0..300).map(|number| format!("{prefix}{number:0100}")).join(" ");
+    for key in 0..40 {
+        client.call(&format!("SADD s{key} {}; RPUSH l{key} {}", elements(""), elements("")));
+        client.call(&format!("ZADD z{key} {}", elements("1 ")));
+    }
+    until_size(node.port, |bytes| bytes <= LIMIT).await;
+    let counts = (0..40).flat_map(|key| client.pipeline(&format!("SCARD s{key}; LLEN l{key}; ZCARD z{key}")));
+    let counts = counts.counts_by(|count| count.as_u64().unwrap());
+    assert!(counts.len() == 2 && (25..=35).contains(&counts[&300]), "{counts:?}");
+}
+
+#[tokio::test]
+async fn the_size_after_random_commands_is_that_of_a_new_count() {
+    let mut node = RedisNode::start(&[("CAUSEWAY_REDIS_CACHE", "all")]).await;
+    node.process.until_logged("database 0 is a cache").await;
+    let mut generator = Generator::new(Random::seed("cache size"));
+    for _ in 0..sized(3, 20) {
+        let mut client = node.client();
+        for _ in 0..60 {
+            client.pipeline(&format!("{}; RESET", generator.commands().join("; ")));
+        }
+        client.call(&format!("SET large {0}; SET large {0}{0}; HSET h f {0}; HSET h f 1", "v".repeat(20_000)));
+        let followed = size(&mut client);
+        // The crash also shows that these writes need no sync to survive it.
+        node.process.crash();
+        node.process = node.launch.start_ready().await;
+        until_size(node.port, |counted| counted == followed).await;
+    }
+}
+
+#[tokio::test]
+async fn limit_and_policy_are_those_of_the_selected_database() {
+    let node = RedisNode::start(&SMALL_CACHE).await;
+    for (database, limit, policy) in [(0, "0", "noeviction"), (1, "1048576", "allkeys-lru")] {
+        let mut client = node.client();
+        client.call(&format!("SELECT {database}; SET a 1; GET a; GET a; GET b"));
+        let fields = info(&mut client, "INFO memory");
+        assert_eq!([&fields["maxmemory"], &fields["maxmemory_policy"]], [limit, policy]);
+        assert_eq!(client.call("CONFIG GET maxmemory*"), json!(["maxmemory", limit, "maxmemory-policy", policy]));
+    }
+    let expected = json!({
+        "databases": [1], "differing": [], "bytes": 6, "max_bytes": LIMIT, "hits": 2, "misses": 1, "evicted_keys": 0
+    });
+    node.process.api.until_status(|status| status["caches"] == expected).await;
+    assert_eq!(node.process.api.metric("causeway_redis_cache_hits_total").await, Some(2.0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_evicted_until_all_members_have_the_cache() {
+    let (mut cluster, ports) =
+        cluster_with(|id, launch| if id < 2 { with_all(launch, &SMALL_CACHE) } else { launch }).await;
+    let mut client = connect(ports[0]);
+    write(&mut client, 0..1_500);
+    cluster.until_converged().await;
+    assert_eq!(cluster.api(0).status().await["caches"]["differing"], json!([1]));
+    assert_eq!(client.call("DBSIZE"), 1_500);
+
+    cluster.launches[2] = with_all(cluster.launches[2].clone(), &SMALL_CACHE);
+    cluster.restart(2).await;
+    for port in ports {
+        until_size(port, |bytes| (LIMIT / 10 * 8..=LIMIT).contains(&bytes)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_cut_off_evicts_and_a_concurrent_write_survives() {
+    let (mut cluster, ports) = cluster(&SMALL_CACHE).await;
+    assert_eq!(connect(ports[0]).call("SET both old; SET unused old; WAIT 2 0"), 2);
+    cluster.api(2).until_status(|status| status["caches"]["databases"] == json!([1])).await;
+    connect(ports[2]).call("SET mark 1; WAIT 2 0");
+    cluster.cut_off(2);
+    cluster.restart(2).await;
+    let mut lonely = connect(ports[2]);
+    write(&mut lonely, 0..3_000);
+    until_size(ports[2], |bytes| bytes <= LIMIT).await;
+    assert_eq!(lonely.call("EXISTS both unused"), 0);
+    lonely.call(&format!("DEL {}", (0..3_000).map(|number| format!("k{number:05}")).join(" ")));
+    connect(ports[0]).call("SET both new");
+    cluster.heal();
+    cluster.until_converged().await;
+    for port in ports {
+        connect(port).expect("MGET both unused", json!([["new", null]]));
+    }
+}
+
+#[tokio::test]
+async fn a_context_names_a_cache_write_only_if_the_request_reads_a_cache() {
+    let node = RedisNode::start(&[CACHE]).await;
+    let (api, mut client) = (&node.process.api, connect(node.port));
+    let written = api.set("session", "1").await.context();
+    client.call("SET k 1");
+    for path in ["/read?key=session", "/keys?prefix=s"] {
+        assert_eq!(api.get(path).await.context(), written);
+    }
+    let with_cache = api.get("/read?key=db1/k").await.context();
+    assert_ne!(with_cache, written);
+    assert_eq!(api.get("/keys").await.context(), with_cache);
+    let next = send_ok(api.request(Method::GET, "/read?key=session").header("Causal-Context", &with_cache)).await;
+    assert_eq!(next.context(), with_cache);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_writes_follow_cache_writes_of_any_node() {
+    let nodes = OrderedNodes::start(&[ALL, MAJORITY, CACHE]).await;
+    let mut clients = nodes.ports.map(Client::connect);
+    for id in 1..=30 {
+        assert_eq!(clients[id % 3].call(&format!("SELECT 1; SET k {id}; SELECT 0; INCR id")), id);
+    }
+    nodes.cluster.until_converged().await;
+}

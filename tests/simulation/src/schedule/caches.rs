@@ -1,0 +1,47 @@
+//! Schedules with caches: plain ones in which half of the keys belong to a cache database, and machines lose their power.
+
+use causeway_protocol::replica::CacheDatabases;
+use fastrand::Rng;
+
+use super::{Action, Fault, SECOND, Schedule, TransferFault, generate, push};
+
+/// Database 1.
+pub const CACHES: CacheDatabases = CacheDatabases(0b10);
+
+/// Which nodes have the cache in their settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CacheNodes {
+    None,
+    All,
+    /// The nodes disagree, so no commit may skip its sync.
+    AllButFirst,
+}
+
+pub fn generate_with_caches(seed: u64) -> Schedule {
+    let (mut schedule, mut rng) = (generate(seed), Rng::with_seed(seed ^ 0x0063_6163_6865));
+    let Schedule { settings, steps, end, .. } = &mut schedule;
+    settings.caches = if seed % 8 == 7 { CacheNodes::AllButFirst } else { CacheNodes::All };
+    // Only a power cut may take ops from a volume, so that the oracle needs no excuse for a peer's word.
+    steps.retain(|step| !matches!(&step.action, Action::Fault(fault) if replaces_a_volume(fault)));
+    for _ in 0..rng.usize(3..12) {
+        let at = rng.u64(SECOND / 5..*end);
+        let only = rng.usize(0..settings.nodes);
+        let hits_all = rng.u8(0..4) == 0;
+        for node in (0..settings.nodes).filter(|node| hits_all || *node == only) {
+            push(steps, &[(at, Fault::PowerCut(node)), (at + rng.u64(SECOND / 100..SECOND), Fault::Start(node))]);
+        }
+    }
+    steps.sort_by_key(|step| step.at);
+    schedule
+}
+
+fn replaces_a_volume(fault: &Fault) -> bool {
+    use TransferFault::{DuplicateReceiver, RestoreReceiver, RestoreSender, WipeReceiver};
+    matches!(
+        fault,
+        Fault::Restore(_)
+            | Fault::Wipe(_)
+            | Fault::StartDuplicate(_)
+            | Fault::Trigger(_, _, RestoreReceiver | RestoreSender | WipeReceiver | DuplicateReceiver, _)
+    )
+}
