@@ -43,6 +43,9 @@ x-environment: &environment
   # See docs/redis/ordered.md.
   CAUSEWAY_REDIS_ORDERED: ${CAUSEWAY_REDIS_ORDERED:-}
   CAUSEWAY_REDIS_ORDERED_MAJORITY: ${CAUSEWAY_REDIS_ORDERED_MAJORITY:-}
+  # See docs/redis/caches.md.
+  CAUSEWAY_REDIS_CACHE: ${CAUSEWAY_REDIS_CACHE:-}
+  CAUSEWAY_REDIS_CACHE_MAX_BYTES: ${CAUSEWAY_REDIS_CACHE_MAX_BYTES:-}
   # See docs/redis/failover.md.
   CAUSEWAY_SENTINEL_NAMES: ${CAUSEWAY_SENTINEL_NAMES:-}
   # Services on the client network may also use names such as node0.edge.

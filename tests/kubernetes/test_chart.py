@@ -151,6 +151,12 @@ def test_ordered_databases_reach_the_nodes(value: Any, databases: str | None) ->
     assert "CAUSEWAY_REDIS_ORDERED_MAJORITY" not in settings
 
 
+@pytest.mark.parametrize(("size", "setting"), [("256Mi", "256Mi"), (2 << 30, "2147483648"), ("", None)])
+def test_caches_reach_the_nodes(size: str | int, setting: str | None) -> None:
+    settings = variables(documents(template({"redis": {"ordered": "all", "cache": [1, 2], "cacheMaxBytes": size}})))
+    assert (settings["CAUSEWAY_REDIS_CACHE"], settings.get("CAUSEWAY_REDIS_CACHE_MAX_BYTES")) == ("1,2", setting)
+
+
 def test_ordered_majority_counts_the_nodes_of_all_sites() -> None:
     values = {"replicas": 1, "site": {"peers": {"10": "west:7000", "20": "south:7000"}}}
     settings = variables(documents(template(values, "--set", "redis.ordered={0,2},redis.orderedMajority=true")))
@@ -200,6 +206,8 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"redis": {"ordered": [16]}}, "ordered"),
         ({"redis": {"ordered": "all,1"}}, "ordered"),
         ({"redis": {"ordered": 0, "enabled": False}}, "needs the Redis port"),
+        ({"redis": {"ordered": [0, 1], "cache": 1}}, "database 1 is in"),
+        ({"redis": {"cacheMaxBytes": "much"}}, "cacheMaxBytes"),
         ({"redis": {"orderedMajority": True}}, "needs ordered databases"),
         ({"redis": {"ordered": "all", "orderedMajority": True}, "removed": [2]}, "three nodes"),
         ({"settings": {"CAUSEWAY_REDIS_ORDERED": "all"}}, "CAUSEWAY_REDIS_ORDERED"),

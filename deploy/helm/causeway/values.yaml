@@ -67,6 +67,10 @@ redis:
   # Choose true for ids, locks and queues: a node without a majority then refuses their writes. With false, it goes on writing, and ids can
   # repeat. It needs three nodes or more, of all sites.
   orderedMajority: false
+  # The cache databases (docs/redis/caches.md): a list such as [1, 2]. The same at all sites. `ordered: all` leaves them out.
+  cache: none
+  # The limit for their keys and values together, such as 256Mi. Empty: 1Gi.
+  cacheMaxBytes: ""
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""
   # The port 26379, which is only a Sentinel, for libraries that refuse the Redis port as one.

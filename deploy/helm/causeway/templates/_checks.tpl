@@ -25,6 +25,11 @@
 {{- if and (include "causeway.ordered" .) (not .Values.redis.enabled) }}
 {{- fail "redis.ordered needs the Redis port: set redis.enabled=true" }}
 {{- end }}
+{{- range splitList "," (include "causeway.ordered" .) }}
+{{- if and . (ne . "all") (or (eq (include "causeway.cache" $) "all") (has . (splitList "," (include "causeway.cache" $)))) }}
+{{- fail (printf "database %s is in redis.ordered and in redis.cache: choose one" .) }}
+{{- end }}
+{{- end }}
 {{- if .Values.redis.orderedMajority }}
 {{- if not (include "causeway.ordered" .) }}
 {{- fail "redis.orderedMajority needs ordered databases: set redis.ordered=all" }}

@@ -33,6 +33,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{ join "," .Values.redis.ordered | nospace | replace "none" "" }}
 {{- end }}
 
+{{/* The same for the cache databases. */}}
+{{- define "causeway.cache" -}}
+{{ join "," .Values.redis.cache | nospace | replace "none" "" }}
+{{- end }}
+
 {{/* The ids of this site's nodes, with or without a pod, separated by blanks. */}}
 {{- define "causeway.ids" -}}
 {{- $first := int .Values.site.firstId -}}
@@ -76,6 +81,12 @@ CAUSEWAY_REDIS_LISTEN: "0.0.0.0:6379"
 {{- end }}
 {{- with include "causeway.ordered" . }}
 CAUSEWAY_REDIS_ORDERED: {{ quote . }}
+{{- end }}
+{{- with include "causeway.cache" . }}
+CAUSEWAY_REDIS_CACHE: {{ quote . }}
+{{- end }}
+{{- with .Values.redis.cacheMaxBytes }}
+CAUSEWAY_REDIS_CACHE_MAX_BYTES: {{ kindIs "string" . | ternary . (int64 .) | quote }}
 {{- end }}
 {{- if .Values.redis.orderedMajority }}
 CAUSEWAY_REDIS_ORDERED_MAJORITY: "1"
