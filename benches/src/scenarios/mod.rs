@@ -43,6 +43,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("many", "100 keys a request, new ones and existing ones", writes::many),
     scenario("mixed", "64 clients read 95 times and write 5 times in 100", writes::mixed),
     scenario("redis", "redis-benchmark: all data types, and scripts", resp::run_all),
+    scenario("caches", "SET in a cache database, beside Valkey without a log; with a slow disk", resp::caches),
     scenario("messages", "deliveries to 1,000 subscribers; the delay between nodes", messages::run_all),
     scenario("collections", "a hash and a set of a million elements: writes, DEL, expiry", collections::run_all),
     scenario("ranked", "a sorted set of a million members; a queue after ten million jobs", ranked::run_all),

@@ -9,6 +9,7 @@ use crate::bench::{BASELINE, Bench};
 use crate::load::KEY;
 use crate::process::output_of;
 use crate::report::Row;
+use crate::systems::causeway::Launch;
 use crate::systems::{Shape, System, installed, redis};
 use crate::usage::Usage;
 
@@ -90,6 +91,31 @@ pub(super) fn run_all(bench: &Bench) -> Result<()> {
         compare(bench, &systems, &limiter(&systems[0], name, script, few)?, CLIENTS)?;
     }
     Ok(())
+}
+
+/// A cache database beside Valkey with its default settings, which has no log.
+pub(super) fn caches(bench: &Bench) -> Result<()> {
+    if installed(GENERATOR).is_none() {
+        return Ok(());
+    }
+    let start = |launch: Launch| Ok(launch.with_redis().with("CAUSEWAY_REDIS_CACHE", 0).start()?.into_redis());
+    let mut systems = bench.start_builds(start)?;
+    if let Some(valkey) = installed("valkey-server") {
+        systems.push(redis::start_with("valkey", &valkey, &bench.directory()?.join("valkey"), &[])?);
+    }
+    let [writes, _] = strings(bench.size(100_000, 100));
+    for connections in [1, 64] {
+        compare(bench, &systems, &writes, RespClients { connections, ..CLIENTS })?;
+    }
+    let Some(strace) = installed("strace") else { return Ok(()) };
+    let slow_disk = "-D -f -qq --seccomp-bpf -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=5ms";
+    let under = Vec::from_iter(slow_disk.split(' ').map(str::to_owned));
+    let systems = bench.start_builds(|mut launch| {
+        launch.under = [vec![strace.display().to_string()], under.clone()].concat();
+        start(launch)
+    })?;
+    let writes = RespLoad { name: format!("{} with syncs of 5 ms", writes.name), ..writes };
+    compare(bench, &systems, &writes, RespClients { connections: 1, ..CLIENTS }).map(drop)
 }
 
 /// Returns a command with a hundred times these arguments.
