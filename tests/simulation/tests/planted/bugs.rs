@@ -47,7 +47,7 @@ const CONTEXT: &str = "src/protocol/causality/context.rs";
 const REQUESTS: &str = "tests/simulation/src/world/requests.rs";
 const FAULTS: &str = "tests/simulation/src/world/faults.rs";
 const SIMULATED_TRANSFER: &str = "tests/simulation/src/world/state_transfer.rs";
-const WORLD: &str = "tests/simulation/src/world/mod.rs";
+const COMMITS: &str = "tests/simulation/src/world/commits.rs";
 const TRIMMING: &str = "tests/simulation/src/world/trimming.rs";
 
 pub(crate) const BUGS: &[Bug] = &[
@@ -202,7 +202,7 @@ pub(crate) const BUGS: &[Bug] = &[
     bug("no-dependency-on-a-state", STATE_TRANSFER).replace("«self.own.note_dependency(last)»", "()"),
     bug("waiting-ops-forgotten-at-an-installation", STATE_TRANSFER)
         .replace("«self.retry_buffered_ops(states, effects)»;", "{ let _ = states; }"),
-    bug("installed-in-the-middle-of-staged-ops", WORLD).replace(
+    bug("installed-in-the-middle-of-staged-ops", COMMITS).replace(
         "if «process.staged.is_empty()» {\n            self.begin_installation",
         "process.installation.is_some()",
     ),

@@ -38,9 +38,9 @@ pub(crate) const CONSENSUS_BUGS: &[Bug] = &[
     bug("ops-of-a-term-share-an-id", DRAFT).replace("position: «self.writer.ops»", "0"),
     // Dependencies.
     bug("entry-taken-without-its-dependencies", INBOUND).replace("«has_dependencies(writes, before, view)»", "true"),
-    bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_has(&writes.vector).await»", "()"),
+    bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_on_disk(&writes.vector).await»", "()"),
     bug("snapshot-taken-without-its-ops", INBOUND)
-        .replace("«timeout(HOLD, seat.state.context.until_has(&snapshot.vector)).await.ok()?»", "()"),
+        .replace("«timeout(HOLD, seat.state.context.until_on_disk(&snapshot.vector)).await.ok()?»", "()"),
     bug("batch-runs-without-what-its-client-has-read", LEADERSHIP)
         .replace("«timeout(HOLD, self.context.until_has(&vector)).await.is_err()»", "false"),
     // Replies.
