@@ -194,6 +194,7 @@ async fn missing_commands_and_eviction_are_named() {
     let run = copy(redis.port, node.port);
     assert!(run.err.contains("a node lacks: FUNCTION, GEOADD\n"), "{run:?}");
     assert!(run.err.contains("evicts keys (allkeys-lru)") && run.code == Some(0), "{run:?}");
+    assert!(run.err.contains("CAUSEWAY_REDIS_CACHE"), "{run:?}");
     node.client().expect("GETBIT flags 7; ZCARD places", json!([1, 1]));
 }
 

@@ -3,7 +3,7 @@
 use causeway_testkit::Cluster;
 use causeway_testkit::namespace::{block, enter, heal};
 use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
-use causeway_testkit::redis::{Client, cluster};
+use causeway_testkit::redis::{Client, caches, cluster};
 use rustix::process::Signal;
 
 use super::driver::Browser;
@@ -112,5 +112,19 @@ async fn page_shows_the_voters_writes_apart_and_different_settings() {
     browser.until(".facts", "ordered by").await;
     assert!(!browser.text().await.contains("node4294967295"));
     browser.picture("ordered-write").await;
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn caches_show_their_size_hits_and_evictions() {
+    let browser = Browser::start().await;
+    let (cluster, ports) = cluster(&[caches::CACHE, ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1MiB")]).await;
+    caches::connect(ports[0]).call("SET a 1; MGET a a a b");
+    browser.open(&cluster.nodes[0], "/").await;
+    let shown = browser.until("#caches", "% of 4").await;
+    assert!(shown.contains("75") && shown.contains("Evicted keys"), "{shown}");
+    assert_eq!(browser.texts("#caches tbody tr").await.len(), 3);
+    browser.pictures("caches").await;
     browser.assert_no_errors().await;
 }

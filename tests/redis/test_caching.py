@@ -1,0 +1,52 @@
+"""Libraries that cache, in a cache database or in the client."""
+
+import subprocess
+from collections.abc import Iterator
+from zipfile import ZipFile
+
+import pytest
+
+from nodes import ROOT, Cluster
+from support import KITS, TIMEOUT_SECONDS, ask, documented, installed_with, kit_python, output_of
+
+ROUNDS = 200
+
+
+@pytest.fixture(scope="module")
+def caches(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with Cluster(tmp_path_factory.mktemp("caches"), CAUSEWAY_REDIS_CACHE="1") as cluster:
+        yield cluster
+
+
+def urls(cluster: Cluster) -> list[str]:
+    return [f"redis://127.0.0.1:{node.redis_port}/1" for node in cluster.nodes[:2]]
+
+
+def test_redis_py(caches: Cluster) -> None:
+    near = caches.nodes[0]
+    with installed_with(documented("caches.md", "Caching in the client", near.redis_port), "caching.py") as directory:
+        printed = output_of(kit_python(), str(directory / "caching.py"), *urls(caches))
+    assert printed.decode().split() == ["True"] * ROUNDS
+    # Of three reads, two come from the client's memory.
+    assert f"cmdstat_mget:calls={ROUNDS}," in ask(near, "INFO", "commandstats")
+
+
+def run_java(name: str, settings: str, *arguments: str) -> list[str]:
+    """Returns the lines that a file of apps/ prints, without those of its logger."""
+    with installed_with(settings, name) as directory, ZipFile(KITS / "java/redis-kit-java.jar") as jar:
+        jar.extractall(directory)
+        command = ["java", "--class-path", "BOOT-INF/lib/*", name, *arguments]
+        printed = subprocess.check_output(command, cwd=directory, text=True, timeout=TIMEOUT_SECONDS)
+    return [line for line in printed.splitlines() if " -- " not in line]
+
+
+def test_lettuce(caches: Cluster) -> None:
+    expected = [f"false java{number} java{number}" for number in range(ROUNDS)]
+    assert run_java("Caching.java", "", *urls(caches)) == expected
+
+
+def test_spring_puts_its_cache_into_the_cache_database(caches: Cluster) -> None:
+    node = caches.nodes[0]
+    recipe = (ROOT / "docs/redis/programs.md").read_text().split("```java\n")[1].split("```")[0]
+    assert run_java("SpringCache.java", recipe.replace("6390", str(node.redis_port))) == ["welcome"]
+    assert ask(node, "-n", "1", "TTL", "pages::home") == "-1"
