@@ -60,7 +60,7 @@ ENTRYPOINT ["/causeway"]
 ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Causeway" \
-      org.opencontainers.image.description="A replicated key-value store that never refuses a write" \
+      org.opencontainers.image.description="A replicated key-value store that stays writable in every partition" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"

@@ -52,7 +52,7 @@ const WRITE_EXIT_CODES: &str = "\
 Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command line, 3 no answer (the message \
 says if the write may have been made) or a refusal";
 
-/// A replicated key-value store that never refuses a write.
+/// A replicated key-value store that stays writable in every partition.
 #[derive(Debug, Parser)]
 #[command(name = "causeway", version, after_help = AFTER_HELP, args_conflicts_with_subcommands = true)]
 pub struct CommandLine {

@@ -1,4 +1,4 @@
-//! A client of Causeway, a replicated key-value store that never refuses a write.
+//! A client of Causeway, a replicated key-value store that stays writable in every partition.
 //!
 //! A [`Client`] knows the nodes. Its [`Session`]s pass the causal context from answer to answer, read all [`Siblings`]
 //! of a key, and merge them. A [`Watch`] is a stream that reports every change as an [`Event`]. If a node is

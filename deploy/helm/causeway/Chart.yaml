@@ -1,6 +1,6 @@
 apiVersion: v2
 name: causeway
-description: A replicated key-value store that never refuses a write
+description: A replicated key-value store that stays writable in every partition
 type: application
 version: 0.5.0
 appVersion: 0.5.0

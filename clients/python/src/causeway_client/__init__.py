@@ -1,4 +1,4 @@
-"""A client of Causeway, a replicated key-value store that never refuses a write.
+"""A client of Causeway, a replicated key-value store that stays writable in every partition.
 
 `Client` (for threads) and `AsyncClient` (for asyncio) know the nodes. A session of one carries what was seen from
 answer to answer, reads all `Siblings` of a key, and merges them. A watch tells every change as an `Event`.
