@@ -14,8 +14,11 @@ use serde_json::Value;
 use super::cluster::{NODES, log, until_healthy, until_jaeger_has, volume_at};
 use crate::repo::readme::{README, Shell, TUTORIAL};
 
+const CLI: &str = include_str!("../../../../docs/operating/cli.md");
 const FAILOVER: &str = include_str!("../../../../docs/redis/failover.md");
 const GUIDE: &str = include_str!("../../../../docs/http/guide.md");
+const LOG: &str = include_str!("../../../../docs/operating/log.md");
+const OBSERVABILITY: &str = include_str!("../../../../docs/operating/observability.md");
 const OPERATIONS: &str = include_str!("../../../../docs/operating/operations.md");
 const REDIS: &str = include_str!("../../../../docs/redis/overview.md");
 const SECURITY: &str = include_str!("../../../../docs/operating/security.md");
@@ -64,9 +67,13 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     paste_readme(&mut clone).await;
     clone.shell.paste(TUTORIAL, &["### Containers", "## Write and read"]);
     until_jaeger_has("/api/traces?service=node1&operation=PATCH%20%2Fset&limit=20", "\"replicate node0\"").await;
-    clone.shell.paste(GUIDE, &["## Recipes"]);
+    clone.shell.paste(GUIDE, &["## A first write and read", "## Recipes"]);
     clone.shell.paste(FAILOVER, &["## Setting it up"]);
     clone.shell.paste(REDIS, &["## Tools"]);
+    clone.shell.paste(CLI, &["## A first example"]);
+    clone.shell.paste(OPERATIONS, &["## Check a node"]);
+    clone.shell.paste(OBSERVABILITY, &["## A first look"]);
+    clone.shell.paste(LOG, &["## Reading the log"]);
 
     stopped_and_started(&mut clone);
     built_anew(&mut clone, &image);
