@@ -77,7 +77,9 @@ impl Committer {
     }
 
     fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
-        if self.caches.configured().is_empty() {
+        let caches = self.caches.configured();
+        let mut updates = batch.appends().iter().flat_map(|append| &append.states);
+        if caches.is_empty() || !updates.any(|update| caches.has_key(&update.key)) {
             return self.events.commit(batch, checkpoint);
         }
         let before = self.storage.disk().snapshot()?;
