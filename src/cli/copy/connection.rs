@@ -62,6 +62,16 @@ impl Commands {
         self.count += 1;
     }
 
+    /// Adds commands as one transaction, unless there is only one.
+    pub(super) fn append_atomically(&mut self, other: Self) {
+        if other.count == 1 {
+            return self.append(other);
+        }
+        self.push(&[b"MULTI"]);
+        self.append(other);
+        self.push(&[b"EXEC"]);
+    }
+
     pub(super) fn append(&mut self, other: Self) {
         self.bytes.extend(other.bytes);
         self.count += other.count;
@@ -109,8 +119,14 @@ impl RedisClient {
 
     /// Sends one command that may fail. If a master of a Redis Cluster lacks the slot of its key, the reply is empty.
     pub(super) async fn probe(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
-        let reply = flatten(self.exchange(Commands::of(words), REPLY_BYTES).await?.remove(0));
-        Ok(reply.or_else(|why| if has_code(&why, &["ASK", "MOVED"]) { Ok(Vec::new()) } else { Err(why) }))
+        Ok(self.probe_all(Commands::of(words)).await?.remove(0))
+    }
+
+    /// Like [`Self::probe`], for a pipeline.
+    pub(super) async fn probe_all(&mut self, commands: Commands) -> Result<Vec<Reply>, CliError> {
+        let elsewhere = |why: String| if has_code(&why, &["ASK", "MOVED"]) { Ok(Vec::new()) } else { Err(why) };
+        let replies = self.exchange(commands, REPLY_BYTES).await?;
+        Ok(replies.into_iter().map(|reply| flatten(reply).or_else(elsewhere)).collect())
     }
 
     /// Returns one reply for each command.

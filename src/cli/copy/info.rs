@@ -1,6 +1,6 @@
 //! The reply of `INFO`.
 
-use super::connection::RedisClient;
+use super::side::CopySide;
 use crate::failure::CliError;
 
 pub(super) struct ServerInfo(String);
@@ -10,13 +10,9 @@ impl ServerInfo {
         Self(String::from_utf8_lossy(reply).into_owned())
     }
 
-    pub(super) async fn of_source(source: &mut RedisClient) -> Result<Self, CliError> {
-        Ok(Self::new(&source.require(&[b"INFO"]).await?.concat()))
-    }
-
-    /// A target may refuse the command, and then has no fields.
-    pub(super) async fn of_target(target: &mut RedisClient) -> Result<Self, CliError> {
-        Ok(Self::new(&target.ask(&[b"INFO"]).await?.unwrap_or_default().concat()))
+    /// A server that refuses the command has no fields.
+    pub(super) async fn of(server: &mut CopySide) -> Result<Self, CliError> {
+        Ok(Self::new(&server.try_command(&[b"INFO"]).await?.unwrap_or_default().concat()))
     }
 
     pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -1,7 +1,7 @@
 //! Opens the connection to a server: TCP, TLS and `AUTH`.
 
 use std::future::pending;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,26 +22,27 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of TLS that both sides share.
-pub(super) struct SharedTls<'a> {
+#[derive(Clone)]
+pub(super) struct SharedTls {
     /// Authorities in addition to those of the system, which may certify the other side.
-    pub(super) ca_file: Option<&'a Path>,
-    pub(super) identity: Option<CertifiedIdentity>,
+    pub(super) ca_file: Option<PathBuf>,
+    pub(super) identity: Option<Arc<CertifiedIdentity>>,
 }
 
-impl SharedTls<'_> {
+impl SharedTls {
     fn connector(&self, address: &ServerAddress) -> Result<TlsConnector, CliError> {
-        let authorities = match (&address.ca_file, self.ca_file) {
+        let authorities = match (&address.ca_file, &self.ca_file) {
             (Some(own), _) => read_authorities(own)?,
             (None, Some(shared)) => TrustedAuthorities::of_system().and(read_authorities(shared)?),
             (None, None) => TrustedAuthorities::of_system(),
         };
-        let mut config = tls_config(ServerTrust::Authorities(Some(&authorities)), self.identity.as_ref())?;
+        let mut config = tls_config(ServerTrust::Authorities(Some(&authorities)), self.identity.as_deref())?;
         config.alpn_protocols.clear();
         Ok(Arc::new(config).into())
     }
 }
 
-pub(super) async fn connect(address: &ServerAddress, tls: &SharedTls<'_>) -> Result<RedisClient, CliError> {
+pub(super) async fn connect(address: &ServerAddress, tls: &SharedTls) -> Result<RedisClient, CliError> {
     let connected = async {
         let mut client = match address.is_tls {
             true => open_tls(address, tls.connector(address)?).await?,

@@ -11,11 +11,14 @@ mod nested;
 mod pages;
 mod progress;
 mod separation;
+mod side;
 mod source;
 mod streams;
 mod transfer;
 
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use causeway_net::security::tls::CertifiedIdentity;
 use clap::Args;
@@ -25,6 +28,7 @@ use self::info::ServerInfo;
 use self::login::SharedTls;
 use self::progress::Progress;
 use self::separation::ServerRelation;
+use self::side::CopySide;
 use self::source::Database;
 use self::transfer::Transfer;
 use super::failure::CliError;
@@ -37,6 +41,12 @@ pub struct CopyArgs {
     from: String,
     /// The target, in the same form; without a database, each key keeps its own
     to: String,
+    /// Copies only the keys that begin with this text
+    #[arg(long, value_name = "TEXT", conflicts_with = "pattern")]
+    prefix: Option<OsString>,
+    /// Copies only the keys that match this pattern of Redis, such as 'cart:*:items'
+    #[arg(long)]
+    pattern: Option<OsString>,
     /// A file with the password of the source, which keeps it out of the list of processes [default: CAUSEWAY_TOKEN or
     /// CAUSEWAY_TOKEN_FILE, if the server demands a password]
     #[arg(long, value_name = "FILE")]
@@ -62,6 +72,31 @@ pub struct CopyArgs {
     key_file: Option<PathBuf>,
 }
 
+impl CopyArgs {
+    /// Returns the argument of `SCAN … MATCH`, if only some keys are copied.
+    fn key_pattern(&self) -> Option<Vec<u8>> {
+        let Some(prefix) = &self.prefix else { return Some(self.pattern.as_ref()?.as_encoded_bytes().to_vec()) };
+        let mut pattern = Vec::new();
+        for byte in prefix.as_encoded_bytes() {
+            if br"\*?[]".contains(byte) {
+                pattern.push(b'\\');
+            }
+            pattern.push(*byte);
+        }
+        pattern.push(b'*');
+        Some(pattern)
+    }
+}
+
+/// How the databases are copied.
+struct CopyPlan {
+    /// `None`: each key keeps its database.
+    target_database: Option<u64>,
+    key_pattern: Option<Vec<u8>>,
+    relation: ServerRelation,
+    target_info: ServerInfo,
+}
+
 pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let from =
         ServerAddress::parse("FROM", &copy.from, copy.from_password_file.as_deref(), copy.from_ca_file.as_deref())?;
@@ -69,15 +104,21 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     if from.database.is_none() && to.database.is_some() {
         return Err(CliError::Usage("TO names a database, so FROM must name one, too".to_owned()));
     }
-    let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(Path::new);
-    let tls = SharedTls { ca_file, identity: identity(copy)? };
-    let mut source = login::connect(&from, &tls).await?;
-    let mut target = login::connect(&to, &tls).await?;
-    let source_info = ServerInfo::of_source(&mut source).await?;
-    let target_info = ServerInfo::of_target(&mut target).await?;
+    let key_pattern = copy.key_pattern();
+    // An unset variable in a script must not turn the repair of one prefix into a copy of all keys.
+    if [&copy.prefix, &copy.pattern].into_iter().flatten().any(|text| text.is_empty()) {
+        return Err(CliError::Usage("--prefix or --pattern is empty: leave it out to copy all keys".to_owned()));
+    }
+    let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
+    let tls = SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) };
+    let (source_database, target_database) = (from.database, to.database);
+    let mut source = CopySide::connect(from, tls.clone()).await?;
+    let mut target = CopySide::connect(to, tls).await?;
+    let source_info = ServerInfo::of(&mut source).await?;
+    let target_info = ServerInfo::of(&mut target).await?;
     refuse_sentinel("FROM", &source_info)?;
     refuse_sentinel("TO", &target_info)?;
-    let changes_database = to.database.is_some() && to.database != from.database;
+    let changes_database = target_database.is_some() && target_database != source_database;
     let relation =
         if changes_database { ServerRelation::Unrelated } else { ServerRelation::of(&source_info, &target_info) };
     if source_info.has("cluster_enabled", "1") {
@@ -87,11 +128,12 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
         source::warn_of_differences(&mut source, &source_info, &mut target).await?;
     }
 
-    let databases = source::databases(&mut source, from.database).await?;
-    let progress = Progress::new(databases.iter().map(|database| database.keys).sum());
+    let databases = source::databases(&mut source, &source_info, source_database).await?;
+    let expected: Option<u64> = databases.iter().map(|database| database.keys).sum();
+    let progress = Progress::new(expected.filter(|_| key_pattern.is_none()));
     let mut transfer = Transfer::new(source, &source_info, target, progress).await?;
-    copy_databases(&mut transfer, databases, to.database, relation).await?;
-    let final_info = ServerInfo::of_source(&mut transfer.source).await?;
+    copy_databases(&mut transfer, databases, CopyPlan { target_database, key_pattern, relation, target_info }).await?;
+    let final_info = ServerInfo::of(&mut transfer.source).await?;
     if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
     }
@@ -106,22 +148,18 @@ fn refuse_sentinel(argument: &str, info: &ServerInfo) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn copy_databases(
-    transfer: &mut Transfer,
-    databases: Vec<Database>,
-    target_database: Option<u64>,
-    relation: ServerRelation,
-) -> Result<(), CliError> {
+async fn copy_databases(transfer: &mut Transfer, databases: Vec<Database>, plan: CopyPlan) -> Result<(), CliError> {
     let mut has_checked = false;
     for Database { index, keys, with_field_expiry } in databases {
-        if let Err(why) = transfer.select(index, target_database.unwrap_or(index)).await? {
-            transfer.progress.leave_out(&format!("database {index} with {}", counted(keys, "key")), &why)?;
+        if let Err(why) = transfer.select(index, plan.target_database.unwrap_or(index)).await? {
+            let size = keys.map(|keys| format!(" with {}", counted(keys, "key"))).unwrap_or_default();
+            transfer.progress.leave_out(&format!("database {index}{size}"), &why)?;
             continue;
         }
         if !std::mem::replace(&mut has_checked, true) {
-            separation::check(relation, &mut transfer.source, &mut transfer.target).await?;
+            separation::check(plan.relation, &mut transfer.source, &mut transfer.target, &plan.target_info).await?;
         }
-        transfer.copy_database().await?;
+        transfer.copy_database(plan.key_pattern.as_deref()).await?;
         if with_field_expiry > 0 {
             let what = format!("the expiries of single fields in database {index}");
             let why = format!("copied {} without them", counted(with_field_expiry, "key"));

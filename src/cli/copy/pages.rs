@@ -111,23 +111,18 @@ impl Page {
         parts
     }
 
-    /// Adds a transaction that writes one of the parts. The first one of a key `replaces` what the target has. Each sets the
-    /// expiry, in Unix milliseconds, so that a key that expires meanwhile does not begin anew without one.
-    pub(super) fn push_write(&self, key: &[u8], part: &[Vec<u8>], replaces: bool, end: Option<u64>, to: &mut Commands) {
-        let write: Vec<&[u8]> =
-            [self.key_type.writer().0, key].into_iter().chain(part.iter().map(Vec::as_slice)).collect();
-        let deletes = replaces && self.key_type != KeyType::String;
-        if !deletes && end.is_none() {
-            return to.push(&write);
+    /// Returns the commands that write one of the parts. The first part of a key `replaces` what the target has. Each sets
+    /// the expiry, in Unix milliseconds, so that a key that expires meanwhile does not begin anew without one.
+    pub(super) fn write(&self, key: &[u8], part: &[Vec<u8>], replaces: bool, end: Option<u64>) -> Commands {
+        let mut commands = Commands::default();
+        if replaces && self.key_type != KeyType::String {
+            commands.push(&[b"DEL", key]);
         }
-        to.push(&[b"MULTI"]);
-        if deletes {
-            to.push(&[b"DEL", key]);
-        }
-        to.push(&write);
+        let elements = part.iter().map(Vec::as_slice);
+        commands.push(&Vec::from_iter([self.key_type.writer().0, key].into_iter().chain(elements)));
         if let Some(end) = end {
-            to.push(&[b"PEXPIREAT", key, end.to_string().as_bytes()]);
+            commands.push(&[b"PEXPIREAT", key, end.to_string().as_bytes()]);
         }
-        to.push(&[b"EXEC"]);
+        commands
     }
 }

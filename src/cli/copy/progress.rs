@@ -11,8 +11,8 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 const CLEAR_LINE: &str = "\r\x1b[K";
 
 pub(super) struct Progress {
-    /// The number of keys that the source had at the start.
-    expected: u64,
+    /// The number of keys to copy, if that is known at the start.
+    expected: Option<u64>,
     visited: u64,
     copied: u64,
     omissions: u64,
@@ -23,7 +23,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(expected: u64) -> Self {
+    pub(super) fn new(expected: Option<u64>) -> Self {
         let is_terminal = io::stderr().is_terminal();
         Self { expected, visited: 0, copied: 0, omissions: 0, began: Instant::now(), is_terminal, drawn: None }
     }
@@ -48,12 +48,16 @@ impl Progress {
         if !self.is_terminal || self.drawn.is_some_and(|drawn| drawn.elapsed() < REDRAW_INTERVAL) {
             return;
         }
-        let (visited, all) = (self.visited, self.expected.max(self.visited).max(1));
-        let bar = "#".repeat((BAR_WIDTH * visited / all) as usize);
-        let (width, percent, rate) = (BAR_WIDTH as usize, 100 * visited / all, self.keys_per_second());
+        let visited = self.visited;
+        let extent = match self.expected.map(|expected| expected.max(visited).max(1)) {
+            Some(all) => {
+                let (bar, width) = ("#".repeat((BAR_WIDTH * visited / all) as usize), BAR_WIDTH as usize);
+                format!("[{bar:-<width$}] {:3} %  {visited} of {all} keys", 100 * visited / all)
+            }
+            None => counted(visited, "key"),
+        };
         // If the terminal is gone, nobody needs the bar.
-        let _ =
-            write!(io::stderr(), "{CLEAR_LINE}[{bar:-<width$}] {percent:3} %  {visited} of {all} keys  {rate:.0}/s");
+        let _ = write!(io::stderr(), "{CLEAR_LINE}{extent}  {:.0}/s", self.keys_per_second());
         self.drawn = Some(Instant::now());
     }
 

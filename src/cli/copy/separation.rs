@@ -14,13 +14,21 @@
 //! In the second row, neither can be a successor: each would have started after the other. In the third row, and if one
 //! node is too old to tell boots, the copy needs a proof: a key that all peers of the target have and the source lacks.
 
-use super::connection::RedisClient;
+use std::time::Duration;
+
+use super::connection::Commands;
 use super::info::{ServerInfo, pairs};
 use super::pages::number;
+use super::side::CopySide;
+use super::transfer::first_error;
 use crate::failure::CliError;
 
 /// Stands for a peer's id or boot before its first answer.
 const UNKNOWN: &str = "?";
+
+/// A proxy may spread keys over many servers, of which the source is one. If it has one of 50 equal parts, all of so many
+/// keys miss it less than once in 500 million runs.
+const PROXY_PROBES: usize = 1_000;
 
 /// What `INFO` proves about the source and the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,8 +111,9 @@ impl<'a> NodeIdentity<'a> {
 /// Fails if writes to the selected database of the target may reach that of the source.
 pub(super) async fn check(
     relation: ServerRelation,
-    source: &mut RedisClient,
-    target: &mut RedisClient,
+    source: &mut CopySide,
+    target: &mut CopySide,
+    target_info: &ServerInfo,
 ) -> Result<(), CliError> {
     let same = |why| Err(CliError::Usage(format!("FROM and TO hold the same data: {why}")));
     let (needed, replicas, wait_ms) = match relation {
@@ -112,17 +121,22 @@ pub(super) async fn check(
             return same("they belong to one cluster, whose nodes pass their keys on by themselves");
         }
         ServerRelation::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
-        ServerRelation::Undecided { peers } => (peers, peers, "2000"),
+        ServerRelation::Undecided { peers } => (peers, peers, 2_000),
         // The number of replicas behind a proxy is unknown, so this waits for more than there are.
-        ServerRelation::Unrelated => (0, 1_000, "500"),
+        ServerRelation::Unrelated => (0, 1_000, 500),
     };
-    let key = format!("causeway-copy-{:032x}", fastrand::u128(..));
-    target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
-    let wait = target.ask(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.as_bytes()]).await?;
+    let probes = if target_info.is_node() { 1 } else { PROXY_PROBES };
+    let keys = Vec::from_iter((0..probes).map(|_| format!("causeway-copy-{:032x}", fastrand::u128(..))));
+    write_each(target, &keys, b"SET", &[b"", b"EX", b"60"]).await?;
+    let wait = target.try_command(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.to_string().as_bytes()]).await?;
+    if wait.is_err() {
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+    }
     let confirmed: usize = number(&wait.unwrap_or_default().concat()).unwrap_or(0);
-    let found = source.probe(&[b"EXISTS", key.as_bytes()]).await?;
-    target.require(&[b"DEL", key.as_bytes()]).await?;
-    if found.map_err(|why| CliError::Failed(format!("EXISTS failed at FROM: {why}")))? == [b"1"] {
+    let found = source.probe_all(for_each(&keys, b"EXISTS", &[])).await?;
+    write_each(target, &keys, b"DEL", &[]).await?;
+    let found: Result<Vec<_>, _> = found.into_iter().collect();
+    if found.map_err(|why| CliError::Failed(format!("EXISTS failed at FROM: {why}")))?.iter().any(|it| it == &[b"1"]) {
         return same("a write to TO appears at FROM");
     }
     if confirmed < needed {
@@ -132,6 +146,18 @@ pub(super) async fn check(
         )));
     }
     Ok(())
+}
+
+fn for_each(keys: &[String], command: &[u8], options: &[&[u8]]) -> Commands {
+    let mut commands = Commands::default();
+    keys.iter().for_each(|key| commands.push(&[&[command, key.as_bytes()], options].concat()));
+    commands
+}
+
+async fn write_each(target: &mut CopySide, keys: &[String], command: &[u8], options: &[&[u8]]) -> Result<(), CliError> {
+    let replies = target.call(for_each(keys, command, options)).await?;
+    first_error(replies.into_iter())
+        .map_err(|why| CliError::Failed(format!("{} failed at TO: {why}", command.escape_ascii())))
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::connection::RedisClient;
 use super::info::{ServerInfo, pairs};
 use super::pages::number;
+use super::side::CopySide;
 use crate::failure::CliError;
 use crate::output::{self, shown};
 
@@ -19,17 +19,25 @@ const ADMINISTRATION: &str = "acl bgrewriteaof bgsave cluster commandlog debug f
 /// A database of the source that has keys.
 pub(super) struct Database {
     pub(super) index: u64,
-    pub(super) keys: u64,
+    /// `None` if the source does not tell.
+    pub(super) keys: Option<u64>,
     /// How many hashes have fields with an expiry of their own.
     pub(super) with_field_expiry: u64,
 }
 
 /// Returns the databases that have keys: of all, or of the one that the URL names.
-pub(super) async fn databases(source: &mut RedisClient, named: Option<u64>) -> Result<Vec<Database>, CliError> {
+pub(super) async fn databases(
+    source: &mut CopySide,
+    info: &ServerInfo,
+    named: Option<u64>,
+) -> Result<Vec<Database>, CliError> {
+    let first = inspect(source, named.unwrap_or(0)).await?;
     // A node lists a database only when it has counted its keys, and only to a token that may read them all. `DBSIZE`
     // waits for the first, and fails without the second.
-    let first = inspect(source, named.unwrap_or(0)).await?;
-    let mut found = listed(&ServerInfo::of_source(source).await?);
+    if info.is_node() {
+        source.require(&[b"DBSIZE"]).await?;
+    }
+    let mut found = listed(&ServerInfo::of(source).await?);
     found.retain(|database| named.is_none_or(|index| database.index == index));
     if !found.is_empty() {
         return Ok(found);
@@ -56,26 +64,32 @@ fn listed(info: &ServerInfo) -> Vec<Database> {
         let count = |wanted: &str| pairs(value).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok();
         // The first name is that of Redis, the second that of Valkey.
         let with_field_expiry = count("subexpiry").or_else(|| count("keys_with_volatile_items")).unwrap_or(0);
-        Some(Database { index, keys: count("keys")?, with_field_expiry })
+        Some(Database { index, keys: Some(count("keys")?), with_field_expiry })
     };
     info.fields().filter_map(database).collect()
 }
 
-async fn has_database(source: &mut RedisClient, index: u64) -> Result<bool, CliError> {
-    match source.ask(&[b"SELECT", index.to_string().as_bytes()]).await? {
+async fn has_database(source: &mut CopySide, index: u64) -> Result<bool, CliError> {
+    match source.select(index).await? {
         Err(why) if why.starts_with("NOPERM") => {
-            Err(CliError::Failed(format!("can't list the databases of FROM, so name one as /DATABASE: {why}")))
+            Err(CliError::Failed(format!("can't list the databases of FROM, so name one, such as /0: {why}")))
         }
         reply => Ok(reply.is_ok()),
     }
 }
 
 /// Returns the database unless it is empty. A scan decides that, because some servers only estimate `DBSIZE`.
-async fn inspect(source: &mut RedisClient, index: u64) -> Result<Option<Database>, CliError> {
-    source.require(&[b"SELECT", index.to_string().as_bytes()]).await?;
-    let keys = number(&source.require(&[b"DBSIZE"]).await?.concat()).unwrap_or(0);
-    let is_empty = keys == 0 && source.require(&[b"SCAN", b"0"]).await? == [b"0"];
+async fn inspect(source: &mut CopySide, index: u64) -> Result<Option<Database>, CliError> {
+    source.select(index).await?.map_err(|why| CliError::Failed(format!("FROM refuses database {index}: {why}")))?;
+    let keys = source.try_command(&[b"DBSIZE"]).await?.ok().and_then(|reply| number(&reply.concat()));
+    let is_empty = keys.unwrap_or(0) == 0 && first_page(source).await? == [b"0"];
     Ok((!is_empty).then_some(Database { index, keys, with_field_expiry: 0 }))
+}
+
+async fn first_page(source: &mut CopySide) -> Result<Vec<Vec<u8>>, CliError> {
+    let remedy = "if it is a proxy, copy from each server behind it";
+    let reply = source.try_command(&[b"SCAN", b"0"]).await?;
+    reply.map_err(|why| CliError::Failed(format!("can't list the keys of FROM: {why}; {remedy}")))
 }
 
 /// Returns why the source may lack writes that its master or its peers have, with the remedy.
@@ -92,9 +106,9 @@ pub(super) fn staleness(info: &ServerInfo) -> Option<&'static str> {
 }
 
 /// Tells the user of a Redis Cluster which runs remain. These are no omissions: each master takes one run.
-pub(super) async fn note_other_masters(source: &mut RedisClient) -> Result<(), CliError> {
+pub(super) async fn note_other_masters(source: &mut CopySide) -> Result<(), CliError> {
     const NOTE: &str = "FROM has only its own part of a Redis Cluster: copy from each other master, too";
-    let Ok(nodes) = source.probe(&[b"CLUSTER", b"NODES"]).await? else {
+    let Ok(nodes) = source.try_command(&[b"CLUSTER", b"NODES"]).await? else {
         output::note(NOTE);
         return Ok(());
     };
@@ -116,9 +130,9 @@ fn other_master(line: &str) -> Option<String> {
 }
 
 pub(super) async fn warn_of_differences(
-    source: &mut RedisClient,
+    source: &mut CopySide,
     source_info: &ServerInfo,
-    node: &mut RedisClient,
+    node: &mut CopySide,
 ) -> Result<(), CliError> {
     if let Some(policy) = eviction_policy(source_info) {
         output::note(format_args!(
@@ -126,7 +140,7 @@ pub(super) async fn warn_of_differences(
              CAUSEWAY_REDIS_CACHE, or keys without an expiry fill its disk"
         ));
     }
-    let counts = source.probe(&[b"INFO", b"commandstats"]).await?;
+    let counts = source.try_command(&[b"INFO", b"commandstats"]).await?;
     let Some((counts, known)) = counts.ok().zip(node.probe(&[b"COMMAND", b"LIST"]).await?.ok()) else { return Ok(()) };
     let missing = Vec::from_iter(missing_commands(&ServerInfo::new(&counts.concat()), &known));
     if !missing.is_empty() {

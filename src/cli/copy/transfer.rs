@@ -6,10 +6,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::connection::{Commands, REPLY_BYTES, RedisClient, Reply};
+use super::connection::{Commands, REPLY_BYTES, Reply};
 use super::info::ServerInfo;
 use super::pages::{KeyType, Page, PageRequest, number, take_cursor};
 use super::progress::Progress;
+use super::side::CopySide;
 use crate::failure::CliError;
 use crate::output::{escaped_bytes, shown_bytes};
 
@@ -24,12 +25,14 @@ pub(super) const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
 pub(super) type KeyOutcome<T> = Result<T, String>;
 
 pub(super) struct Transfer {
-    pub(super) source: RedisClient,
-    pub(super) target: RedisClient,
+    pub(super) source: CopySide,
+    pub(super) target: CopySide,
     pub(super) progress: Progress,
     pub(super) source_is_node: bool,
     /// Whether the source has `PEXPIRETIME`, which came with Redis 7.0.
     tells_expiry_time: bool,
+    /// Whether the target has `MULTI`, which a proxy may lack.
+    has_transactions: bool,
     database: u64,
 }
 
@@ -38,27 +41,32 @@ type TimedPage = (Page, Option<u64>);
 
 impl Transfer {
     pub(super) async fn new(
-        mut source: RedisClient,
+        mut source: CopySide,
         source_info: &ServerInfo,
-        target: RedisClient,
+        mut target: CopySide,
         progress: Progress,
     ) -> Result<Self, CliError> {
-        let tells_expiry_time = source.probe(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
-        Ok(Self { source, target, progress, source_is_node: source_info.is_node(), tells_expiry_time, database: 0 })
+        let tells_expiry_time = source.try_command(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
+        let has_transactions = target.has_transactions().await?;
+        let source_is_node = source_info.is_node();
+        Ok(Self { source, target, progress, source_is_node, tells_expiry_time, has_transactions, database: 0 })
     }
 
-    /// Chooses the databases. The inner error is the target's refusal.
+    /// Chooses the databases. The inner error is the refusal of either side.
     pub(super) async fn select(&mut self, from: u64, to: u64) -> Result<KeyOutcome<()>, CliError> {
         self.database = from;
-        self.source.require(&[b"SELECT", from.to_string().as_bytes()]).await?;
-        Ok(self.target.ask(&[b"SELECT", to.to_string().as_bytes()]).await?.map(drop))
+        let at_source = self.source.select(from).await?.map_err(|why| format!("at FROM: {why}"));
+        Ok(at_source.and(self.target.select(to).await?))
     }
 
-    pub(super) async fn copy_database(&mut self) -> Result<(), CliError> {
+    /// Copies the keys that match the pattern, or all.
+    pub(super) async fn copy_database(&mut self, pattern: Option<&[u8]>) -> Result<(), CliError> {
         let (mut next, mut count) = (Some(0), FIRST_BATCH_KEYS);
         while let Some(cursor) = next {
             let [cursor, wanted] = [cursor, count as u64].map(|number| number.to_string().into_bytes());
-            let mut keys = match self.source.ask(&[b"SCAN", &cursor, b"COUNT", &wanted]).await? {
+            let mut scan: Vec<&[u8]> = vec![b"SCAN", &cursor, b"COUNT", &wanted];
+            scan.extend(pattern.into_iter().flat_map(|pattern| [b"MATCH", pattern]));
+            let mut keys = match self.source.ask(&scan).await? {
                 Ok(keys) => keys,
                 Err(why) if count == 1 => return Err(CliError::Failed(format!("SCAN failed: {why}"))),
                 Err(_) => {
@@ -80,7 +88,10 @@ impl Transfer {
         keys.iter().for_each(|key| questions.push(&[b"TYPE", key]));
         for (key, reply) in keys.iter().zip(self.source.call(questions).await?) {
             if reply.as_ref().is_ok_and(|words| words == &[b"stream"]) {
-                streams.push(key.as_slice());
+                match self.has_transactions {
+                    true => streams.push(key.as_slice()),
+                    false => self.note(key, Err("a stream needs MULTI, which TO lacks".to_owned()))?,
+                }
                 continue;
             }
             match first_request(reply) {
@@ -95,7 +106,7 @@ impl Transfer {
             if let Ok(Some((page, end))) = page
                 && let (&[whole], None) = (&page.parts()[..], page.next)
             {
-                page.push_write(key, whole, true, end, &mut writes);
+                self.push_write(page.write(key, whole, true, end), &mut writes);
                 written.push((key, writes.count - before));
             } else {
                 large.push(key);
@@ -144,7 +155,7 @@ impl Transfer {
             };
             for part in page.parts() {
                 let mut write = Commands::default();
-                page.push_write(key, part, !*has_written, end, &mut write);
+                self.push_write(page.write(key, part, !*has_written, end), &mut write);
                 if let Err(why) = first_error(self.target.call(write).await?.into_iter()) {
                     return Ok(Err(why));
                 }
@@ -163,6 +174,10 @@ impl Transfer {
     fn push_read(&self, key: &[u8], request: PageRequest, commands: &mut Commands) {
         request.push(key, commands);
         commands.push(&[self.expiry_command(), key]);
+    }
+
+    fn push_write(&self, write: Commands, commands: &mut Commands) {
+        if self.has_transactions { commands.append_atomically(write) } else { commands.append(write) }
     }
 
     pub(super) fn expiry_command(&self) -> &'static [u8] {

@@ -63,3 +63,17 @@ async fn stream_over_a_limit_is_named_and_leaves_no_part() {
     assert!(code == Some(1) && out.contains("left out 'short'") && out.contains("left out 'paged'"), "{out}");
     to.client().expect("KEYS *; XLEN fine", json!([["fine"], 2]));
 }
+
+#[tokio::test]
+async fn prefix_and_pattern_select_keys_in_all_databases() {
+    let (from, to) = (RedisNode::start(&[]).await, RedisNode::start(&[]).await);
+    from.client().call(r"MSET a*[\1 old ab1 old b old; SELECT 2; RPUSH a*[\2 old");
+    to.client().call(r"MSET ab1 new b new a*[\3 new");
+    let copy = |options: &[&str]| copy_with(&[options, &[&url(from.port), &url(to.port)]].concat());
+    assert!(copy(&["--prefix", r"a*[\"]).printed().starts_with("copied 2 keys"));
+    let replies = json!([["old", "new", "new", "new"], "+OK", 1]);
+    to.client().expect(r"MGET a*[\1 ab1 b a*[\3; SELECT 2; LLEN a*[\2", replies);
+    assert!(copy(&["--pattern", "a[bc]?"]).printed().starts_with("copied 1 key"));
+    to.client().expect("MGET ab1 b", json!([["old", "new"]]));
+    assert!(copy(&["--prefix", ""]).failed(2).contains("leave it out to copy all keys"));
+}

@@ -165,7 +165,8 @@ async fn the_page_moves_a_redis_in_and_back() {
     let (before, http) = (contents(&redis), cluster.launches.iter().map(|launch| launch.port.to_string()));
     let nodes = http.collect::<Vec<_>>().join(",");
     let mut screen = String::new();
-    for line in ["## Moving in", "## The way back"].into_iter().flat_map(|heading| lines_to_type(MOVING, heading)) {
+    let headings = ["## Moving in", "## The way back", "## Only some keys"];
+    for line in headings.into_iter().flat_map(|heading| lines_to_type(MOVING, heading)) {
         let word = |word: &str| match word {
             "causeway" => program.clone(),
             "8000,8001,8002" => nodes.clone(),
@@ -295,4 +296,23 @@ async fn databases_are_found_without_info() {
     let ignores_select = redis_replacing(&[("INFO", "LOLWUT"), ("SELECT", "ECHO")]).await;
     ignores_select.client().call("SET c 0");
     assert!(copy(ignores_select.port, node.port).printed().starts_with("copied 1 key "));
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.0"]
+async fn database_0_needs_no_info_select_or_dbsize() {
+    let hidden = ["INFO", "SELECT", "DBSIZE"].map(|command| ["--rename-command", command, ""]).concat();
+    let (from, node, back) =
+        (RealRedis::start(&hidden).await, RedisNode::start(&[]).await, RealRedis::start(&hidden).await);
+    assert!(copy(from.port, node.port).printed().starts_with("copied 0 keys"));
+    from.client().call("SET a 0; RPUSH list a b");
+    assert!(copy(from.port, node.port).printed().starts_with("copied 2 keys"));
+    assert!(copy(node.port, back.port).printed().starts_with("copied 2 keys"));
+    back.client().expect("GET a; LRANGE list 0 -1", json!(["0", ["a", "b"]]));
+    assert!(copy_with(&[&format!("{}/1", url(from.port)), &url(node.port)]).failed(3).contains("refuses database 1"));
+
+    let guarded = RealRedis::start(&[]).await;
+    guarded.client().call("SET b 1; ACL SETUSER default -info -select -dbsize");
+    assert!(copy(guarded.port, node.port).failed(3).contains("name one, such as /0"));
+    assert!(copy_with(&[&format!("{}/0", url(guarded.port)), &url(node.port)]).printed().starts_with("copied 1 key"));
 }

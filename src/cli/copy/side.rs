@@ -1,0 +1,66 @@
+//! One side of a copy: its connection, and the commands that a hosted server or a proxy may lack.
+
+use std::ops::{Deref, DerefMut};
+
+use super::address::ServerAddress;
+use super::connection::{RedisClient, Reply};
+use super::login::{self, SharedTls};
+use crate::failure::CliError;
+
+pub(super) struct CopySide {
+    address: ServerAddress,
+    tls: SharedTls,
+    client: RedisClient,
+    database: u64,
+}
+
+impl CopySide {
+    pub(super) async fn connect(address: ServerAddress, tls: SharedTls) -> Result<Self, CliError> {
+        let client = login::connect(&address, &tls).await?;
+        Ok(Self { address, tls, client, database: 0 })
+    }
+
+    /// Sends a command that the server may lack. A proxy may answer it by closing the connection, so this opens a new one then.
+    pub(super) async fn try_command(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
+        if let Ok(reply) = self.client.probe(words).await {
+            return Ok(reply);
+        }
+        self.client = login::connect(&self.address, &self.tls).await?;
+        if self.database != 0 {
+            self.client.require(&[b"SELECT", self.database.to_string().as_bytes()]).await?;
+        }
+        Ok(Err(format!("the server closes the connection at {}", words[0].escape_ascii())))
+    }
+
+    /// The inner error is the server's refusal. A connection begins in database 0, so that one needs no `SELECT`.
+    pub(super) async fn select(&mut self, database: u64) -> Result<Result<(), String>, CliError> {
+        if database != self.database {
+            if let Err(why) = self.try_command(&[b"SELECT", database.to_string().as_bytes()]).await? {
+                return Ok(Err(why));
+            }
+            self.database = database;
+        }
+        Ok(Ok(()))
+    }
+
+    pub(super) async fn has_transactions(&mut self) -> Result<bool, CliError> {
+        if self.try_command(&[b"MULTI"]).await?.is_err() {
+            return Ok(false);
+        }
+        self.client.require(&[b"EXEC"]).await.map(|_| true)
+    }
+}
+
+impl Deref for CopySide {
+    type Target = RedisClient;
+
+    fn deref(&self) -> &RedisClient {
+        &self.client
+    }
+}
+
+impl DerefMut for CopySide {
+    fn deref_mut(&mut self) -> &mut RedisClient {
+        &mut self.client
+    }
+}
