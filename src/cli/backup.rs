@@ -11,6 +11,7 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{NodeClient, check_status, of_type};
+use super::config::{self, ConfigSources};
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, Table, counted};
@@ -43,14 +44,14 @@ pub struct BackupArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct RestoreArgs {
-    /// The backup file
+    /// The backup file; '-' is standard input
     file: PathBuf,
     /// The data directory to make; it must be empty or missing
     #[arg(long, value_name = "DIR", env = "CAUSEWAY_DATA_DIR", hide_env_values = true)]
-    data_dir: PathBuf,
+    data_dir: Option<PathBuf>,
     /// The id of the node that will use the directory; any id, not only that of the node in the backup
     #[arg(long, value_name = "ID", env = "CAUSEWAY_NODE_ID", hide_env_values = true)]
-    node_id: u32,
+    node_id: Option<u32>,
     /// The cluster of this node [default: the cluster in the backup]
     #[arg(long, value_name = "NAME", env = "CAUSEWAY_CLUSTER", hide_env_values = true)]
     cluster: Option<String>,
@@ -124,7 +125,7 @@ impl BackupSource<'_> {
 /// Passes the bytes of a file to `take`. Another thread reads them, so that a signal can end the wait for a pipe.
 async fn copy(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), CliError> {
     let (sender, mut blocks) = tokio::sync::mpsc::channel(1);
-    let path = if path == Path::new("-") { PathBuf::from("/dev/stdin") } else { path.to_owned() };
+    let path = input_path(path).to_owned();
     // A send fails only when the command has ended.
     std::thread::spawn(move || {
         let read = backup::each_block(&path, |block| {
@@ -139,6 +140,10 @@ async fn copy(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError
         take(&block?)?;
     }
     Ok(())
+}
+
+fn input_path(file: &Path) -> &Path {
+    if file == Path::new("-") { Path::new("/dev/stdin") } else { file }
 }
 
 fn list_files(directory: &Path) -> Result<(), CliError> {
@@ -176,8 +181,18 @@ async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse,
 
 pub(super) fn restore(restore: &RestoreArgs) -> Result<(), CliError> {
     let RestoreArgs { file, data_dir, node_id, cluster, json } = restore;
-    let summary = backup::restore(file, data_dir, *node_id, cluster.as_deref())?;
+    let configured = match (data_dir, node_id, cluster) {
+        (Some(_), Some(_), Some(_)) => Default::default(),
+        _ => config::load_directory(&ConfigSources::of_process(None))
+            .map_err(|problems| CliError::Usage(problems.to_string()))?,
+    };
+    let missing = |option| CliError::Usage(format!("give {option}, or the node's settings with CAUSEWAY_CONFIG"));
+    let data_dir = data_dir.clone().or(configured.data_dir).ok_or_else(|| missing("--data-dir"))?;
+    let node_id = node_id.or(configured.node_id).ok_or_else(|| missing("--node-id"))?;
+    let cluster = cluster.clone().or(configured.cluster);
+    let summary = backup::restore(input_path(file), &data_dir, node_id, cluster.as_deref())?;
     let cluster = cluster.as_ref().unwrap_or(&summary.cluster);
+    let data_dir = std::path::absolute(&data_dir).unwrap_or(data_dir);
     let made = format!("{} is the data of node {node_id} of cluster '{cluster}' now, from ", data_dir.display());
     print(file, &summary, *json, &made)
 }

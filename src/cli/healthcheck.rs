@@ -1,11 +1,11 @@
-//! `causeway healthcheck`: checks whether the node on this machine is ready.
+//! `causeway healthcheck`: checks whether a node is ready.
 //!
 //! The check trusts any server at the node's address, with any certificate. This is safe: the request has no secrets,
 //! and the answer only says that the server is ready. So the check does not depend on the names in the certificate, and
 //! works while its file is being replaced.
 
 use std::error::Error;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use causeway_client::{Client, RawRequest};
 use causeway_net::security::tls::{self, ServerTrust};
@@ -13,21 +13,45 @@ use clap::Args;
 use reqwest::StatusCode;
 
 use super::failure::CliError;
-use super::nodes::EnvironmentNode;
+use super::nodes::{EnvironmentNode, url_of};
+use super::session::seconds;
 
 /// The time limit for the node's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time between two checks, with `--wait`.
+const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Args)]
 pub struct HealthcheckArgs {
     /// Asks GET /readyz/strict: the node must also have caught up with the peers that it reaches
     #[arg(long)]
     strict: bool,
+    /// Checks this node instead: http://HOST:PORT (or https), HOST:PORT, or PORT on this machine
+    #[arg(long, value_name = "URL")]
+    node: Option<String>,
+    /// Repeats the check until the node is ready, for at most so long
+    #[arg(long, value_name = "SECONDS", default_value = "0", value_parser = seconds)]
+    wait: f64,
 }
 
-pub(super) async fn healthcheck(check: &HealthcheckArgs, node: &EnvironmentNode) -> Result<(), CliError> {
-    let (node, path) = (node.origin(), if check.strict { "/readyz/strict" } else { "/readyz" });
-    let why = match ask(&node, path).await {
+pub(super) async fn run(check: &HealthcheckArgs) -> Result<(), CliError> {
+    let node = match &check.node {
+        Some(node) => url_of(node.trim())?,
+        // The exit code must not be 2, which Docker reserves in health checks.
+        None => EnvironmentNode::load().map_err(CliError::Negative)?.origin(),
+    };
+    let deadline = Instant::now() + Duration::from_secs_f64(check.wait);
+    loop {
+        match check_once(&node, if check.strict { "/readyz/strict" } else { "/readyz" }).await {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn check_once(node: &str, path: &str) -> Result<(), CliError> {
+    let why = match ask(node, path).await {
         Ok((StatusCode::OK, _)) => return Ok(()),
         Ok((status, body)) => format!("{node}{path} answered {status}: {}", body.trim()),
         Err(error) => {
@@ -56,7 +80,7 @@ mod tests {
     use super::*;
 
     async fn check(listen: SocketAddr) -> Result<(), CliError> {
-        healthcheck(&HealthcheckArgs { strict: false }, &EnvironmentNode { listen, certificate: None }).await
+        check_once(&EnvironmentNode { listen, certificate: None }.origin(), "/readyz").await
     }
 
     #[tokio::test]

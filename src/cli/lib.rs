@@ -31,7 +31,7 @@ mod write;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use failure::CliError;
@@ -47,6 +47,9 @@ Examples:
   causeway 0 8000 8000               one node
   causeway 0 8000 '8000,8001' &      two nodes on this machine
   causeway 1 8001 '8000,8001' &";
+
+const START_TIP: &str =
+    "a node starts without a command: 'causeway 0 8000 8000' for a trial, or 'CAUSEWAY_CONFIG=causeway.toml causeway'";
 
 const WRITE_EXIT_CODES: &str = "\
 Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command line, 3 no answer (the message \
@@ -171,14 +174,15 @@ pub enum CliCommand {
     Backup(backup::BackupArgs),
     /// Makes a data directory from a backup
     ///
-    /// The command checks the whole backup first. A node that starts on the directory begins a new incarnation, and
-    /// gets what it lacks from the other nodes.
+    /// The command checks every byte of the backup. Options that are left out come from the node's settings: the
+    /// environment, and then the file that CAUSEWAY_CONFIG names. A node that starts on the directory gets what it lacks
+    /// from the other nodes.
     #[command(
         after_help = "Exit codes: 0 restored, 1 damaged or not a backup, 2 wrong command line or the directory is not \
                       empty, 3 a file can't be read or written. Start a node on the directory only after 0"
     )]
     Restore(backup::RestoreArgs),
-    /// Copies all keys from one Redis URL to another, with their expiries and databases
+    /// Copies keys from one Redis URL to another, with their expiries and databases
     ///
     /// Either side can be Redis, Valkey or a node. Each key replaces the target's key of that name, so the command can be
     /// repeated. It prints a line for each key that it leaves out.
@@ -186,10 +190,10 @@ pub enum CliCommand {
         after_help = "Exit codes: 0 copied, 1 something was left out, 2 wrong command line, 3 no answer or a refusal"
     )]
     Copy(copy::CopyArgs),
-    /// Writes a folder for each host of a new cluster, with TLS and a first token
+    /// Writes a folder for each host of a cluster, with TLS and a first token; adds, removes and replaces hosts
     ///
-    /// Each folder is ready to start, with Compose or without. The command needs no node and overwrites nothing: --add
-    /// and --renew save the files that they replace.
+    /// Each folder is ready to start, with systemd or Compose. The command needs no node, and prints the steps that
+    /// remain. It saves each file that it replaces.
     #[command(after_help = "Exit codes: 0 written, 2 wrong command line or DIR does not suit it (nothing was \
                       changed), 3 a file can't be read or written")]
     Init(init::InitArgs),
@@ -212,7 +216,7 @@ pub enum CliCommand {
         /// The shell
         shell: Shell,
     },
-    /// Exits with 0 if the node that this environment configures is ready
+    /// Exits with 0 if a node is ready; by default, the node that this environment configures
     ///
     /// A node is ready if it answers GET /readyz with 200 within 2 s.
     Healthcheck(healthcheck::HealthcheckArgs),
@@ -257,10 +261,7 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
         CliCommand::Token(token) => credentials::token(token),
         CliCommand::Secret(secret) => credentials::secret(secret),
         CliCommand::Completions { shell } => print_completions(*shell),
-        // The exit code must not be 2, which Docker reserves in health checks.
-        CliCommand::Healthcheck(check) => {
-            healthcheck::healthcheck(check, &nodes::EnvironmentNode::load().map_err(CliError::Negative)?).await
-        }
+        CliCommand::Healthcheck(check) => healthcheck::run(check).await,
     }
 }
 
@@ -277,8 +278,7 @@ pub fn parse(revision: Option<&str>) -> CommandLine {
     let version = revision.map_or(version.to_owned(), |revision| format!("{version} ({revision})"));
     let mut command = CommandLine::command().version(version).after_long_help(long_help());
     if let Some(first) = unknown_command(&command, std::env::args_os().skip(1)) {
-        let similar = similar_command(&command, &first);
-        let tip = similar.map(|similar| format!("\n\n  tip: there is '{similar}'")).unwrap_or_default();
+        let tip = tip_for(&command, &first).map(|tip| format!("\n\n  tip: {tip}")).unwrap_or_default();
         command.error(ErrorKind::InvalidSubcommand, format!("there is no command '{first}'{tip}")).exit();
     }
     let matches = command.clone().get_matches();
@@ -295,17 +295,21 @@ fn unknown_command(command: &clap::Command, mut arguments: impl Iterator<Item = 
     (is_word && !is_known && !arguments.next().as_ref().is_some_and(is_number)).then_some(first)
 }
 
-/// Returns the command with the most similar name. clap suggests one only where nothing but commands is allowed, so it
-/// gets a command line without a node's arguments.
-fn similar_command(command: &clap::Command, text: &str) -> Option<String> {
-    let only = clap::Command::new("causeway").subcommands(command.get_subcommands().cloned());
-    let error = only.try_get_matches_from(["causeway", text]).err()?;
-    match error.get(ContextKind::SuggestedSubcommand)? {
-        // The most similar comes last.
-        ContextValue::Strings(similar) => similar.last().cloned(),
-        ContextValue::String(similar) => Some(similar.clone()),
-        _ => None,
-    }
+/// Returns what the user probably wants, if `word` is a command of other programs, or one of ours with a typing error.
+fn tip_for(command: &clap::Command, word: &str) -> Option<String> {
+    let word = word.to_lowercase();
+    let names = || command.get_subcommands().map(clap::Command::get_name);
+    let meant = match word.as_str() {
+        "serve" | "server" | "start" | "run" | "node" | "up" => return Some(START_TIP.to_owned()),
+        "stop" | "restart" | "shutdown" => return Some("a node stops when it gets SIGTERM".to_owned()),
+        "version" => "--version",
+        "put" | "write" => "set",
+        "read" => "get",
+        "del" | "rm" | "remove" => "delete",
+        "ls" | "list" | "scan" => "keys",
+        _ => config::nearest(&word, names()).or_else(|| names().find(|name| name.starts_with(&word)))?,
+    };
+    Some(format!("there is '{meant}'"))
 }
 
 fn long_help() -> String {

@@ -108,7 +108,7 @@ pub(super) fn tls_config(
 }
 
 /// Returns the URL of a node, without a slash at its end.
-fn url_of(text: &str) -> Result<String, CliError> {
+pub(super) fn url_of(text: &str) -> Result<String, CliError> {
     let wrong = |why: &str| {
         CliError::Usage(format!(
             "'{text}' is not a node: {why} (expected http://HOST:PORT, https://HOST:PORT, HOST:PORT or PORT)"

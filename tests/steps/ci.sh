@@ -26,10 +26,12 @@ run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that ma
 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
-  need_packages bindfs build-essential curl e2fsprogs iproute2 iptables jq libfaketime mergerfs python3-venv shellcheck strace xz-utils
+  need_packages bindfs build-essential curl e2fsprogs iproute2 iptables jq libfaketime mergerfs procps python3-venv rsync \
+    shellcheck strace stunnel4 systemd xz-utils
   need_nextest
   need_redis_server
-  need_haproxy
+  need_server haproxy liblua5.3-0 libopentracing-c-wrapper0
+  need_server nutcracker libyaml-0-2
 }
 
 step_format() {
@@ -40,7 +42,7 @@ step_format() {
 
 step_scripts() {
   shellcheck -x .ci/run deploy/{up,down,swarm,binary,bill-of-materials,release,common.sh,offline/*-image,helm/generate,kubernetes/restore-backup} \
-    tests/{run,steps/*.sh,fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey,generated/run,system/deploy/sites/walk.sh}
+    tests/{run,steps/*.sh,fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey,generated/run,system/deploy/sites/*.sh}
 }
 
 step_lint() {

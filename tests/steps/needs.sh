@@ -68,12 +68,12 @@ need_nextest() { # conda-forge's build spares five minutes of compiling
   PATH=$PATH:$(tests/cargo-tool cargo-nextest 0.9.132)
 }
 
-need_haproxy() { # only unpacks Debian's package, which would start a service
-  if command -v haproxy >/dev/null; then return; fi
-  need_packages liblua5.3-0 libopentracing-c-wrapper0
+need_server() { # need_server NAME LIBRARY...: only unpacks Debian's package of the program, which would start a service
+  if command -v "$1" >/dev/null; then return; fi
+  need_packages "${@:2}"
   as_root apt-get -qq update
-  (cd "$scratch" && apt-get -qq download haproxy && dpkg-deb --extract haproxy_*.deb haproxy) || fail "could not get Debian's haproxy"
-  install -D "$scratch/haproxy/usr/sbin/haproxy" "$target/tools/haproxy"
+  (cd "$scratch" && apt-get -qq download "$1" && dpkg-deb --extract "$1"_*.deb "$1") || fail "could not get Debian's $1"
+  install -D "$scratch/$1/usr/sbin/$1" "$target/tools/$1"
 }
 
 need_helm() { # ends the step if Helm can't be installed

@@ -5,7 +5,7 @@
 # they compute, so the other steps run beside them.
 release_steps=(
   tools build conformance 'static removals caches cliffs openapi upgrades install guide docs client benches schedules consensus&'
-  licences kubernetes images metrics generated console redis pods compose swarm readme dockerfile
+  licences kubernetes images artefacts metrics generated console redis pods compose swarm readme dockerfile
 )
 
 long_removals='test(/^redis::removals::.*::long_/)'
@@ -60,6 +60,24 @@ step_install() {
   (cd "$package" && cargo fetch --quiet)
   install_and_check --path "$package"
   install_and_check --git "file://$PWD" causeway
+}
+
+# Builds the files of a release, and installs them as docs/operating/install.md says.
+step_artefacts() {
+  local binary_commands image_commands image
+  binary_commands=$(install_commands 'The binary') image_commands=$(install_commands 'The image')
+  need_docker
+  eval "$(install_commands 'From a clone') --dirty"
+  image=causeway:$(version)
+  docker rmi "$image"
+  cd "$target/release-artefacts" || exit
+  as_root unshare --mount sh -ec "mount -t tmpfs none /usr/local/bin; $binary_commands" | tail -n 1 >"$scratch/version"
+  eval "$image_commands"
+  docker run --rm "$image" --version | cmp - "$scratch/version"
+}
+
+install_commands() { # install_commands HEADING: prints the first block of commands in that section
+  awk -v heading="## $1" '$0 == heading { found = 1 } found && /^```$/ { exit } typed; found && /^```sh$/ { typed = 1 }' docs/operating/install.md
 }
 
 install_and_check() { # install_and_check OPTION...: options of `cargo install`

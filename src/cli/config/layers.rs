@@ -61,6 +61,12 @@ impl ConfigSources {
             container_bytes: memory::container_limit(Path::new("/")),
         }
     }
+
+    /// Returns the path of the configuration file, if there is one.
+    pub(super) fn file(&self) -> Option<&OsString> {
+        let variable = self.environment.iter().find(|(name, value)| name == FILE_VARIABLE && !value.is_empty());
+        variable.map(|(_, path)| path)
+    }
 }
 
 /// The unparsed values of all layers, and the problems found so far. If a value is invalid, the method that parses it
@@ -80,8 +86,7 @@ impl MergedValues {
         let mut problems = Vec::new();
         let mut warnings = Vec::new();
         let environment = environment(&input.environment, &mut problems, &mut warnings);
-        let file = input.environment.iter().find(|(name, value)| name == FILE_VARIABLE && !value.is_empty());
-        let file = file.and_then(|(_, path)| file_layer(path, &mut problems)).unwrap_or_default();
+        let file = input.file().and_then(|path| file_layer(path, &mut problems)).unwrap_or_default();
         let defaults =
             SETTINGS.iter().filter_map(|setting| Some((setting.key.to_owned(), Value::new(None, setting.default?))));
         let arguments = input.arguments.iter().flat_map(argument_layer);

@@ -4,6 +4,7 @@
 //! [`load`] reports every problem, not only the first. Each problem names the setting as the user wrote it, the value,
 //! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error.
 
+mod changes;
 mod layers;
 mod memory;
 mod parse;
@@ -29,12 +30,14 @@ use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::replica::CacheDatabases;
 use causeway_protocol::types::EventFlags;
+pub use changes::ConfigWatch;
 use ipnet::IpNet;
 pub use layers::ConfigSources;
 use layers::MergedValues;
 pub use memory::Memory;
 pub(crate) use peers::MAX_MEMBERS;
 pub use peers::PeerAddress;
+pub(crate) use problem::nearest;
 pub use problem::{ConfigProblem, ConfigProblems};
 pub(crate) use redis::CACHE_BYTES;
 pub use redis::SentinelAliases;
@@ -70,6 +73,8 @@ pub struct Config {
     pub event_flags: EventFlags,
     pub peer_listen: PeerListen,
     pub data_dir: PathBuf,
+    /// Whether the node stops when its configuration file has changed.
+    pub stops_on_change: bool,
     /// The log filter, such as `info` or `causeway=debug,warn`.
     pub log: String,
     pub logs_json: bool,
@@ -234,6 +239,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         limits,
         replication: take_replication(values, memory),
         waiting: take_waiting(values, memory),
+        stops_on_change: values.switch("stop_on_change").unwrap_or_default(),
         shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
@@ -265,7 +271,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         removed: removed?,
         listen: listen?,
         peer_listen: peer_listen?,
-        data_dir: data_dir?.unwrap_or(PathBuf::from("causeway-data").join(node?.to_string())),
+        data_dir: data_dir?.unwrap_or(default_data_dir(node?.0)),
         secrets: protection.as_ref()?.secrets.clone(),
         tokens: protection?.tokens,
         tls: tls?,
@@ -279,6 +285,30 @@ pub(crate) fn load_own(input: &ConfigSources) -> Result<(SocketAddr, Option<Path
     let listen = take_listen(&mut values);
     let certificate = values.optional_text("tls_cert_file", parse::path);
     values.finish(listen.zip(certificate))
+}
+
+fn default_data_dir(node: u32) -> PathBuf {
+    PathBuf::from("causeway-data").join(node.to_string())
+}
+
+/// The settings that say where a node's data directory is, and whose it is.
+#[derive(Default)]
+pub(crate) struct DirectorySettings {
+    pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) node_id: Option<u32>,
+    pub(crate) cluster: Option<String>,
+}
+
+/// Reads only the settings that a restore needs. Returns none of them if there is no configuration file.
+pub(crate) fn load_directory(input: &ConfigSources) -> Result<DirectorySettings, ConfigProblems> {
+    if input.file().is_none() {
+        return Ok(DirectorySettings::default());
+    }
+    let mut values = MergedValues::collect(input);
+    let node_id = values.optional_limit("node_id", 0..=u32::MAX.into()).map(|id| id as u32);
+    let data_dir = values.optional_text("data_dir", parse::path).flatten().or(node_id.map(default_data_dir));
+    let cluster = values.optional_text("cluster", parse::name).flatten().filter(|_| !values.is_default("cluster"));
+    values.finish(Some(DirectorySettings { data_dir, node_id, cluster }))
 }
 
 fn take_listen(values: &mut MergedValues) -> Option<SocketAddr> {

@@ -56,7 +56,7 @@ impl std::error::Error for ConfigProblems {}
 
 /// Returns the most similar of `names` if `name` may be a mistyped form of it: with at most three wrong letters, and at
 /// most one in three.
-pub(super) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let (distance, nearest) = names.map(|known| (edits(name, known), known)).min()?;
     (distance <= (name.len() / 3).min(3)).then_some(nearest)
 }

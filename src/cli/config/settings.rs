@@ -72,6 +72,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
     ),
     setting("insecure", Some("0"), "1: accept connections from other machines even without a secret"),
     setting("data_dir", None, "Directory for the data [default: ./causeway-data/ID]"),
+    setting(
+        "stop_on_change",
+        Some("0"),
+        "1: stop when the file of CAUSEWAY_CONFIG has changed and is valid, so that a supervisor restarts the node",
+    ),
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
     setting("log_format", None, "pretty or json [default: pretty on a terminal]"),
     setting("traces_url", None, "URL for the console's links to traces, with {trace_id} as a placeholder"),

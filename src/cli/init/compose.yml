@@ -1,5 +1,5 @@
-# One node of Causeway. `docker compose up -d` starts it, and passes it changed certificates, tokens and secrets.
-# After a change of causeway.toml, run `docker compose up -d --force-recreate`.
+# One node of Causeway. `docker compose up -d` starts it, and passes it the changed files of this folder. The node takes
+# certificates, tokens and secrets while it runs, and restarts for a changed causeway.toml.
 
 x-container: &container
   image: ${CAUSEWAY_IMAGE:-causeway:VERSION}
@@ -32,6 +32,7 @@ services:
     working_dir: /run/causeway
     environment:
       CAUSEWAY_CONFIG: causeway.toml
+      CAUSEWAY_STOP_ON_CHANGE: "1"
       # The image's values would override the file.
       CAUSEWAY_LISTEN: ""
       CAUSEWAY_PEER_LISTEN: ""

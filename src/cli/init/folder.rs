@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use causeway_util::text;
 use config::{Config, ConfigError, File, FileFormat, Value, ValueKind};
 use serde::Deserialize;
+use toml_edit::{Array, DocumentMut};
 
 use super::authority::IssuedCertificate;
 use super::host::SiteHost;
@@ -22,11 +23,12 @@ pub(super) const CA: &str = "ca.pem";
 pub(super) const CERTIFICATE: &str = "node.pem";
 const KEY: &str = "node-key.pem";
 pub(super) const COMPOSE: &str = "docker-compose.yml";
+pub(super) const UNIT: &str = "causeway.service";
 
 /// The files that a node reads.
 pub(super) const NODE_FILES: [&str; 6] = [CONFIG, SECRET, TOKENS, CA, CERTIFICATE, KEY];
 
-pub(super) const CLIENT_PORT: u16 = 8000;
+const CLIENT_PORT: u16 = 8000;
 const PEER_PORT: u16 = 7000;
 const REDIS_PORT: u16 = 6379;
 
@@ -47,10 +49,11 @@ pub(super) struct MemberSettings {
     removed: BTreeSet<u32>,
     #[serde(default)]
     hosts: Vec<String>,
+    listen: Option<String>,
     #[serde(default)]
     redis_ordered: Value,
     #[serde(default)]
-    redis_ordered_majority: u8,
+    pub(super) redis_ordered_majority: u8,
     #[serde(default)]
     redis_cache: Value,
     redis_cache_max_bytes: Option<Value>,
@@ -82,14 +85,24 @@ impl MemberSettings {
         Config::builder().add_source(file).build()?.try_deserialize()
     }
 
-    /// Returns the id and the host of each entry `ID=https://HOST:PORT`.
     fn members(&self) -> impl Iterator<Item = (u32, SiteHost)> {
-        self.peers.iter().filter_map(|entry| {
-            let (id, url) = entry.trim().split_once('=')?;
-            let (_, address) = url.split_once("://")?;
-            let (host, _) = address.rsplit_once(':')?;
-            Some((id.parse().ok()?, SiteHost::parse(host).ok()?))
-        })
+        self.peers.iter().filter_map(|entry| parse_peer_entry(entry))
+    }
+
+    pub(super) fn member_count(&self) -> usize {
+        self.peers.len()
+    }
+
+    /// Returns the settings without a host, and the id that it had. Its folder may be gone.
+    pub(super) fn without(&self, host: &SiteHost) -> Result<(Self, u32), CliError> {
+        let Some((id, _)) = self.members().find(|(_, member)| member == host) else {
+            let members = Vec::from_iter(self.members().map(|(_, member)| member.to_string())).join(", ");
+            return Err(CliError::Usage(format!("{host} is no member: name one of {members}")));
+        };
+        let mut rest = self.clone();
+        rest.peers.retain(|entry| !is_entry_of(entry, id));
+        rest.removed.insert(id);
+        Ok((rest, id))
     }
 
     /// Returns the folders of new members. Their ids are above all that were ever used.
@@ -112,7 +125,7 @@ impl MemberSettings {
         let folder = |(host, node_id): (&SiteHost, u32)| HostFolder {
             name: host.folder_name().into(),
             host: host.clone(),
-            settings: Self { node_id, hosts: Vec::new(), ..joined.clone() },
+            settings: Self { node_id, hosts: Vec::new(), listen: None, ..joined.clone() },
         };
         Ok(hosts.iter().zip(ids).map(folder).collect())
     }
@@ -122,8 +135,18 @@ fn peer_entry(id: u32, host: &SiteHost) -> String {
     format!("{id}=https://{}", host.with_port(PEER_PORT))
 }
 
+/// Returns the id and the host of `ID=https://HOST:PORT`.
+fn parse_peer_entry(entry: &str) -> Option<(u32, SiteHost)> {
+    let (id, url) = entry.trim().split_once('=')?;
+    Some((id.parse().ok()?, SiteHost::of_url(url)?))
+}
+
+fn is_entry_of(entry: &str, id: u32) -> bool {
+    parse_peer_entry(entry).is_some_and(|(found, _)| found == id)
+}
+
 pub(super) struct HostFolder {
-    name: PathBuf,
+    pub(super) name: PathBuf,
     pub(super) host: SiteHost,
     pub(super) settings: MemberSettings,
 }
@@ -166,6 +189,12 @@ impl HostFolder {
         self.name.join(name)
     }
 
+    /// Returns the URL of the node for HTTP clients.
+    pub(super) fn client_url(&self) -> String {
+        let port = self.settings.listen.as_ref().and_then(|listen| listen.rsplit(':').next()?.parse().ok());
+        format!("https://{}", self.host.with_port(port.unwrap_or(CLIENT_PORT)))
+    }
+
     /// Returns the names for the node's certificate: its host, those for clients on that host, and the setting `hosts`.
     pub(super) fn names(&self) -> Vec<String> {
         let mut names = BTreeSet::from([self.host.to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()]);
@@ -199,6 +228,7 @@ impl HostFolder {
     pub(super) fn create(&self, plan: &mut FilePlan, shared: &SharedFiles, issued: IssuedCertificate) {
         plan.create(self.file(CONFIG), self.new_config());
         plan.create(self.file(COMPOSE), include_str!("compose.yml").replace("VERSION", env!("CARGO_PKG_VERSION")));
+        plan.create(self.file(UNIT), include_str!("causeway.service"));
         plan.create(self.file(SECRET), &shared.secret);
         plan.create(self.file(TOKENS), &shared.tokens);
         plan.create(self.file(CA), &shared.ca);
@@ -231,22 +261,24 @@ impl HostFolder {
         )
     }
 
-    /// Returns the configuration with the new members at the end of `peers`. The user's settings and comments stay.
-    pub(super) fn config_with(&self, dir: &Path, joining: &[Self]) -> Result<String, CliError> {
+    /// Returns the configuration without the members that leave, and with those that join. The user's settings and comments stay.
+    pub(super) fn changed_config(&self, dir: &Path, leaving: &[u32], joining: &[Self]) -> Result<String, CliError> {
         let path = dir.join(self.file(CONFIG));
+        let invalid = |why: &str| CliError::Usage(format!("{}: {why}", path.display()));
         let text = read_text(&path)?;
-        let new: Vec<String> = joining.iter().map(|folder| peer_entry(folder.settings.node_id, &folder.host)).collect();
-        let insertion: String = new.iter().map(|entry| format!(",\n    {entry:?}")).collect();
-        let wanted = [&self.settings.peers[..], &new[..]].concat();
-        let last = self.settings.peers.last().expect("the list has the node itself");
-        // A comment may have the last entry, too. The parser tells which occurrence is in the list.
-        for (start, _) in text.match_indices(last.as_str()) {
-            let Some((before, after)) = text.split_at_checked(start + last.len() + "\"".len()) else { continue };
-            let edited = format!("{before}{insertion}{after}");
-            if MemberSettings::parse(&edited).is_ok_and(|settings| settings.peers == wanted) {
-                return Ok(edited);
-            }
+        let mut document: DocumentMut = text.parse().map_err(|error: toml_edit::TomlError| invalid(error.message()))?;
+        let peers = document.get_mut("peers").and_then(|peers| peers.as_array_mut());
+        let peers = peers.ok_or_else(|| invalid("write peers in lower case, and as a list in brackets"))?;
+        peers.retain(|entry| !leaving.iter().any(|id| entry.as_str().is_some_and(|entry| is_entry_of(entry, *id))));
+        for folder in joining {
+            let entry = toml_edit::Value::from(peer_entry(folder.settings.node_id, &folder.host));
+            peers.push_formatted(entry.decorated("\n    ", ""));
         }
-        Err(CliError::Usage(format!("{}: can't extend peers: write its entries in plain quotes", path.display())))
+        if !leaving.is_empty() {
+            let removed = document.entry("removed").or_insert(toml_edit::value(Array::new())).as_array_mut();
+            let removed = removed.ok_or_else(|| invalid("write removed as a list in brackets"))?;
+            leaving.iter().for_each(|id| removed.push(i64::from(*id)));
+        }
+        Ok(document.to_string())
     }
 }

@@ -39,6 +39,12 @@ impl SiteHost {
         }
     }
 
+    /// Returns the host of `SCHEME://HOST:PORT`.
+    pub(super) fn of_url(url: &str) -> Option<Self> {
+        let (_, address) = url.split_once("://")?;
+        Self::parse(address.rsplit_once(':')?.0).ok()
+    }
+
     pub(super) fn with_port(&self, port: u16) -> String {
         match self {
             Self::Name(name) => format!("{name}:{port}"),

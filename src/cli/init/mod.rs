@@ -1,11 +1,13 @@
-//! `causeway init`: writes a folder for each host of a cluster, adds hosts, and renews certificates.
+//! `causeway init`: writes a folder for each host of a cluster, changes the hosts, and renews certificates.
 //!
 //! The hosts' folders are the only record of the members, so the user may edit them. Each action first computes all its
 //! files ([`FilePlan`]), so wrong input changes nothing. docs/operating/sites.md lists the files.
 
 mod authority;
+mod client_env;
 mod folder;
 mod host;
+mod membership;
 mod plan;
 
 use std::fs;
@@ -18,9 +20,7 @@ use causeway_util::text;
 use clap::Args;
 
 use self::authority::ClusterAuthority;
-use self::folder::{
-    CA, CLIENT_PORT, COMPOSE, CONFIG, HostFolder, MemberSettings, NODE_FILES, SECRET, SharedFiles, TOKENS,
-};
+use self::folder::{CA, COMPOSE, HostFolder, MemberSettings, NODE_FILES, SharedFiles};
 use self::host::SiteHost;
 use self::plan::FilePlan;
 use super::config::CACHE_BYTES;
@@ -49,6 +49,12 @@ pub struct InitArgs {
     /// Adds the hosts to the cluster in DIR
     #[arg(long, group = "action")]
     add: bool,
+    /// Removes the hosts from the cluster in DIR
+    #[arg(long, group = "action")]
+    remove: bool,
+    /// Removes the host OLD from the cluster in DIR, and adds HOST in its place
+    #[arg(long, group = "action", value_name = "OLD")]
+    replace: Option<String>,
     /// Makes new certificates and keys for the hosts [default: all]
     #[arg(long, group = "action")]
     renew: bool,
@@ -69,7 +75,7 @@ pub struct InitArgs {
     /// The limit for the keys and values of these databases together
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = cache_size, conflicts_with = "action")]
     cache_max_bytes: u64,
-    /// For Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
+    /// For systemd and Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
 }
@@ -101,7 +107,15 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
     } else if hosts.is_empty() {
         Err(CliError::Usage("name the hosts, as in: causeway init a.example.com b.example.com".to_owned()))
     } else if init.add {
-        add(init, &hosts)
+        membership::change(init, &[], &hosts)
+    } else if init.remove {
+        membership::change(init, &hosts, &[])
+    } else if let Some(old) = &init.replace {
+        let old = SiteHost::parse_all(std::slice::from_ref(old)).map_err(CliError::Usage)?;
+        if old.is_empty() {
+            return Err(CliError::Usage("name both hosts, as in: causeway init --replace OLD NEW".to_owned()));
+        }
+        membership::change(init, &old, &hosts)
     } else {
         create(init, &hosts)
     }
@@ -111,7 +125,7 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     let dir = &init.dir;
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(CliError::Usage(format!(
-            "{} is not empty, and stays as it is: use --add or --renew for its cluster, or --dir for a new one",
+            "{} is not empty, and stays as it is: use --add, --remove, --replace or --renew for its cluster, or --dir for a new one",
             dir.display()
         )));
     }
@@ -135,47 +149,22 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     plan.create(CA, &ca);
     plan.create(CA_KEY, authority.key_pem());
     plan.create(ADMIN_TOKEN, admin + "\n");
-    plan.create(CLIENT_ENV, client_environment(dir, hosts)?);
+    let folders = MemberSettings::new_cluster(init).join(hosts)?;
+    plan.create(CLIENT_ENV, client_env::new(dir, &folders)?);
     let shared = SharedFiles { ca, secret, tokens: line + "\n" };
-    for folder in MemberSettings::new_cluster(init).join(hosts)? {
-        folder.create(&mut plan, &shared, authority.issue(&folder, &shared.ca, init.days)?);
+    for folder in &folders {
+        folder.create(&mut plan, &shared, authority.issue(folder, &shared.ca, init.days)?);
     }
     plan.write()?;
     let advice = if init.ordered != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" };
     output::line(format!(
-        "Copy each folder to its host, and start the node in it with one of:\n  docker compose up -d\n  \
-         CAUSEWAY_CONFIG={CONFIG} causeway\nThen, on this machine:\n  . {}\n  causeway status\n\
+        "Copy each folder to its host, as /etc/causeway, and start the node there with one of:\n  \
+         systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n\
          Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{advice}",
         shell_word(&dir.join(CLIENT_ENV))?,
         dir.display(),
         init.days
     ))
-}
-
-fn add(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
-    let dir = &init.dir;
-    let members = HostFolder::read_all(dir)?;
-    let authority = ClusterAuthority::read(&dir.join(CA_KEY))?;
-    let first = &members[0];
-    members.iter().try_for_each(|member| member.check_same_cluster(first))?;
-    let read = |name| read_text(&dir.join(first.file(name)));
-    let shared = SharedFiles { ca: read(CA)?, secret: read(SECRET)?, tokens: read(TOKENS)? };
-    let joining = first.settings.join(hosts)?;
-    let mut plan = FilePlan::new(dir);
-    for folder in &joining {
-        folder.create(&mut plan, &shared, authority.issue(folder, &shared.ca, init.days)?);
-    }
-    for member in &members {
-        plan.replace(member.file(CONFIG), member.config_with(dir, &joining)?);
-    }
-    let environment = read_text(&dir.join(CLIENT_ENV))?;
-    let more = format!("export CAUSEWAY_NODE=\"$CAUSEWAY_NODE,{}\"", client_urls(hosts));
-    plan.replace(CLIENT_ENV, format!("{}\n{more}\n", environment.trim_end()));
-    plan.write()?;
-    output::line(
-        "Copy each folder to its host. Restart the running nodes one by one, and then start the new nodes.\n\
-         A new node gets its data only from nodes that list it.",
-    )
 }
 
 fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
@@ -191,10 +180,13 @@ fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
         member.renew(&mut plan, authority.issue(member, &ca, init.days)?);
     }
     plan.write()?;
-    output::line("Copy each folder to its host. With Compose, run 'docker compose up -d' there. No restart is needed.")
+    output::line(
+        "Copy each folder to its host, and run 'systemctl reload causeway' or 'docker compose up -d' there. \
+         The nodes take the files without a restart.",
+    )
 }
 
-/// A container's user can't read the private files of the folder's owner, so it gets copies in a volume.
+/// The node's user can't read the private files of the folder's owner, so it gets copies in a volume.
 fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
     if [CLIENT_ENV, COMPOSE].iter().any(|name| volume.join(name).exists()) {
         return Err(CliError::Usage(format!("{} has original files: --dir must name a volume", volume.display())));
@@ -205,21 +197,6 @@ fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
         secrets::write_atomically(&path, &text, 0o640, |new| fs::rename(new, &path)).map_err(CliError::file(&path))?;
     }
     output::line(format!("{} has the node's files", volume.display()))
-}
-
-/// Returns a shell script that points the commands at the cluster.
-fn client_environment(dir: &Path, hosts: &[SiteHost]) -> Result<String, CliError> {
-    let dir = std::path::absolute(dir).map_err(CliError::file(dir))?;
-    Ok(format!(
-        "export CAUSEWAY_TLS_CA_FILE={}\nexport CAUSEWAY_TOKEN_FILE={}\nexport CAUSEWAY_NODE=\"{}\"\n",
-        shell_word(&dir.join(CA))?,
-        shell_word(&dir.join(ADMIN_TOKEN))?,
-        client_urls(hosts)
-    ))
-}
-
-fn client_urls(hosts: &[SiteHost]) -> String {
-    hosts.iter().map(|host| format!("https://{}", host.with_port(CLIENT_PORT))).collect::<Vec<_>>().join(",")
 }
 
 fn shell_word(path: &Path) -> Result<String, CliError> {

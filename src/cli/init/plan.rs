@@ -1,4 +1,4 @@
-//! Writes the files of an action without losing any: a new file replaces nothing, and a replaced file is saved first.
+//! Writes the files of an action without losing any: a new file replaces nothing, and a replaced or removed one is saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use causeway_net::security::secrets::write_atomically;
 
-use super::folder::{CA, CERTIFICATE, COMPOSE, CONFIG};
+use super::folder::{CA, CERTIFICATE, COMPOSE, CONFIG, UNIT};
 use crate::failure::CliError;
 use crate::output;
 
@@ -15,18 +15,19 @@ use crate::output;
 const REPLACED: &str = ".replaced";
 
 /// Only the owner may read other files than these.
-const PUBLIC: [&str; 4] = [CA, CERTIFICATE, COMPOSE, CONFIG];
+const PUBLIC: [&str; 5] = [CA, CERTIFICATE, COMPOSE, CONFIG, UNIT];
 
 /// The content of files, by their paths from the cluster's directory.
 pub(super) struct FilePlan {
     dir: PathBuf,
     new: BTreeMap<PathBuf, String>,
     replacements: BTreeMap<PathBuf, String>,
+    removed_folders: Vec<PathBuf>,
 }
 
 impl FilePlan {
     pub(super) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), new: BTreeMap::new(), replacements: BTreeMap::new() }
+        Self { dir: dir.to_owned(), new: BTreeMap::new(), replacements: BTreeMap::new(), removed_folders: Vec::new() }
     }
 
     pub(super) fn create(&mut self, file: impl Into<PathBuf>, text: impl Into<String>) {
@@ -37,6 +38,10 @@ impl FilePlan {
         self.replacements.insert(file.into(), text);
     }
 
+    pub(super) fn remove(&mut self, folder: &Path) {
+        self.removed_folders.push(folder.to_owned());
+    }
+
     /// Writes the files, and prints each change, so that the user knows the state after a failure.
     pub(super) fn write(&self) -> Result<(), CliError> {
         let entries: BTreeSet<PathBuf> =
@@ -44,7 +49,9 @@ impl FilePlan {
         if let Some(taken) = entries.iter().find(|entry| entry.symlink_metadata().is_ok()) {
             return Err(CliError::Usage(format!("{} exists, and nothing was changed: move it away", taken.display())));
         }
-        self.save_replaced()?;
+        let mut numbered = (1..=u32::MAX).map(|number| self.dir.join(REPLACED).join(number.to_string()));
+        let archive = numbered.find(|folder| !folder.exists()).expect("no directory has that many entries");
+        self.save_replaced(&archive)?;
         for (file, text) in &self.new {
             let path = self.dir.join(file);
             create_parent(&path)?;
@@ -60,15 +67,18 @@ impl FilePlan {
             write_atomically(&path, text, mode(file), |new| fs::rename(new, &path)).map_err(CliError::file(&path))?;
             output::note(format!("updated {}", path.display()));
         }
+        for folder in &self.removed_folders {
+            let (path, saved) = (self.dir.join(folder), archive.join(folder));
+            fs::rename(&path, &saved).map_err(CliError::file(&path))?;
+            output::note(format!("moved {} to {}", path.display(), saved.display()));
+        }
         Ok(())
     }
 
-    fn save_replaced(&self) -> Result<(), CliError> {
+    fn save_replaced(&self, folder: &Path) -> Result<(), CliError> {
         if self.replacements.is_empty() {
             return Ok(());
         }
-        let mut numbered = (1..=u32::MAX).map(|number| self.dir.join(REPLACED).join(number.to_string()));
-        let folder = numbered.find(|folder| !folder.exists()).expect("no directory has that many entries");
         for file in self.replacements.keys().filter(|file| self.dir.join(file).exists()) {
             let saved = folder.join(file);
             create_parent(&saved)?;

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::{BackupCheck, BackupError, BackupSummary};
@@ -21,7 +21,7 @@ pub struct BackupFile {
 
 impl BackupFile {
     /// Creates the unfinished file. With `replaces`, the backup replaces an existing file at `path`, and also an
-    /// unfinished one that another backup left.
+    /// unfinished one that another backup left. Only the owner can read the file: it has all data, unencrypted.
     pub fn create(path: &Path, replaces: bool) -> Result<Self, BackupError> {
         let mut unfinished = OsString::from(path);
         unfinished.push(".unfinished");
@@ -31,7 +31,7 @@ impl BackupFile {
         } else {
             check_absent(path)?;
         }
-        let file = match File::options().write(true).create_new(true).open(&unfinished) {
+        let file = match File::options().write(true).create_new(true).mode(0o600).open(&unfinished) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 return Err(BackupError::Exists { path: unfinished });

@@ -89,18 +89,21 @@ pub fn check(path: &Path) -> Result<BackupSummary, BackupError> {
     checked.finish()
 }
 
-/// Makes the data directory of the node `node` from a backup, after it has checked the whole backup. With `cluster`,
-/// the node belongs to this cluster instead of the backup's. The directory must be empty or missing.
+/// Makes the data directory of the node `node` from a backup. With `cluster`, the node belongs to this cluster instead of
+/// the backup's. The directory must be empty or missing, and stays so if the backup is damaged.
 pub fn restore(file: &Path, directory: &Path, node: u32, cluster: Option<&str>) -> Result<BackupSummary, BackupError> {
-    let expected = check(file)?;
-    let cluster = cluster.unwrap_or(&expected.cluster).to_owned();
-    let identity = StoreIdentity { cluster, node: NodeId(node) };
+    // A pipe can be read only once, so its damage shows during the restore.
+    if file.metadata().map_err(BackupError::file(file))?.is_file() {
+        check(file)?;
+    }
     let mut restoring = None;
     let mut checked = BackupCheck::new(file);
     each_block(file, |block| {
         checked.add(block, |found| {
             match (found, &mut restoring) {
                 (BackupPart::Head(head), _) => {
+                    let cluster = cluster.unwrap_or(&head.cluster).to_owned();
+                    let identity = StoreIdentity { cluster, node: NodeId(node) };
                     let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
                     restoring = Some(DirectoryBuilder::begin(directory, &identity, state)?);
                 }

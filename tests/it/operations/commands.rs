@@ -290,6 +290,11 @@ fn mistyped_command_gets_a_suggestion() {
     for (arguments, word, tip) in [
         (&["statsu"][..], "statsu", Some("status")),
         (&["gett", "key", "--node", "8000"], "gett", Some("get")),
+        (&["serve"], "serve", Some("causeway 0 8000 8000")),
+        (&["Version"], "Version", Some("--version")),
+        (&["health"], "health", Some("healthcheck")),
+        (&["ls"], "ls", Some("keys")),
+        (&["install"], "install", None),
         (&["xyzzy", "a", "b"], "xyzzy", None),
     ] {
         let Run { code, out, err } = run(arguments);

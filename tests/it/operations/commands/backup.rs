@@ -9,12 +9,12 @@ use std::process::Stdio;
 use causeway_protocol::causality::NodeId;
 use causeway_storage::backup::{BackupError, BackupFile};
 use causeway_storage::{DiskStorage, OpenError, Storage, StoreIdentity};
-use causeway_testkit::{Api, ask, back_up, causeway, free_ports, restore, run, run_with, send_ok};
+use causeway_testkit::{Api, Run, ask, back_up, causeway, free_ports, restore, run, run_with, send_ok};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{alone, on};
+use super::{alone, mode, on};
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -121,6 +121,29 @@ async fn backups_are_copied_through_pipes_and_listed() {
     let rows: Vec<Vec<&str>> = listed.lines().map(|line| line.split_whitespace().take(2).collect()).collect();
     assert_eq!(rows, [["FILE", "BYTES"], ["whole", &bytes.len().to_string()]]);
     run(&["backup", "--list", text(&original)]).failed(3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_backup_is_restored_from_a_pipe_with_the_settings_of_a_file() {
+    let (node, port, directory) = alone().await;
+    node.api.set("key", "value").await;
+    let [file, config, data] = ["file", "causeway.toml", "data"].map(|name| directory.path().join(name));
+    back_up(port, &file);
+    assert_eq!(mode(&file), 0o600);
+    let bytes = fs::read(&file).unwrap();
+    assert!(run_with(&["restore", "-"], &bytes).failed(2).contains("give --data-dir, or"));
+    // A restore does not need the files that the node reads.
+    fs::write(&config, format!("node_id = 7\ncluster = 'shop'\ndata_dir = {data:?}\nsecret_file = 'none'")).unwrap();
+    let restore = |input| {
+        let mut command = causeway();
+        command.args(["restore", "-"]).env("CAUSEWAY_CONFIG", &config);
+        Run::of(command, input)
+    };
+    assert!(restore(&bytes[..bytes.len() - 1]).failed(1).contains("cut short"));
+    assert_eq!(found(&data).unwrap(), None);
+    assert!(restore(&bytes).printed().contains("node 7 of cluster 'shop'"));
+    let restored = on(&data, 7).with("CAUSEWAY_CLUSTER", "shop").start_ready().await;
+    assert_eq!(restored.api.read("key").await.as_deref(), Some("value"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,7 +39,7 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
         assert!(message.contains(remedy) && !message.contains("hunter2"), "{message}");
         assert_eq!(place.files(), before);
     };
-    refuses(&["a", "b"], "use --add or --renew");
+    refuses(&["a", "b"], "use --add, --remove, --replace or --renew");
     refuses(&["--add", "c", "A"], "a would be a member twice");
     refuses(&["--add", "https://me:hunter2@c:7000"], "leave out scheme, user and port");
     refuses(&["--add", "../c"], "expected a name");
@@ -47,6 +47,11 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     refuses(&["--add", "0.0.0.0"], "by which other machines reach it");
     refuses(&["--add", "c", "ca.pem"], "move it away");
     refuses(&["--add", ","], "name the hosts");
+    refuses(&["--remove", "c"], "c is no member: name one of a, b");
+    refuses(&["--remove", "a", "b"], "one host must stay");
+    refuses(&["--replace", "a", "A"], "copy its folder to the new machine");
+    refuses(&["--replace", "a", "b"], "b would be a member twice");
+    refuses(&["--replace", "", "c"], "name both hosts");
     refuses(&["--renew", "c"], "--add makes one");
     refuses(&["--renew", "--dir", "other"], "--dir must name");
     refuses(&["--install", "causeway-cluster/a", "--dir", "causeway-cluster/b"], "must name a volume");
@@ -72,10 +77,62 @@ fn added_host_gets_an_unused_id_and_edits_stay() {
     let before = place.files();
     place.init_succeeds(&["--add", "b"]);
     assert_eq!(place.replaced(before, 1), ["a/causeway.toml", "client.env"]);
-    assert_eq!(place.read("a/causeway.toml"), format!("{edited},\n    \"5=https://b:7000\"]"));
+    let kept = edited.replace(['\u{feff}', '\r'], "");
+    assert_eq!(place.read("a/causeway.toml"), format!("{kept},\n    \"5=https://b:7000\"]\n"));
     for line in ["node_id = 5", "cluster = \"x\"", "removed = [4]", "0=https://a:1"] {
         assert!(place.read("b/causeway.toml").contains(line), "{line}");
     }
+}
+
+#[test]
+fn replaced_and_removed_hosts_leave_all_lists_and_keep_their_ids() {
+    let place = InitDirectory::with(&["--ordered", "0", "--ordered-majority", "a", "b", "c"]);
+    place.edit("a/causeway.toml", "removed = []", "# mine");
+    // The form of 0.4.0, after `--add`.
+    place.edit(
+        "client.env",
+        ",https://c:8000",
+        "\"\nexport MINE=1\nexport CAUSEWAY_NODE=\"$CAUSEWAY_NODE,https://c:8000",
+    );
+    let key = place.read("c/node-key.pem");
+    let steps = place.init(&["--replace", "c", "d"]).out;
+    let order =
+        ["drain --node 'https://c:", "disable", "restart", "https://a:", "https://b:", "enable --now", "https://d:"];
+    assert!(order.map(|part| steps.find(part).expect(part)).is_sorted(), "{steps}");
+    assert_eq!(place.read(".replaced/1/c/node-key.pem"), key);
+    assert_eq!(place.client("echo $MINE $CAUSEWAY_NODE").printed(), "1 https://a:8000,https://b:8000,https://d:8000\n");
+    assert!(place.init(&["--remove", "d"]).failed(2).contains("needs 3 hosts: use --replace"));
+
+    place.init_succeeds(&["--add", "c"]);
+    // Its user has deleted the folder of a dead host.
+    fs::remove_dir_all(place.path("b")).unwrap();
+    place.init_succeeds(&["--remove", "b"]);
+    for config in ["a", "c", "d"].map(|host| place.read(&format!("{host}/causeway.toml"))) {
+        let peers = "peers = [\n    \"0=https://a:7000\",\n    \"3=https://d:7000\",\n    \"4=https://c:7000\",\n]\n";
+        assert!(config.contains(peers) && config.contains("\nremoved = [2, 1]\n"), "{config}");
+    }
+    assert!(place.read("a/causeway.toml").contains("# mine"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_configuration_is_logged_or_stops_the_node() {
+    let place = InitDirectory::with(&["127.0.0.1"]);
+    let (file, ports) = ("127.0.0.1/causeway.toml", free_ports());
+    place.use_ports(ports);
+    let node = place.start("127.0.0.1", ports[0]).await;
+    place.edit(file, "data_dir", "stop_on_change = true\ndata_dir");
+    node.until_logged("restart the node to apply it").await;
+    let check = format!("causeway healthcheck --node https://127.0.0.1:{} --wait", ports[0]);
+    place.shell(&format!("{check} 30")).printed();
+    node.terminate().await;
+    assert!(place.shell(&format!("{check} 0.3")).failed(1).contains("not ready"));
+
+    let mut node = place.start("127.0.0.1", ports[0]).await;
+    place.edit(file, "data_dir", "max_sibling = 9\ndata_dir");
+    node.until_logged("the next start would fail").await;
+    place.shell(&format!("{check} 30")).printed();
+    place.edit(file, "max_sibling ", "max_siblings ");
+    assert!(node.ended().await.success());
 }
 
 #[test]

@@ -8,26 +8,37 @@ use causeway_testkit::pages::lines_to_type;
 use causeway_testkit::{free_ports, setting, succeed, until};
 
 use super::cluster::compose;
-use crate::deploy::sites::SITES;
+use crate::deploy::sites::{BACKUP, SITES};
 
 /// The containers and volumes of a folder, removed on drop.
 struct FolderProject(PathBuf);
 
 impl FolderProject {
     fn compose(&self, arguments: &[&str]) {
-        let name = format!("{}-site", setting("COMPOSE_PROJECT_NAME"));
+        let name = project_name();
         let file = self.0.join("docker-compose.yml");
         compose(arguments, &[("COMPOSE_PROJECT_NAME", &name), ("COMPOSE_FILE", file.to_str().unwrap())]);
     }
 
-    /// The folder belongs to neither root nor the node's user, as after `scp`.
-    fn up(&self) {
+    /// Types the commands of a section in the folder, which belongs to neither root nor the node's user.
+    fn type_section(&self, page: &'static str, heading: &str) {
         if rustix::process::geteuid().is_root() {
             succeed(Command::new("chown").args(["-R", "1000:1000"]).arg(&self.0));
         }
-        let line = lines_to_type(SITES, "## With Compose").next().unwrap();
-        self.compose(&line.strip_prefix("docker compose ").unwrap().split(' ').collect::<Vec<_>>());
+        for line in lines_to_type(page, heading) {
+            let line = line.replace("docker compose", &setting("CAUSEWAY_TEST_COMPOSE_COMMAND"));
+            let mut shell = Command::new("sh");
+            succeed(shell.args(["-c", &line]).env("COMPOSE_PROJECT_NAME", project_name()).current_dir(&self.0));
+        }
     }
+
+    fn up(&self) {
+        self.type_section(SITES, "## With Compose");
+    }
+}
+
+fn project_name() -> String {
+    format!("{}-site", setting("COMPOSE_PROJECT_NAME"))
 }
 
 impl Drop for FolderProject {
@@ -42,7 +53,7 @@ async fn generated_folder_starts_with_compose_and_takes_new_files() {
     let place = InitDirectory::with(&["127.0.0.1", "127.0.0.2"]);
     let ports = free_ports();
     place.use_ports(ports);
-    let _peer = place.start("127.0.0.1", ports[0]).await;
+    let peer = place.start("127.0.0.1", ports[0]).await;
     let project = FolderProject(place.path("127.0.0.2"));
     let until_writes = async |token: &str| {
         let node = format!("https://127.0.0.2:{}", ports[0]);
@@ -56,4 +67,16 @@ async fn generated_folder_starts_with_compose_and_takes_new_files() {
     project.up();
     until_writes(token.trim()).await;
     project.compose(&["exec", "-T", "node", "/causeway", "healthcheck"]);
+
+    let at_container =
+        |command: &str| place.client(&format!("causeway {command} --node https://127.0.0.2:{}", ports[0]));
+    place.edit("127.0.0.2/causeway.toml", "data_dir", "max_value_bytes = 5\ndata_dir");
+    project.up();
+    let refuses = async || at_container("set long=123456").err.contains("CAUSEWAY_MAX_VALUE_BYTES").then_some(());
+    until(refuses, async || "the changed setting has no effect".into()).await;
+
+    at_container("backup --allow-behind causeway-cluster/127.0.0.2/nightly.backup").printed();
+    peer.kill();
+    project.type_section(BACKUP, "### With Compose");
+    until(async || (at_container("get a").out == "1").then_some(()), async || at_container("get a").err).await;
 }

@@ -1,47 +1,40 @@
-# shellcheck shell=bash
-# Makes four hosts, and types the commands of docs/operating/sites.md, which ../sites.rs passes by section.
+# shellcheck shell=bash disable=SC1090,SC1091,SC2029
+# Types the commands of the pages for operators, which ../sites.rs has put into typed/, while clients take ids at all hosts.
 set -euo pipefail
-[ $$ = 1 ] || { echo "this script changes mounts and networks, so it needs the namespaces of sites.rs" && exit 2; }
-timeout=$1 clients=$3 add=$4 renew=$5
-mapfile -t start <<<"$2"
-copy_folders=${start[1]} start_nodes=${start[2]}
-trap 'echo "last command: $BASH_COMMAND"; tail -n 20 homes/*/*/log' EXIT
+binary=$1 timeout=$2
+# shellcheck source=tests/system/deploy/sites/hosts.sh
+source hosts.sh
 
-mount -t tmpfs none /run
-touch hosts && mount --bind hosts /etc/hosts
-ip link add wan up type bridge
-ip address add 192.0.2.1/24 dev wan
-number=1
-for host in {a,b,c,d}.example.com; do
-  address=192.0.2.$((++number))
-  echo "$address $host" >>hosts
-  mkdir -p "homes/$host"
-  ip netns add "$host"
-  ip link add "to$number" up master wan type veth peer name eth0 netns "$host"
-  nsenter --net="/run/netns/$host" sh -ec "ip address add $address/24 dev eth0; ip link set eth0 up"
-done
-
-# The hosts have no SSH server. Their nodes need no disk reserve.
-ssh() { (cd "homes/$1" && nsenter --net="/run/netns/$1" env -i PATH="$PATH" CAUSEWAY_MIN_FREE_BYTES=0 sh -c "$2"); }
-scp() { command scp "$1" "$2" "homes/${3%:}"; }
+show_logs() { # show_logs STATUS COMMAND
+  [ "$1" != 0 ] || return 0
+  echo "last command: $2"
+  for host in {a,b,c,d,e}.example.com; do ssh "$host" journalctl --unit causeway --lines 15 --output cat || true; done
+}
+trap 'show_logs $? "$BASH_COMMAND"; remove_hosts' EXIT
 
 eventually() {
   local deadline=$((SECONDS + timeout))
   until "$@" >attempt 2>&1; do
     ((SECONDS < deadline)) || { echo "gave up: $*" && cat attempt && exit 1; }
-    sleep 0.05
+    command sleep 0.05
   done
 }
 
-# A reader would interrupt the page's loop if it did not end.
-# shellcheck disable=SC2317
-sleep() { if ((SECONDS < timeout)); then command sleep "$@"; else exit 1; fi; }
-eval "$2"
-unset -f sleep
-eval "$clients" >answers
-[ "$(cat answers)" = hellohello ]
+type_here() { echo "== $1" && source "typed/$1"; }
+type_at() { echo "== $2, at $1" && ssh "$1" "$(<"typed/$2")"; }
 
-redis() { REDISCLI_AUTH=$(cat shop.token) redis-cli --tls --cacert causeway-cluster/ca.pem -h "$@"; }
+redis() { REDISCLI_AUTH=$(<"$top/shop.token") timeout "$timeout" redis-cli --tls --cacert "$top/causeway-cluster/ca.pem" -h "$@"; }
+
+take_ids() { # take_ids HOST: until the file `stop` exists. A host that is down or has no majority gives none
+  local deadline=$((SECONDS + 20 * timeout))
+  while [ ! -e stop ] && ((SECONDS < deadline)); do
+    redis "$1.example.com" -n 2 -r 20 -i 0.02 INCR id >>"replies.$1" 2>/dev/null || command sleep 0.2
+  done
+}
+ids() { grep --no-filename --line-regexp '[0-9]\+' "$@" || true; }
+has_more_ids() { (($(ids "replies.$1" | wc -l) > $2)); }
+all_give_ids() { for site; do eventually has_more_ids "$site" "$(ids "replies.$site" | wc -l)"; done; }
+
 primary_answers() {
   local primary
   mapfile -t primary < <(redis c.example.com SENTINEL get-master-addr-by-name primary)
@@ -52,18 +45,79 @@ shows_renewed_certificate() {
   openssl s_client -connect "$1:8000" -CAfile causeway-cluster/ca.pem -x509_strict -verify_hostname "$1" \
     -verify_return_error </dev/null >handshake && openssl x509 <handshake | cmp - "causeway-cluster/$1/node.pem"
 }
-eval "$renew"
-eval "$copy_folders"
-for host in {a,b,c}.example.com; do eventually shows_renewed_certificate "$host"; done
+
+make_hosts {a,b,c,d,e}.example.com single
+mkdir release
+ln -s "$binary" release/causeway-0-x86_64-unknown-linux-gnu
+(cd release && sha256sum -- causeway-* >SHA256SUMS)
+for host in {a,b,c,d,e}.example.com single; do
+  cp -P release/* "hosts/$host/home"
+  eventually ssh "$host" systemctl is-active sysinit.target
+  type_at "$host" 'The binary'
+done
+(cd release && source '../typed/The binary')
+
+type_at single 'A node with systemd'
+# The check prints its warnings, but succeeds.
+[ -z "$(ssh single systemd-analyze verify /etc/causeway/causeway.service 2>&1 | tee /dev/stderr)" ]
+ssh single systemd-analyze security --offline=true --threshold=20 /etc/causeway/causeway.service | tail -n 1
+[ "$(ssh single ps -o user= -C causeway)" = causeway ]
+ssh single 'pkill -KILL --exact causeway'
+eventually ssh single '. causeway-cluster/client.env; causeway get greeting'
+type_at single 'Start and stop' >printed
+grep -q 'causeway runs' printed
+
+# A reader would interrupt the page's loop if it did not end.
+deadline=$((SECONDS + timeout))
+# shellcheck disable=SC2317
+sleep() { if ((SECONDS < deadline)); then command sleep "$@"; else exit 1; fi; }
+type_here Start
+unset -f sleep
+source typed/Clients >answers
+[ "$(cat answers)" = hellohello ]
 eventually primary_answers
 
-eval "$add"
-eval "${copy_folders/a,b,c/a,b,c,d}"
-mapfile -t nodes < <(for host in {a,b,c}.example.com; do ip netns pids "$host"; done)
-kill "${nodes[@]}"
-for node in "${nodes[@]}"; do eventually test ! -e "/proc/$node"; done
-eval "${start_nodes/a,b,c/a,b,c,d}"
-eval "${start[3]}"
-eventually causeway members
-eventually causeway verify
-grep "equal: 4 nodes, 1 key" attempt
+for site in a b c d e; do touch "replies.$site"; done
+for site in a b c d e; do take_ids "$site" & done
+mapfile -t clients < <(jobs -p)
+disown -a
+all_give_ids a b c
+sed -i 's/^data_dir/max_key_bytes = 100\n&/' causeway-cluster/*/causeway.toml
+type_here 'Change a setting'
+[[ $(redis c.example.com SET "$(printf %0101d 0)" v) = *CAUSEWAY_MAX_KEY_BYTES* ]]
+type_here 'Add a host'
+all_give_ids a b c d
+cut_power b.example.com
+all_give_ids a c d
+type_here 'Replace a dead host'
+[ "$CAUSEWAY_NODE" = "$(printf '%s\n' https://{a,c,d,e}.example.com:8000 | paste -sd,)" ]
+all_give_ids a c d e
+
+causeway set cart/ann=tea cart/bob=jam carton=old --acks all
+redis a.example.com -n 1 HSET cart/eve milk 2
+type_here 'Take a backup'
+[ "$(stat --format %a nightly.backup)" = 600 ]
+mkdir backups
+env -i PATH=/usr/bin sh typed/crontab
+causeway delete --prefix cart/ --acks all
+causeway set carton=new --acks all
+redis a.example.com -n 1 DEL cart/eve
+all_give_ids a
+CAUSEWAY_MIN_FREE_BYTES=0 type_here 'Open a backup'
+type_here 'Bring a prefix back'
+[ "$(redis a.example.com MGET cart/ann cart/bob carton | paste -sd,)" = tea,jam,new ]
+[ "$(redis a.example.com -n 1 HGET cart/eve milk)" = 2 ]
+
+type_here 'One node'
+all_give_ids a c d e
+type_here 'Remove a host'
+type_here 'Renew the certificates'
+for host in {a,c,e}.example.com; do eventually shows_renewed_certificate "$host"; done
+all_give_ids a c e
+
+touch stop
+for client in "${clients[@]}"; do eventually test ! -e "/proc/$client"; done
+echo "$(ids replies.* | wc -l) ids; given twice: $(ids replies.* | sort | uniq --repeated | paste -sd,)"
+[ -z "$(ids replies.* | sort | uniq --repeated)" ]
+(($(redis e.example.com -n 2 INCR id) > $(ids replies.* | sort -n | tail -n 1)))
+causeway verify | grep 'equal: 3 nodes, 6 keys'

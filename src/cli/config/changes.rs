@@ -1,0 +1,65 @@
+//! Notices changes of the configuration file. A node takes its settings only at its start, so it must not ignore one in silence.
+
+use std::fs;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tracing::{error, warn};
+
+use super::{ConfigSources, load};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub struct ConfigWatch {
+    sources: Arc<ConfigSources>,
+    at_start: Option<Vec<u8>>,
+}
+
+impl ConfigWatch {
+    /// Call this before [`load`], so that no change falls between the two.
+    pub fn new(sources: ConfigSources) -> Self {
+        Self { at_start: content(&sources), sources: sources.into() }
+    }
+
+    /// Logs each change of the file. With `stops`, returns at the first one that is valid; otherwise never.
+    pub async fn run(self, stops: bool) {
+        if self.at_start.is_none() {
+            return pending().await;
+        }
+        let (mut seen, mut reported) = (self.at_start.clone(), self.at_start.clone());
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let now = self.off_thread(content).await.flatten();
+            // A file that is being written differs between two reads.
+            let is_settled = now == std::mem::replace(&mut seen, now.clone());
+            if !is_settled || now == reported {
+                continue;
+            }
+            reported = now;
+            if reported.is_none() || reported == self.at_start {
+                continue;
+            }
+            match self.off_thread(|sources| load(sources).err()).await.flatten() {
+                Some(problems) => {
+                    error!("the configuration file has changed, and the next start would fail: {problems}");
+                }
+                None if stops => return,
+                None => warn!("the configuration file has changed: restart the node to apply it"),
+            }
+        }
+    }
+
+    /// The file may be on a network file system that hangs. Returns `None` if the runtime is shutting down.
+    async fn off_thread<T: Send + 'static>(&self, read: fn(&ConfigSources) -> T) -> Option<T> {
+        let sources = self.sources.clone();
+        spawn_blocking(move || read(&sources)).await.ok()
+    }
+}
+
+/// Returns `None` unless there is a regular file. A pipe can be read only once, and [`load`] needs it.
+fn content(sources: &ConfigSources) -> Option<Vec<u8>> {
+    let path = sources.file().filter(|path| fs::metadata(path).is_ok_and(|found| found.is_file()))?;
+    fs::read(path).ok()
+}

@@ -1,0 +1,35 @@
+//! `client.env`: a shell script that points the commands at the cluster.
+
+use std::path::Path;
+
+use super::folder::{CA, HostFolder};
+use super::host::SiteHost;
+use super::{ADMIN_TOKEN, shell_word};
+use crate::failure::CliError;
+
+const NODES_LINE: &str = "export CAUSEWAY_NODE=";
+
+pub(super) fn new(dir: &Path, members: &[HostFolder]) -> Result<String, CliError> {
+    let dir = std::path::absolute(dir).map_err(CliError::file(dir))?;
+    let (ca, token) = (shell_word(&dir.join(CA))?, shell_word(&dir.join(ADMIN_TOKEN))?);
+    Ok(changed(&format!("export CAUSEWAY_TLS_CA_FILE={ca}\nexport CAUSEWAY_TOKEN_FILE={token}\n"), &[], members))
+}
+
+/// Returns the script with another list of nodes at its end. The user's lines and URLs stay.
+pub(super) fn changed(script: &str, leaving: &[SiteHost], joining: &[HostFolder]) -> String {
+    let mut text = String::new();
+    let mut urls = Vec::new();
+    for line in script.lines() {
+        match line.trim().strip_prefix(NODES_LINE) {
+            Some(list) => {
+                let list = list.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
+                // In a script of 0.4.0, each added host has a line that extends the variable.
+                urls.extend(list.split(',').filter(|url| *url != "$CAUSEWAY_NODE").map(str::to_owned));
+            }
+            None => text.extend([line, "\n"]),
+        }
+    }
+    urls.retain(|url| SiteHost::of_url(url).is_none_or(|host| !leaving.contains(&host)));
+    urls.extend(joining.iter().map(HostFolder::client_url));
+    format!("{text}{NODES_LINE}\"{}\"\n", urls.join(","))
+}
