@@ -75,6 +75,7 @@ mod redis {
     mod histories;
     mod ranks;
     pub(crate) mod removals;
+    mod sharding;
     mod sizes;
     mod usage;
 }
