@@ -10,9 +10,10 @@ use causeway_http::console;
 use causeway_net::listen::{self, ExpressThread, ListenOptions, ListenerEnd, LocalFilter, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::tls::ActiveTls;
-use causeway_node::NodeHandle;
+use causeway_node::{NodeHandle, ProcessUsage};
 use causeway_observability::metrics::watches::{self, LimitWatch};
 use causeway_observability::requests::RequestMetrics;
+use causeway_observability::usage;
 use causeway_redis::scripts::ScriptLimits;
 use causeway_redis::{MasterNames, RedisLimits, RedisMetrics, RedisOptions, RedisServer};
 use causeway_util::background::watched;
@@ -95,6 +96,7 @@ pub(super) fn serve(
     let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
     let redis =
         listeners.redis.map(|listener| (listener, redis_options(config, &api, redis_bodies, redis_answers, registry)));
+    measure_usage(config, node, &api, redis.as_ref().map(|(_, redis)| redis));
     let mut clients = causeway_http::router(node.clone(), api).merge(console::router());
     let peers = causeway_replication::router(node.clone(), guard, max_op_bytes(config));
     let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
@@ -151,6 +153,18 @@ pub(super) fn serve(
         .push(tokio::spawn(watched("the HTTP port", listen::serve(listeners.clients, clients, options, shutdown()))));
     tokio::spawn(watched("the check of the limits", watches::watch(limits, node.clone())));
     servers
+}
+
+/// Gives the node's reports the sums of the counters that the metrics have, so that a request counts nothing more.
+fn measure_usage(config: &Config, node: &NodeHandle, api: &HttpOptions, redis: Option<&RedisOptions>) {
+    let http = api.metrics.clone();
+    let redis = redis.map(|redis| redis.metrics.clone());
+    let max_memory_bytes = config.memory.0;
+    node.inspector().measure_usage_with(move || ProcessUsage {
+        requests: http.requests_for_keys() + redis.as_ref().map_or(0, |redis| redis.calls()),
+        memory_bytes: usage::status().resident_bytes,
+        max_memory_bytes,
+    });
 }
 
 /// Returns the budgets for bodies and for answers. The HTTP port and the Redis port share each limit; if both are open, each

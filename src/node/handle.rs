@@ -2,7 +2,7 @@
 //! depend on present values, and `state_transfer` the chunks of peers.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
@@ -20,6 +20,7 @@ use super::disk_reserve::{DiskReserve, SpaceDemand, Spender};
 use super::draining::WriteGate;
 use super::history::History;
 use super::inbox::Inbox;
+use super::inspector::UsageSource;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
@@ -75,6 +76,7 @@ pub(super) struct NodeParts {
     pub(super) contacts: Contacts,
     pub(super) history: Arc<History>,
     pub(super) reports: PeerReports,
+    pub(super) usage: OnceLock<UsageSource>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format;
 use causeway_protocol::format::report::{
-    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, TransferReport, UnknownMember, WriteReceipt,
+    DamageReport, LatencyReport, LinkReport, MembersReport, NodeReport, TransferReport, UnknownMember, UsageReport,
+    WriteReceipt,
 };
 use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
 use causeway_storage::{BatchLimit, Damage, DiskSpace, StorageError, StoredOp};
@@ -40,6 +41,15 @@ pub struct NodeStatus {
     /// Totals of all state transfers since the process started.
     pub moved: TransferTotals,
 }
+
+/// The parts of a [`UsageReport`] that only the program around the node knows.
+pub struct ProcessUsage {
+    pub requests: u64,
+    pub memory_bytes: Option<u64>,
+    pub max_memory_bytes: u64,
+}
+
+pub(super) type UsageSource = Box<dyn Fn() -> ProcessUsage + Send + Sync>;
 
 impl From<TransferProgress> for TransferReport {
     fn from(progress: TransferProgress) -> Self {
@@ -114,8 +124,21 @@ impl Inspector {
             group: self.node.ordering().status(),
             apart: self.node.ordering().apart_writes(),
             cache: self.node.caches().report(),
+            usage: self.usage_report(),
             two_primaries: view.two_primaries.as_ref().map(Into::into),
         })
+    }
+
+    /// Makes each further report call `source`. Until then, reports have no usage. Only the first source counts.
+    pub fn measure_usage_with(&self, source: impl Fn() -> ProcessUsage + Send + Sync + 'static) {
+        self.node.shared.usage.get_or_init(|| Box::new(source));
+    }
+
+    fn usage_report(&self) -> Option<UsageReport> {
+        let ProcessUsage { requests, memory_bytes, max_memory_bytes } = self.node.shared.usage.get()?();
+        let measured_ms = super::wall_now().0;
+        let free_disk_bytes = self.disk_space().ok().map(|space| space.free);
+        Some(UsageReport { measured_ms, requests, memory_bytes, max_memory_bytes, free_disk_bytes })
     }
 
     fn members_report(&self, view: &View) -> MembersReport {

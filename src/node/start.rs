@@ -1,7 +1,7 @@
 //! Starting a node, and stopping it.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -181,6 +181,7 @@ fn parts(
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),
         reports: PeerReports::new(report_requests),
+        usage: OnceLock::new(),
         inbox,
         storage,
         writes,

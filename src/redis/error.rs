@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use causeway_node::{OrderRefusal, SubmitError};
+use causeway_node::{OrderRefusal, PatternTooLong, SubmitError};
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
@@ -133,6 +133,12 @@ pub(super) fn shown(bytes: &[u8]) -> Cow<'_, str> {
 impl From<String> for CommandError {
     fn from(message: String) -> Self {
         Self { code: "ERR", message: message.into(), scope: ErrorScope::Command, limit: None }
+    }
+}
+
+impl From<PatternTooLong> for CommandError {
+    fn from(error: PatternTooLong) -> Self {
+        refusal("ERR", error.to_string()).by_limit(NO_SETTING)
     }
 }
 

@@ -28,7 +28,6 @@ mod error;
 mod executor;
 mod forwarding;
 mod framing;
-mod glob;
 mod limits;
 mod memory;
 mod missing;

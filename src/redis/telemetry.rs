@@ -75,6 +75,11 @@ impl RedisMetrics {
         }
     }
 
+    /// Returns the number of all commands since the start.
+    pub fn calls(&self) -> u64 {
+        self.commands_found.iter().filter_map(OnceLock::get).map(IntCounter::get).sum()
+    }
+
     pub(super) fn calls_of(&self, spec: &CommandSpec) -> u64 {
         self.commands_found[spec.index()].get().map_or(0, IntCounter::get)
     }

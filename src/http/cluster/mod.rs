@@ -7,6 +7,7 @@ mod ordered;
 pub(super) mod overview;
 pub(super) mod pending;
 pub(super) mod status;
+mod usage;
 pub(super) mod writes;
 
 use std::sync::Arc;

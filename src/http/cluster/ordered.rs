@@ -6,6 +6,7 @@ use causeway_protocol::format::report::{NodeReport, TwoPrimariesReport};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::common::access::KeyAccess;
 use crate::common::view::time;
 
 /// The ordered databases of a node. Their Redis writes run at the primary.
@@ -70,6 +71,8 @@ struct TwoPrimariesView {
     writes: u64,
     /// The nodes that wrote on any side without the consensus group. The side of the majority has no entry.
     nodes: Vec<u32>,
+    /// Up to five keys that these writes changed. Keys that the token may not read are left out, as are those over 1 KiB.
+    keys: Vec<String>,
     #[schema(format = DateTime)]
     first_written: String,
     #[schema(format = DateTime)]
@@ -79,24 +82,25 @@ struct TwoPrimariesView {
     noticed: String,
 }
 
-impl From<&NodeReport> for OrderedDatabasesView {
-    fn from(report: &NodeReport) -> Self {
+impl OrderedDatabasesView {
+    pub(super) fn new(report: &NodeReport, access: &KeyAccess) -> Self {
         let settings = report.ordered.unwrap_or_default();
         Self {
             databases: settings.numbers().collect(),
             majority: settings.needs_majority,
-            two_primaries: report.two_primaries.as_ref().map(TwoPrimariesView::from),
+            two_primaries: report.two_primaries.as_ref().map(|report| TwoPrimariesView::new(report, access)),
             group: report.group.as_ref().map(GroupStatusView::from),
             apart: report.apart.as_ref().map(ApartWritesView::from),
         }
     }
 }
 
-impl From<&TwoPrimariesReport> for TwoPrimariesView {
-    fn from(report: &TwoPrimariesReport) -> Self {
+impl TwoPrimariesView {
+    fn new(report: &TwoPrimariesReport, access: &KeyAccess) -> Self {
         Self {
             writes: report.writes,
             nodes: report.nodes.clone(),
+            keys: report.keys.iter().filter(|key| access.may_read(key)).cloned().collect(),
             first_written: time(WallMs(report.first_written_ms)),
             last_written: time(WallMs(report.last_written_ms)),
             noticed: time(WallMs(report.noticed_ms)),

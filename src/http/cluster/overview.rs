@@ -20,7 +20,9 @@ use utoipa::ToSchema;
 use super::caches::CachesView;
 use super::ordered::OrderedDatabasesView;
 use super::status::{DamageView, ReachabilityView, TransferView, UnknownMemberView};
+use super::usage::UsageView;
 use super::{ClusterState, SharedClusterState};
+use crate::common::access::KeyAccess;
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::sse::{self, EventName, EventSender, StreamEnd};
@@ -93,6 +95,9 @@ struct NodeReportView {
     /// `null` if the node has no cache databases.
     #[schema(required)]
     caches: Option<CachesView>,
+    /// `null` for a node of release 0.4.0 or an older one.
+    #[schema(required)]
+    usage: Option<UsageView>,
     waiting_requests: u64,
     /// The number of received ops that can't be made visible yet.
     delivery_buffer: u64,
@@ -149,8 +154,8 @@ impl From<LatencyReport> for LatencyView {
     }
 }
 
-impl From<&NodeReport> for NodeReportView {
-    fn from(report: &NodeReport) -> Self {
+impl NodeReportView {
+    fn new(report: &NodeReport, access: &KeyAccess) -> Self {
         let members = report.members.as_ref();
         Self {
             version: report.version.clone(),
@@ -162,8 +167,9 @@ impl From<&NodeReport> for NodeReportView {
             read_only: report.read_only,
             twins: report.duplicate_ids.clone(),
             primary: report.primary,
-            ordered: report.into(),
+            ordered: OrderedDatabasesView::new(report, access),
             caches: report.cache.map(CachesView::from),
+            usage: report.usage.map(UsageView::from),
             waiting_requests: report.waiting_requests,
             delivery_buffer: report.waiting_ops,
             log_ops: report.log_ops.unwrap_or(report.position),
@@ -196,7 +202,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
 pub(super) async fn cluster(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
     let reports = state.node.inspector().ask(None, REPORT_TIMEOUT).await;
-    let nodes = nodes(&state, reports).await?;
+    let nodes = nodes(&state, reports, &KeyAccess::of(request.extensions())).await?;
     Ok(view::json(&whole(&state, &nodes)))
 }
 
@@ -212,18 +218,22 @@ fn whole<'a>(state: &'a ClusterState, nodes: &'a [ClusterNodeView]) -> ClusterVi
 }
 
 /// Returns all nodes of the configured list by id. Those with an unknown id come last.
-async fn nodes(state: &Arc<ClusterState>, reports: Vec<Option<PeerReport>>) -> Result<Vec<ClusterNodeView>, Problem> {
+async fn nodes(
+    state: &Arc<ClusterState>,
+    reports: Vec<Option<PeerReport>>,
+    access: &KeyAccess,
+) -> Result<Vec<ClusterNodeView>, Problem> {
     let node = state.node.clone();
     let own = blocking(move || Ok(node.inspector().recent_report()?)).await?;
     let ways = own.links.iter().zip(reports);
-    let mut nodes: Vec<ClusterNodeView> = ways.map(|(link, report)| other(link, report)).collect();
-    let facts = Some(NodeReportView::from(&*own));
+    let mut nodes: Vec<ClusterNodeView> = ways.map(|(link, report)| other(link, report, access)).collect();
+    let facts = Some(NodeReportView::new(&own, access));
     nodes.push(ClusterNodeView { node: Some(own.node), address: None, is_self: true, age_ms: Some(0), facts });
     nodes.sort_by_key(|node| (node.node.is_none(), node.node));
     Ok(nodes)
 }
 
-fn other(link: &LinkReport, report: Option<PeerReport>) -> ClusterNodeView {
+fn other(link: &LinkReport, report: Option<PeerReport>, access: &KeyAccess) -> ClusterNodeView {
     // The last report from this address may be about another node.
     let report = report.filter(|report| link.to.is_none_or(|node| node == report.content.node));
     ClusterNodeView {
@@ -231,7 +241,7 @@ fn other(link: &LinkReport, report: Option<PeerReport>) -> ClusterNodeView {
         address: Some(link.address.clone()),
         is_self: false,
         age_ms: report.as_ref().map(|report| report.at.elapsed().as_millis() as u64),
-        facts: report.map(|report| NodeReportView::from(&*report.content)),
+        facts: report.map(|report| NodeReportView::new(&report.content, access)),
     }
 }
 
@@ -249,9 +259,10 @@ pub(super) async fn events(State(state): SharedClusterState, request: Request) -
         let detail = "this node has reached its limit of cluster event streams";
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WATCHERS)
     })?;
-    let nodes = nodes(&state, state.node.inspector().ask(None, FIRST_REPORT_TIMEOUT).await).await?;
+    let access = KeyAccess::of(request.extensions());
+    let nodes = nodes(&state, state.node.inspector().ask(None, FIRST_REPORT_TIMEOUT).await, &access).await?;
     let first = event(&state, &nodes);
-    let write = |events| send_changes(state.clone(), nodes, events);
+    let write = |events| send_changes(state.clone(), access, nodes, events);
     Ok(sse::answer(&request, &state.options, &state.answers, first, place, write))
 }
 
@@ -261,17 +272,22 @@ fn event(state: &ClusterState, nodes: &[ClusterNodeView]) -> Bytes {
 
 async fn send_changes(
     state: Arc<ClusterState>,
+    access: KeyAccess,
     mut shown: Vec<ClusterNodeView>,
     events: EventSender,
 ) -> Result<Infallible, StreamEnd> {
     loop {
-        shown = changed(&state, &shown).await?;
+        shown = changed(&state, &access, &shown).await?;
         events.send(event(&state, &shown)).await?;
     }
 }
 
 /// Waits until something besides ages has changed, or until the longest pause is over.
-async fn changed(state: &Arc<ClusterState>, shown: &[ClusterNodeView]) -> Result<Vec<ClusterNodeView>, StreamEnd> {
+async fn changed(
+    state: &Arc<ClusterState>,
+    access: &KeyAccess,
+    shown: &[ClusterNodeView],
+) -> Result<Vec<ClusterNodeView>, StreamEnd> {
     let began = Instant::now();
     loop {
         let node = &state.node;
@@ -286,7 +302,7 @@ async fn changed(state: &Arc<ClusterState>, shown: &[ClusterNodeView]) -> Result
         // Nodes that don't answer must not delay this event. New reports are in the next one.
         tokio::spawn(async move { asking.inspector().ask(None, REPORT_TIMEOUT).await });
         // The error was logged already.
-        let nodes = nodes(state, node.inspector().last_reports()).await.map_err(|_| StreamEnd::Failed)?;
+        let nodes = nodes(state, node.inspector().last_reports(), access).await.map_err(|_| StreamEnd::Failed)?;
         if began.elapsed() >= LONGEST_PAUSE || !same(&nodes, shown) {
             return Ok(nodes);
         }

@@ -15,6 +15,7 @@ use super::SharedClusterState;
 use super::caches::CachesView;
 use super::draining::DrainView;
 use super::ordered::OrderedDatabasesView;
+use crate::common::access::KeyAccess;
 use crate::common::problem::{self, Problem};
 use crate::common::refusals::refusals;
 use crate::common::view::{self, time, vector};
@@ -262,16 +263,17 @@ refusals!(StatusRefusals: query::NONE_KNOWN, problem::OF_STORE);
 )]
 pub(super) async fn status(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;
-    blocking(move || Ok(view::json(&report(&state.node, state.options.revision)?))).await
+    let access = KeyAccess::of(request.extensions());
+    blocking(move || Ok(view::json(&report(&state.node, state.options.revision, &access)?))).await
 }
 
-fn report(node: &NodeHandle, revision: Option<&'static str>) -> Result<StatusView, Problem> {
+fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
     // Read first, so that a node that has caught up shows what it got.
     let (state, caught_up) = (node.health().state().name(), !node.health().catch_up().is_behind());
     let view: &View = &node.view();
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);
-    let ordered = OrderedDatabasesView::from(&report);
+    let ordered = OrderedDatabasesView::new(&report, access);
     let members = report.members.unwrap_or_default();
     let twins = view.duplicate_ids.iter().map(|(node, since)| DuplicateIdView { node: node.0, since: time(*since) });
     Ok(StatusView {

@@ -11,7 +11,7 @@ use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{Extensions, HeaderMap};
 use axum::response::IntoResponse;
-use causeway_net::security::auth::{ClientAccess, Grant, ends_with_hash};
+use causeway_net::security::auth::{ClientAccess, Grant, Scope, ends_with_hash};
 use futures_util::future::Either;
 use tower::service_fn;
 
@@ -34,6 +34,11 @@ impl KeyAccess {
     /// Returns whether the token still permits what it did when the request was admitted.
     pub(crate) fn stands(&self, clients: &ClientAccess) -> bool {
         self.0.as_ref().is_none_or(|(grant, _)| clients.stands(grant))
+    }
+
+    /// Returns whether an answer may name this key, although its call needs another scope than `read`.
+    pub(crate) fn may_read(&self, key: &str) -> bool {
+        self.0.as_ref().is_none_or(|(grant, _)| grant.has(Scope::Read) && grant.is_for(key))
     }
 
     /// Refuses a key that the token does not cover.

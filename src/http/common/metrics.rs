@@ -16,7 +16,7 @@ use tower::service_fn;
 
 use super::RouteService;
 use super::problem::Kind;
-use super::routes::{PATHS, route};
+use super::routes::{FOR_KEYS, PATHS, route};
 
 /// Any other method or path is counted under this name.
 const OTHER: &str = "other";
@@ -67,6 +67,13 @@ impl HttpMetrics {
     /// Returns the metrics that the Redis protocol counts in, too.
     pub fn shared(&self) -> &RequestMetrics {
         &self.0.shared
+    }
+
+    /// Returns the number of answers of the routes for keys. Health checks and monitors don't count.
+    pub fn requests_for_keys(&self) -> u64 {
+        let by_route = PATHS.iter().zip(self.0.found.chunks((METHODS.len() + 1) * CLASSES.len()));
+        let series = by_route.filter(|(path, _)| FOR_KEYS.contains(*path)).flat_map(|(_, series)| series);
+        series.filter_map(OnceLock::get).map(Histogram::get_sample_count).sum()
     }
 
     /// Counts a request that access control refused.

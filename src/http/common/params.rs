@@ -45,6 +45,24 @@ parameters!(
     optional(Query, "limit", "The most keys on a page; default 100.", bounded("PageLimit")),
 );
 
+const DATABASE: &str = "Only keys of this Redis database; with `match`, the default is 0.";
+const MATCH: &str = "Only keys whose name in their database matches this pattern, as in Redis's `SCAN`.";
+const DETAILS: &str = "`true`: list the type, the size and the expiry of one value of each key.";
+pub(crate) struct SearchOfKeys;
+parameters!(
+    SearchOfKeys,
+    optional(Query, "database", DATABASE, bounded("Database")),
+    optional(Query, "match", MATCH, bounded("KeyPattern")),
+    optional(Query, "details", DETAILS, one_of(["false", "true"])),
+);
+
+pub(crate) struct GroupsOfStream;
+parameters!(
+    GroupsOfStream,
+    required(Query, "key", "The key of the stream", text().min_length(Some(1)).examples(["jobs"])),
+    optional(Query, "limit", "The most groups in the answer; default 100.", bounded("PageLimit")),
+);
+
 const COLLECTION_TYPE: &str = "Which collection to read if concurrent writes left several; default: the newest one";
 const BASE64_ELEMENTS: &str = "`base64`: all names and values are in base64, whether they are text or not.";
 pub(crate) struct PageOfElements;

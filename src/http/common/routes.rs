@@ -10,6 +10,7 @@ pub(crate) const KEY: &str = "/keys/{key}";
 /// In [`KEY`], the key is all that follows this, slashes included.
 pub(crate) const BEFORE_KEY: &str = "/keys/";
 pub(crate) const ELEMENTS: &str = "/elements";
+pub(crate) const GROUPS: &str = "/groups";
 pub(crate) const CONFLICTS: &str = "/conflicts";
 pub(crate) const FINGERPRINT: &str = "/fingerprint";
 pub(crate) const BACKUP: &str = "/backup";
@@ -45,7 +46,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
         Some(LIVEZ | READYZ | READYZ_STRICT | OPENAPI) => RequiredScope::Nothing,
         Some(KEY) if !is_seen => RequiredScope::ForSome(Scope::Write),
         Some(KEYS) if method == Method::DELETE => RequiredScope::ForSome(Scope::Write),
-        Some(READ | KEYS | KEY | ELEMENTS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
+        Some(READ | KEYS | KEY | ELEMENTS | GROUPS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
         Some(SET) => RequiredScope::ForSome(Scope::Write),
         Some(FINGERPRINT | WRITES | PENDING) => RequiredScope::ForAll(Scope::Read),
         Some(BACKUP) => RequiredScope::ForAll(Scope::Admin),
@@ -62,6 +63,7 @@ pub(crate) const PATHS: &[&str] = &[
     KEYS,
     KEY,
     ELEMENTS,
+    GROUPS,
     CONFLICTS,
     FINGERPRINT,
     BACKUP,
@@ -79,6 +81,9 @@ pub(crate) const PATHS: &[&str] = &[
     WATCH,
     OPENAPI,
 ];
+
+/// The routes that applications use to read and write keys.
+pub(crate) const FOR_KEYS: [&str; 8] = [READ, SET, KEYS, KEY, ELEMENTS, GROUPS, CONFLICTS, WATCH];
 
 /// Returns the index in [`PATHS`] of a path's route.
 pub(crate) fn route(path: &str) -> Option<usize> {

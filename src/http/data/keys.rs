@@ -1,5 +1,8 @@
 //! Lists keys in byte order, a page at a time. `GET /keys` has all keys; `GET /conflicts` has those with several siblings.
 
+mod search;
+mod shape;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -9,11 +12,13 @@ use axum::response::Response;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use self::search::{KeySearch, SearchWalk};
+use self::shape::{ValueShape, WalkedKey};
 use super::session::{self, ReadScope, RequestSession, SessionState};
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::Encoding;
-use crate::common::params::{Base64Values, ListedValues, PageOfKeys, SessionHeaders};
+use crate::common::params::{Base64Values, ListedValues, PageOfKeys, SearchOfKeys, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
 use crate::common::refusals::refusals;
@@ -59,9 +64,13 @@ struct KeysPage {
     /// The value of `after` for the next page; `null` on the last page.
     #[schema(required)]
     next: Option<String>,
+    /// With `database` or `match`: whether this node treats the database as `local`, `ordered` or a `cache`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    database_kind: Option<&'static str>,
 }
 
-/// A key and how many siblings it has; with `values`, also the sibling that a plain read shows.
+/// A key and how many siblings it has; with `values` or `details`, also the sibling that a plain read shows.
 #[derive(Serialize, ToSchema)]
 #[schema(as = KeyOfPage)]
 struct ListedKeyView {
@@ -74,6 +83,39 @@ struct ListedKeyView {
     #[serde(flatten)]
     #[schema(inline)]
     details: ValueDetails,
+    #[serde(flatten)]
+    #[schema(inline)]
+    shape: ValueShape,
+}
+
+/// What a page shows of each key.
+#[derive(Clone, Copy)]
+struct KeyColumns {
+    resolve: Resolve,
+    /// Without it, the page has no values.
+    encoding: Option<Encoding>,
+    has_details: bool,
+}
+
+impl KeyColumns {
+    fn of(state: &DataState, [values, resolve, details]: [Option<Cow<'_, str>>; 3]) -> Result<Self, Problem> {
+        let encoding = match values.as_deref() {
+            None | Some("false") => None,
+            Some("true") => Some(Encoding::Text),
+            Some("base64") => Some(Encoding::Base64),
+            Some(other) => return Err(query::bad_value("values", other, "true, false or base64")),
+        };
+        let resolve = match resolve.as_deref() {
+            one @ (None | Some("arrival" | "newest")) => Resolve::of(one, state.options.resolve)?,
+            Some(other) => return Err(query::bad_value("resolve", other, "arrival or newest")),
+        };
+        let has_details = match details.as_deref() {
+            None | Some("false") => false,
+            Some("true") => true,
+            Some(other) => return Err(query::bad_value("details", other, "true or false")),
+        };
+        Ok(Self { resolve, encoding, has_details })
+    }
 }
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
@@ -81,13 +123,15 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
 /// List keys
 ///
 /// In byte order. Each page is as of one instant, but not all pages are as of the same. With `values`, a page
-/// is also limited in bytes.
+/// is also limited in bytes. With `database` or `match`, a request reads at most 10,000 keys, so a page may be short
+/// or empty although `next` is not `null`.
 #[utoipa::path(
     get, path = "/keys", operation_id = "keys", tag = "data",
     params(
         PageOfKeys,
         SessionHeaders,
         ListedValues,
+        SearchOfKeys,
     ),
     responses(
         (
@@ -105,48 +149,55 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[Kin
 )]
 pub(super) async fn keys(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let access = KeyAccess::of(request.extensions());
-    let [prefix, after, limit, values, resolve] =
-        query::params(request.uri().query(), ["prefix", "after", "limit", "values", "resolve"])?;
-    let encoding = match values.as_deref() {
-        None | Some("false") => None,
-        Some("true") => Some(Encoding::Text),
-        Some("base64") => Some(Encoding::Base64),
-        Some(other) => return Err(query::bad_value("values", other, "true, false or base64")),
-    };
-    let resolve = match resolve.as_deref() {
-        one @ (None | Some("arrival" | "newest")) => Resolve::of(one, state.options.resolve)?,
-        Some(other) => return Err(query::bad_value("resolve", other, "arrival or newest")),
-    };
+    let known = ["prefix", "after", "limit", "values", "resolve", "database", "match", "details"];
+    let [mut prefix, after, limit, values, resolve, database, pattern, details] =
+        query::params(request.uri().query(), known)?;
+    let columns = KeyColumns::of(&state, [values, resolve, details])?;
+    let search = KeySearch::of(database.as_deref(), pattern.as_deref())?;
+    if let Some(search) = &search {
+        // The token must cover all keys that the search reads, because `next` can name any of them.
+        prefix = Some(search.narrow(prefix.as_deref().unwrap_or_default()).into());
+    }
     let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;
-    let bytes = encoding.map_or(0, |_| state.options.limits.answer_bytes);
-    state.answers.clone().make(bytes, move || page(&state, wanted, resolve, encoding)).await
+    let bytes = columns.encoding.map_or(0, |_| state.options.limits.answer_bytes);
+    state.answers.clone().make(bytes, move || page(&state, &wanted, search.as_ref(), columns)).await
 }
 
-/// Without an `encoding`, the page has no values.
-fn page(state: &DataState, range: KeyRange, resolve: Resolve, encoding: Option<Encoding>) -> Result<Response, Problem> {
+fn page(
+    state: &DataState,
+    range: &KeyRange,
+    search: Option<&KeySearch>,
+    columns: KeyColumns,
+) -> Result<Response, Problem> {
     let SessionState { catching_up, snapshot, context } = range.blocking_state(state)?;
-    let (now, limit) = (state.node.cluster_time(), range.limit);
-    let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
-    let (mut keys, mut next) = (Vec::<ListedKeyView>::new(), None);
-    for found in snapshot.walk(&range.prefix, range.after.as_deref()) {
-        let (key, stored) = found?;
+    let KeyColumns { resolve, encoding, has_details } = columns;
+    let mut reader = ValueReader::new(&*snapshot, state.node.cluster_time(), state.options.limits.answer_bytes);
+    let mut walk = SearchWalk::new(&*snapshot, &range.prefix, range.after.as_deref(), search);
+    let mut keys = Vec::<ListedKeyView>::new();
+    let next = loop {
+        let Some((key, stored)) = walk.next_match()? else { break walk.stopped_at() };
         let mut siblings = reader.show(&key, &stored.clone().blanked())?;
-        if encoding.is_some() && !stored.is_loaded() && !siblings.is_empty() && keys.len() < limit {
-            siblings = reader.show(&key, &snapshot.load(&key, stored)?)?;
+        if encoding.is_some() && !stored.is_loaded() && !siblings.is_empty() && keys.len() < range.limit {
+            siblings = reader.show(&key, &snapshot.load(&key, stored.clone())?)?;
         }
         let Some(shown) = resolve.shown(&siblings) else { continue };
         let listed = match encoding {
-            _ if keys.len() == limit => None,
+            _ if keys.len() == range.limit => None,
             None => Some(Default::default()),
             Some(encoding) => reader.encode(&key, &shown.value, encoding)?.map(|value| ValueDetails::of(shown, value)),
         };
-        let Some((value, details)) = listed else {
-            next = keys.last().map(|last| last.key.clone());
-            break;
+        let Some((value, mut details)): Option<(_, ValueDetails)> = listed else {
+            break keys.last().map(|last| last.key.clone());
         };
-        keys.push(ListedKeyView { key: key.to_string(), siblings: siblings.len(), value, details });
-    }
-    let page = KeysPage { keys, context: context.text.clone(), next };
+        let mut shape = ValueShape::default();
+        if has_details {
+            shape = WalkedKey { snapshot: &*snapshot, key: &key, stored: &stored }.shape(shown, &reader)?;
+            details.expires_at = shown.expiry.end().map(view::time);
+        }
+        keys.push(ListedKeyView { key: key.to_string(), siblings: siblings.len(), value, details, shape });
+    };
+    let database_kind = search.map(|search| search.database_kind(&state.node));
+    let page = KeysPage { keys, context: context.text.clone(), next, database_kind };
     Ok(view::json_of_state(catching_up, &page, &page.context))
 }
 

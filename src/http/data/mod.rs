@@ -2,6 +2,7 @@
 
 pub(super) mod delete_prefix;
 pub(super) mod elements;
+pub(super) mod groups;
 pub(super) mod key;
 pub(super) mod keys;
 pub(super) mod read;
@@ -61,6 +62,7 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         .route(routes::KEYS, get(keys::keys).delete(delete_prefix::delete_prefix))
         .route(&format!("{}{{*key}}", routes::BEFORE_KEY), get(key::get).put(key::put).delete(key::delete))
         .route(routes::ELEMENTS, get(elements::elements))
+        .route(routes::GROUPS, get(groups::groups))
         .route(routes::CONFLICTS, get(keys::conflicts))
         .route(routes::WATCH, get(watch::watch))
         .with_state(Arc::new(state))

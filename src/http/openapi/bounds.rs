@@ -1,5 +1,7 @@
 //! Schemas of parameters and bodies that no Rust type describes, or whose limits are settings.
 
+use causeway_node::Glob;
+use causeway_protocol::types::key_name::DATABASES;
 use serde_json::{Map, Value, json};
 
 use crate::common::options::HttpLimits;
@@ -33,6 +35,8 @@ pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value>
             "pattern": acks_pattern(members),
         },
         "PageLimit": {"type": "integer", "minimum": 1, "maximum": page_keys},
+        "Database": {"type": "integer", "minimum": 0, "maximum": DATABASES.len() - 1},
+        "KeyPattern": {"type": "string", "maxLength": Glob::MAX_BYTES, "examples": ["cart:*"]},
         "NodeId": {"type": "integer", "minimum": 0, "maximum": u32::MAX},
         "Bucket": {"type": "integer", "minimum": 0, "maximum": u8::MAX},
         "Dot": {"type": "string", "format": "dot", "examples": ["0.00c0ffee00c0ffee.7"]},

@@ -17,14 +17,18 @@ pub(super) fn widen(value: &mut Value) {
     }
 }
 
-/// Makes one object of a schema that flattens an inline one. Generators would make two types of it.
+/// Makes one object of a schema that flattens inline ones. Generators would make several types of it.
 pub(super) fn join_inline(schema: &mut Value) {
-    let Some([inline, own]) = schema.get_mut("allOf").and_then(Value::as_array_mut).map(Vec::as_mut_slice) else {
+    let Some([inlines @ .., own]) = schema.get_mut("allOf").and_then(Value::as_array_mut).map(Vec::as_mut_slice) else {
         return;
     };
-    let Some(Value::Object(properties)) = inline.get_mut("properties").map(Value::take) else { return };
+    if inlines.is_empty() || inlines.iter().any(|inline| inline.get("properties").is_none()) {
+        return;
+    }
     let mut joined = own.take();
-    properties.into_iter().for_each(|(name, property)| joined["properties"][name] = property);
+    for (name, property) in inlines.iter().filter_map(|inline| inline["properties"].as_object()).flatten() {
+        joined["properties"][name] = property.clone();
+    }
     if let Some(description) = schema.get_mut("description") {
         joined["description"] = description.take();
     }

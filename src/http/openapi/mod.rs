@@ -33,7 +33,7 @@ use crate::common::params::IfNoneMatch;
 use crate::common::problem::Problem;
 use crate::common::view::NO_STORE;
 use crate::common::{query, refusals, routes};
-use crate::data::{delete_prefix, elements, key, keys, read, read_many, set, watch};
+use crate::data::{delete_prefix, elements, groups, key, keys, read, read_many, set, watch};
 
 /// The description of the whole API.
 const ABOUT: &str = "A replicated key-value store: causal, always writable, with siblings for writes that did not know \
@@ -64,6 +64,7 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         keys::keys,
         delete_prefix::delete_prefix,
         elements::elements,
+        groups::groups,
         watch::watch,
         keys::conflicts,
         fingerprint::fingerprint,

@@ -109,6 +109,29 @@ pub struct NodeReport {
     /// `None` if its settings name no cache database.
     #[n(24)]
     pub cache: Option<CacheReport>,
+    /// `None` for an older release than 0.5.0.
+    #[n(25)]
+    pub usage: Option<UsageReport>,
+}
+
+/// How busy and how full a node is. Two reports give the rate of requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct UsageReport {
+    #[n(0)]
+    pub measured_ms: u64,
+    /// The HTTP requests for keys and the Redis commands since the node's start.
+    #[n(1)]
+    pub requests: u64,
+    /// The resident memory of the process; `None` if the system does not tell it.
+    #[n(2)]
+    pub memory_bytes: Option<u64>,
+    /// The memory that the node plans with.
+    #[n(3)]
+    pub max_memory_bytes: u64,
+    /// The free space of the data directory's disk; `None` if the system does not tell it.
+    #[n(4)]
+    pub free_disk_bytes: Option<u64>,
 }
 
 /// The cache databases of a node. Its counts begin at its start.
@@ -150,6 +173,11 @@ pub struct TwoPrimariesReport {
     pub last_written_ms: u64,
     #[n(4)]
     pub noticed_ms: u64,
+    /// Releases before 0.5.0 name none.
+    #[n(5)]
+    #[cbor(default)]
+    #[cbor(skip_if = "Vec::is_empty")]
+    pub keys: Vec<String>,
 }
 
 impl From<&TwoPrimaries> for TwoPrimariesReport {
@@ -160,6 +188,7 @@ impl From<&TwoPrimaries> for TwoPrimariesReport {
             first_written_ms: counted.first_written.0,
             last_written_ms: counted.last_written.0,
             noticed_ms: counted.noticed.0,
+            keys: counted.keys.clone(),
         }
     }
 }

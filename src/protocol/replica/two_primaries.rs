@@ -20,6 +20,10 @@ use crate::causality::{Ancestry, Dot, NodeId, VersionVector, WallMs};
 /// An incident ends when the node has counted no op for so long.
 const INCIDENT_GAP_MS: u64 = 60_000;
 
+/// An incident names so many keys as examples, and none that is longer than so many bytes: each node report has them.
+const MAX_KEYS: usize = 5;
+const MAX_KEY_BYTES: usize = 1 << 10;
+
 /// The concurrent ordered ops that a node has counted. All fields but the first describe the latest incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TwoPrimaries {
@@ -27,6 +31,8 @@ pub struct TwoPrimaries {
     pub writes: u64,
     /// The nodes that wrote on any side, without the consensus group.
     pub nodes: BTreeSet<NodeId>,
+    /// The first keys that the counted ops wrote, in their stored form.
+    pub keys: Vec<String>,
     /// The times of the counted ops, by their writers' clocks.
     pub first_written: WallMs,
     pub last_written: WallMs,
@@ -56,21 +62,34 @@ impl OrderedOps {
         let lacked = self.frontier.last().copied();
         self.frontier.push(op.dot);
         if lacked.is_some() {
-            self.count(now, op.hlc.wall());
+            self.count(now, op);
         }
         lacked
     }
 
-    fn count(&mut self, now: Now, written: WallMs) {
+    fn count(&mut self, now: Now, op: &Op) {
         let nodes = self.frontier.iter().map(|dot| dot.origin.node).filter(|node| *node != NodeId::GROUP).collect();
-        let mut new =
-            TwoPrimaries { writes: 1, nodes, first_written: written, last_written: written, noticed: now.wall };
+        let written = op.hlc.wall();
+        let mut new = TwoPrimaries {
+            writes: 1,
+            nodes,
+            keys: Vec::new(),
+            first_written: written,
+            last_written: written,
+            noticed: now.wall,
+        };
         if let Some(old) = self.two_primaries.take() {
             new.writes += old.writes;
             if now.mono.since(self.last_counted) < INCIDENT_GAP_MS {
                 new.nodes.extend(old.nodes);
+                new.keys = old.keys;
                 new.first_written = old.first_written.min(written);
                 new.last_written = old.last_written.max(written);
+            }
+        }
+        for key in op.entries.iter().map(|entry| &*entry.key).filter(|key| key.len() <= MAX_KEY_BYTES) {
+            if new.keys.len() < MAX_KEYS && !new.keys.iter().any(|named| named == key) {
+                new.keys.push(key.to_owned());
             }
         }
         self.two_primaries = Some(new);

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use causeway_net::security::auth::Scope;
+use causeway_node::Glob;
 use causeway_protocol::types::EventFlags;
 
 use super::server::subcommand_error;
 use crate::call::Call;
 use crate::error::{CommandError, Result, SYNTAX, error, shown};
-use crate::glob::Glob;
 use crate::numbers::integer;
 use crate::reply::{OK, Reply};
 use crate::slow_log;

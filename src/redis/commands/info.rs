@@ -169,7 +169,7 @@ fn persistence(Call { server, .. }: &Call, text: &mut InfoText) {
 fn stats(Call { server, .. }: &Call, text: &mut InfoText) {
     let (stats, metrics) = (&server.stats, &server.options.metrics);
     text.field("total_connections_received", server.clients.total());
-    text.status("total_commands_processed", COMMANDS.iter().map(|spec| metrics.calls_of(spec)).sum::<u64>());
+    text.status("total_commands_processed", metrics.calls());
     text.status("total_net_input_bytes", stats.received_bytes.get());
     text.status("total_net_output_bytes", stats.sent_bytes.get());
     text.status("rejected_connections", server.listener.refused_connections());

@@ -1,12 +1,12 @@
 //! Publishing, and questions about subscriptions. For `SUBSCRIBE` and its kin, these functions only check the arguments:
 //! the [connection](crate::pubsub::Subscriber) carries them out.
 
+use causeway_node::Glob;
 use causeway_protocol::types::Message;
 
 use super::server::subcommand_error;
 use crate::call::Call;
 use crate::error::{Result, error};
-use crate::glob::Glob;
 use crate::pubsub::Topic;
 use crate::reply::{OK, Reply};
 use crate::sentinel;

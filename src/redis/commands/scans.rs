@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use causeway_node::Glob;
 use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
 use causeway_protocol::types::{DataType, Key, Keyspace, OpSize, Outline, Siblings};
 use causeway_storage::{Snapshot, StoredKeys};
@@ -12,7 +13,6 @@ use super::keys::type_name;
 use crate::call::{Call, UnfinishedCommand};
 use crate::element_list::{Columns, ELEMENT_BYTES, ElementList, Grouping};
 use crate::error::{CommandError, Result, SYNTAX, error};
-use crate::glob::Glob;
 use crate::reply::{OK, Reply};
 
 const DEFAULT_COUNT: usize = 10;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use causeway_node::Glob;
 use causeway_protocol::types::Message;
 
 use super::mailbox::Mailbox;
-use crate::glob::Glob;
 
 /// The memory of a subscription, without its name.
 const SUBSCRIPTION_BYTES: usize = 160;

@@ -7,7 +7,6 @@ mod framing;
 use proptest::prelude::*;
 
 use super::cursors::ScanCursors;
-use super::glob::Glob;
 use super::numbers::{FloatOperand, integer};
 
 fn sum(one: &str, other: &str) -> Option<String> {
@@ -27,15 +26,6 @@ proptest! {
         let (one, other) = (f64::from(one), f64::from(other));
         prop_assert_eq!(sum(&text(one), &text(other)), Some(text(one + other)));
     }
-
-    #[test]
-    fn matches_begin_with_the_prefix_of_their_pattern(pattern in r"[aé*?\[\]\\]{0,4}") {
-        let glob = Glob::new(pattern.as_bytes()).unwrap();
-        let parts = ["", "a", "é", "*", "[", "\\"];
-        for text in parts.iter().flat_map(|first| parts.map(|second| [first, second].concat())) {
-            prop_assert!(!glob.matches(text.as_bytes()) || text.as_bytes().starts_with(&glob.prefix()), "{text}");
-        }
-    }
 }
 
 #[test]
@@ -46,12 +36,6 @@ fn sums_have_no_exponent_and_are_finite() {
     for invalid in ["", " 1", "1 ", "nan", "inf", "1e308", "1,5"] {
         assert_eq!(sum("1e308", invalid), None, "{invalid}");
     }
-}
-
-#[test]
-fn many_stars_do_not_take_exponential_time() {
-    let pattern = "*a".repeat(500) + "b";
-    assert!(!Glob::new(pattern.as_bytes()).unwrap().matches(&[b'a'; 1_000]));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The same keys and the same memory through both protocols.
 
+mod browsing;
 mod collections;
 mod ranked;
 mod watch;

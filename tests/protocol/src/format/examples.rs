@@ -282,8 +282,14 @@ pub(super) fn report_with_damage() -> NodeReport {
 }
 
 pub(super) fn report_with_two_primaries() -> NodeReport {
-    let counted =
-        TwoPrimariesReport { writes: 3, nodes: vec![0, 2], first_written_ms: 10, last_written_ms: 11, noticed_ms: 12 };
+    let counted = TwoPrimariesReport {
+        writes: 3,
+        nodes: vec![0, 2],
+        first_written_ms: 10,
+        last_written_ms: 11,
+        noticed_ms: 12,
+        keys: Vec::new(),
+    };
     let ordered = Some(OrderedSettings { databases: 0b101, needs_majority: true });
     NodeReport { primary: Some(2), ordered, two_primaries: Some(counted), ..NodeReport::default() }
 }

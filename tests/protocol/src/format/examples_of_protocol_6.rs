@@ -12,7 +12,7 @@ use causeway_protocol::format::group::{
     SharedWrites, VoterId,
 };
 use causeway_protocol::format::op;
-use causeway_protocol::format::report::NodeReport;
+use causeway_protocol::format::report::{NodeReport, TwoPrimariesReport, UsageReport};
 use causeway_protocol::format::role::{OrderReport, RoleReport};
 
 use super::examples::{self, dot};
@@ -119,4 +119,21 @@ pub(super) fn report_with_group() -> NodeReport {
     let group = GroupStatus { standing: Standing::Led, primary: Some(NodeId(0)), term: 3, voters, learners, lagging };
     let apart = ApartWrites { writes: 2, first_written_ms: 1_000, last_written_ms: 2_000 };
     NodeReport { group: Some(group), apart: Some(apart), ..NodeReport::default() }
+}
+
+pub(super) fn report_with_usage() -> NodeReport {
+    let usage = UsageReport {
+        measured_ms: 10,
+        requests: 11,
+        memory_bytes: Some(12),
+        max_memory_bytes: 13,
+        free_disk_bytes: Some(14),
+    };
+    NodeReport { usage: Some(usage), ..NodeReport::default() }
+}
+
+pub(super) fn report_with_concurrent_keys() -> NodeReport {
+    let keys = vec!["id".to_owned(), "db2/lock".to_owned()];
+    let counted = examples::report_with_two_primaries().two_primaries;
+    NodeReport { two_primaries: counted.map(|counted| TwoPrimariesReport { keys, ..counted }), ..NodeReport::default() }
 }

@@ -83,6 +83,8 @@ golden!(sweep, "protocol5", fifth::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
 golden!(role_report_with_order, "protocol5", fifth::role_report_with_order(), role::encode, role::decode);
 golden!(report_with_group, "protocol6", sixth::report_with_group(), encode_report, decode_report);
+golden!(report_with_usage, "protocol6", sixth::report_with_usage(), encode_report, decode_report);
+golden!(report_with_concurrent_keys, "protocol6", sixth::report_with_concurrent_keys(), encode_report, decode_report);
 golden!(eviction, "protocol6", examples::eviction(), op::encode, op::decode);
 golden!(answer_with_caches, "protocol6", examples::answer_with_caches(), encode_answer, decode_answer);
 golden!(report_with_caches, "protocol6", examples::report_with_caches(), encode_report, decode_report);

@@ -25,7 +25,8 @@ fn report_has_the_whole_count_and_the_latest_incident() {
     let [mut here, mut second, mut third] = [0, 1, 2].map(site);
     let report = |writes, nodes: [u32; 2], times: [u64; 3]| {
         let [first_written, last_written, noticed] = times.map(WallMs);
-        Some(TwoPrimaries { writes, nodes: nodes.map(NodeId).into(), first_written, last_written, noticed })
+        let (nodes, keys) = (nodes.map(NodeId).into(), vec!["key".to_owned()]);
+        Some(TwoPrimaries { writes, nodes, keys, first_written, last_written, noticed })
     };
     write(&mut here, true);
     for now_ms in [10, 20] {
@@ -40,6 +41,19 @@ fn report_has_the_whole_count_and_the_latest_incident() {
     here.now = at(60_030);
     here.receive(&third);
     assert_eq!(here.replica.view().two_primaries, report(3, [0, 2], [1, 1, 60_030]));
+}
+
+#[test]
+fn incident_names_its_first_five_keys_of_at_most_1_kib() {
+    let [mut here, mut other] = [0, 1].map(site);
+    write(&mut here, true);
+    let (longest, too_long) = ("k".repeat(1_024), "k".repeat(1_025));
+    for key in [&*too_long, &longest, "a", "a", "b", "c", "d", "e"] {
+        let write = Write { is_ordered: true, ..Write::new(vec![(key.into(), Change::Delete)]) };
+        assert_eq!(visible(other.process(Input::Write { request: RequestId(0), write })).count(), 1);
+    }
+    here.receive(&other);
+    assert_eq!(here.replica.view().two_primaries.unwrap().keys, [&longest, "a", "b", "c", "d"]);
 }
 
 #[test]

@@ -1,31 +1,32 @@
-//! The patterns of `KEYS`, `SCAN` and `PSUBSCRIBE`: `*`, `?`, `[a-c]`, `[^a]` and `\`. As in Redis, they match bytes, and none is invalid.
+//! The patterns of both ports, as in `SCAN`, `PSUBSCRIBE` and `GET /keys`: `*`, `?`, `[a-c]`, `[^a]` and `\`. As in Redis, they
+//! match bytes, and none is invalid.
 
-use super::error::{Result, refusal};
-use super::limits::NO_SETTING;
-
-/// A match takes at most the length of the pattern times the length of the text.
-const MAX_PATTERN_BYTES: usize = 2_048;
+#[derive(Debug, thiserror::Error)]
+#[error("a pattern may have {} bytes", Glob::MAX_BYTES)]
+pub struct PatternTooLong;
 
 #[derive(Clone, Copy)]
-pub(super) struct Glob<'a>(&'a [u8]);
+pub struct Glob<'a>(&'a [u8]);
 
 impl<'a> Glob<'a> {
-    pub(super) const ALL: Self = Self(b"*");
+    pub const ALL: Self = Self(b"*");
+    /// A match takes at most the length of the pattern times the length of the text.
+    pub const MAX_BYTES: usize = 2_048;
 
-    pub(super) fn new(pattern: &'a [u8]) -> Result<Self> {
-        if pattern.len() > MAX_PATTERN_BYTES {
-            return Err(refusal("ERR", format!("a pattern may have {MAX_PATTERN_BYTES} bytes")).by_limit(NO_SETTING));
+    pub fn new(pattern: &'a [u8]) -> Result<Self, PatternTooLong> {
+        if pattern.len() > Self::MAX_BYTES {
+            return Err(PatternTooLong);
         }
         Ok(Self(pattern))
     }
 
     /// Takes a pattern that [`new`](Self::new) has accepted.
-    pub(super) fn checked(pattern: &'a [u8]) -> Self {
+    pub fn checked(pattern: &'a [u8]) -> Self {
         Self(pattern)
     }
 
     /// Returns the bytes with which all matches begin.
-    pub(super) fn prefix(self) -> Vec<u8> {
+    pub fn prefix(self) -> Vec<u8> {
         let (mut prefix, mut pattern) = (Vec::new(), self.0);
         while let [b'\\', byte, rest @ ..] | [byte, rest @ ..] = pattern
             && !b"*?[".contains(&pattern[0])
@@ -36,7 +37,7 @@ impl<'a> Glob<'a> {
         prefix
     }
 
-    pub(super) fn matches(self, mut text: &[u8]) -> bool {
+    pub fn matches(self, mut text: &[u8]) -> bool {
         let mut pattern = self.0;
         // After a mismatch, only the last star needs to take another byte.
         let mut last_star = None;
@@ -76,5 +77,29 @@ fn match_byte(pattern: &[u8], byte: u8) -> Option<&[u8]> {
         };
         is_member |= (one.min(other)..=one.max(other)).contains(&&byte);
         class = rest;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn matches_begin_with_the_prefix_of_their_pattern(pattern in r"[aé*?\[\]\\]{0,4}") {
+            let glob = Glob::new(pattern.as_bytes()).unwrap();
+            let parts = ["", "a", "é", "*", "[", "\\"];
+            for text in parts.iter().flat_map(|first| parts.map(|second| [first, second].concat())) {
+                prop_assert!(!glob.matches(text.as_bytes()) || text.as_bytes().starts_with(&glob.prefix()), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn many_stars_do_not_take_exponential_time() {
+        let pattern = "*a".repeat(500) + "b";
+        assert!(!Glob::new(pattern.as_bytes()).unwrap().matches(&[b'a'; 1_000]));
     }
 }

@@ -1,0 +1,114 @@
+//! Searches the keys of one Redis database by a pattern. Few keys may match, so a request reads only a limited number of
+//! them, and tells its client where to go on.
+
+use causeway_node::{Glob, NodeHandle};
+use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
+use causeway_protocol::types::{Key, Siblings};
+use causeway_storage::{Snapshot, StoredKeys};
+
+use crate::common::problem::Problem;
+use crate::common::query;
+
+/// The work of one request. Each key that it reads is a step.
+const MAX_STEPS: usize = 10_000;
+/// Reading or comparing so many bytes counts as one more step.
+const BYTES_PER_STEP: usize = 4 << 10;
+
+/// The parameters `database` and `match`.
+pub(super) struct KeySearch {
+    database: usize,
+    pattern: Vec<u8>,
+}
+
+impl KeySearch {
+    /// Returns `None` if the request has neither parameter.
+    pub(super) fn of(database: Option<&str>, pattern: Option<&str>) -> Result<Option<Self>, Problem> {
+        if database.is_none() && pattern.is_none() {
+            return Ok(None);
+        }
+        let database = database.map_or(Ok(0), database_of_parameter)?;
+        let text = pattern.unwrap_or("*");
+        // A pattern is escaped like a name. Only database 0 has further rules, which a pattern does not need.
+        let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
+        if Glob::new(&pattern).is_err() {
+            let expected = format!("a pattern of at most {} bytes", Glob::MAX_BYTES);
+            return Err(query::bad_value("match", text, &expected).with("limit", Glob::MAX_BYTES));
+        }
+        Ok(Some(Self { database, pattern }))
+    }
+
+    /// Returns a prefix of all matching keys that have `prefix`. It is at least as long as that one.
+    pub(super) fn narrow(&self, prefix: &str) -> String {
+        let own = stored_prefix(self.database, &Glob::checked(&self.pattern).prefix());
+        if own.starts_with(prefix) { own } else { prefix.to_owned() }
+    }
+
+    pub(super) fn database_kind(&self, node: &NodeHandle) -> &'static str {
+        let caches = CacheDatabases(node.caches().report().map_or(0, |report| report.common));
+        if node.ordering().settings().is_some_and(|ordered| ordered.has(self.database)) {
+            "ordered"
+        } else if caches.has(self.database) {
+            "cache"
+        } else {
+            "local"
+        }
+    }
+
+    fn steps_for(&self, key: &str, stored: &Siblings) -> usize {
+        1 + (stored.size() + key.len() * self.pattern.len()) / BYTES_PER_STEP
+    }
+}
+
+fn database_of_parameter(text: &str) -> Result<usize, Problem> {
+    let last = DATABASES.len() - 1;
+    let number = text.parse().ok().filter(|number| *number <= last);
+    number.ok_or_else(|| query::bad_value("database", text, &format!("a number from 0 to {last}")).with("limit", last))
+}
+
+/// A walk over the stored keys with a prefix. Without a search, it finds all of them and has no limit.
+pub(super) struct SearchWalk<'a> {
+    snapshot: &'a dyn Snapshot,
+    prefix: &'a str,
+    search: Option<&'a KeySearch>,
+    stored: StoredKeys<'a>,
+    steps: usize,
+    last_read: Option<Key>,
+}
+
+impl<'a> SearchWalk<'a> {
+    pub(super) fn new(
+        snapshot: &'a dyn Snapshot,
+        prefix: &'a str,
+        after: Option<&str>,
+        search: Option<&'a KeySearch>,
+    ) -> Self {
+        Self { snapshot, prefix, search, stored: snapshot.walk(prefix, after), steps: 0, last_read: None }
+    }
+
+    pub(super) fn next_match(&mut self) -> Result<Option<(Key, Siblings)>, Problem> {
+        let Some(search) = self.search else { return Ok(self.stored.next().transpose()?) };
+        while self.steps < MAX_STEPS
+            && let Some((key, stored)) = self.stored.next().transpose()?
+        {
+            self.steps += search.steps_for(&key, &stored);
+            self.last_read = Some(key.clone());
+            let database = database_of(&key);
+            if database == search.database {
+                if Glob::checked(&search.pattern).matches(&name_of(&key)) {
+                    return Ok(Some((key, stored)));
+                }
+            } else if database > 0 {
+                // The other databases lie in the middle of database 0.
+                let end_of_database = format!("{}{}", DATABASES[database], char::MAX);
+                self.stored = self.snapshot.walk(self.prefix, Some(end_of_database.as_str().max(&*key)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the last key that the walk has read, if it has used up its steps.
+    pub(super) fn stopped_at(&self) -> Option<String> {
+        self.last_read.as_deref().filter(|_| self.steps >= MAX_STEPS).map(str::to_owned)
+    }
+}
