@@ -3,7 +3,7 @@
 //! The page is a client like any other: it uses the client API from the browser, so this module only serves files.
 //! Promises: the bytes and the `ETag` of a file never change while the process runs; the policy lets the browser run
 //! and load nothing but these files, whatever keys and values contain. Must not know the node or its data.
-//! docs/operating/observability.md is for users.
+//! docs/operating/console.md is for users.
 
 #[cfg(test)]
 mod tests;
@@ -49,16 +49,22 @@ const ASSETS: &[Asset] = assets! {
     "/console/clock.js" is "clock.js" as JAVASCRIPT,
     "/console/cluster.js" is "cluster.js" as JAVASCRIPT,
     "/console/conflicts.js" is "conflicts.js" as JAVASCRIPT,
+    "/console/databases.js" is "databases.js" as JAVASCRIPT,
     "/console/dom.js" is "dom.js" as JAVASCRIPT,
     "/console/elements.js" is "elements.js" as JAVASCRIPT,
     "/console/feed.js" is "feed.js" as JAVASCRIPT,
     "/console/graph.js" is "graph.js" as JAVASCRIPT,
+    "/console/groups.js" is "groups.js" as JAVASCRIPT,
+    "/console/json.js" is "json.js" as JAVASCRIPT,
+    "/console/key.js" is "key.js" as JAVASCRIPT,
     "/console/keys.js" is "keys.js" as JAVASCRIPT,
     "/console/latency.js" is "latency.js" as JAVASCRIPT,
     "/console/live.js" is "live.js" as JAVASCRIPT,
     "/console/main.js" is "main.js" as JAVASCRIPT,
+    "/console/names.js" is "names.js" as JAVASCRIPT,
     "/console/ordering.js" is "ordering.js" as JAVASCRIPT,
     "/console/overview.js" is "overview.js" as JAVASCRIPT,
+    "/console/rates.js" is "rates.js" as JAVASCRIPT,
     "/console/receipt.js" is "receipt.js" as JAVASCRIPT,
     "/console/story.js" is "story.js" as JAVASCRIPT,
     "/console/theme.js" is "theme.js" as JAVASCRIPT,

@@ -6,6 +6,7 @@
 mod cluster;
 mod driver;
 mod feed;
+mod keys;
 mod merging;
 mod reader;
 mod scripts;

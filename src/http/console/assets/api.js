@@ -1,5 +1,6 @@
 // The console's calls to this node's API, which docs/http/api.md describes.
 
+import { databaseOf } from "./names.js";
 import * as token from "./token.js";
 
 /** A failed request. `status` is 0 if the node did not answer. */
@@ -101,6 +102,7 @@ export const pending = (peer) => fetchJson(path("/pending", { peer }));
 export const receipt = (dot) => fetchJson(`/writes/${encodeURIComponent(dot)}`);
 export const keys = (parameters) => fetchJson(path("/keys", parameters));
 export const elements = (parameters) => fetchJson(path("/elements", parameters));
+export const groups = (key) => fetchJson(path("/groups", { key }));
 export const watchPath = (parameters) => path("/watch", parameters);
 
 /** Refuses invalid UTF-8, and keeps a byte order mark. */
@@ -140,6 +142,19 @@ export async function read(key) {
     body: JSON.stringify({ keys: [key] }),
   });
   return { ...decoded(answer.keys[0]), context: answer.context };
+}
+
+/** Returns the key's row in a list of keys, or null if it has no value, and the kind of its database. */
+export async function listed(key) {
+  const page = await keys({ database: databaseOf(key), prefix: key, limit: 1, details: true });
+  return { row: page.keys.find((row) => row.key === key) ?? null, kind: page.database_kind };
+}
+
+/** Gives the values of a key a time to live in seconds, or none if `ttl` is null. */
+export function touch(key, ttl) {
+  // JSON would turn infinity into null. The node refuses the largest number, and names its limit.
+  const body = JSON.stringify({ touch: [key], ttl: ttl === Infinity ? Number.MAX_VALUE : ttl });
+  return fetchJson("/set", { method: "PATCH", headers: { "Content-Type": "application/json" }, body });
 }
 
 /** Writes the text `value` to one key, or else the bytes `base64`; with neither, deletes the key. `ttl` is optional.

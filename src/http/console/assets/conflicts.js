@@ -1,7 +1,9 @@
 // The view "Conflicts": keys with more than one value, each with a form that settles it.
 
 import * as api from "./api.js";
+import { kindIn, unorderedWriteNotice } from "./databases.js";
 import { h, keyLink, problem, render, writeLink } from "./dom.js";
+import { databaseOf } from "./names.js";
 import { COLLECTIONS, collectionType, confirmations, content, countdown, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
@@ -10,6 +12,7 @@ const PAGE = 20;
 export class Conflicts {
   #announce;
   #shown = false;
+  #cluster = null;
   #query = { prefix: "", after: "" };
   /** The state of each key's form. A form that the user has edited keeps its values. */
   #cards = new Map();
@@ -49,6 +52,7 @@ export class Conflicts {
 
   /** Reloads if this node's data has changed, or if `cluster` is null and so changes are unknown. */
   update(cluster) {
+    this.#cluster = cluster;
     const seen = cluster && JSON.stringify([cluster.self.facts.vector, cluster.self.facts.conflicts]);
     if (cluster && seen === this.#seen) return;
     this.#seen = seen;
@@ -115,11 +119,13 @@ export class Conflicts {
     const name = `choice-${index}`;
     const edited = () => (card.edited = true);
     const whole = !card.left_out;
+    const database = databaseOf(card.key);
     return h("form", { "data-key": card.key, class: "card", onsubmit: (event) => this.#settle(event, card), onchange: edited, oninput: edited },
       h("h2", {}, keyLink(card.key), h("small", {}, ` ${count(card.siblings.length + (card.left_out ?? 0), "value")}`)),
       h("fieldset", {}, h("legend", { class: "unseen" }, "The value to keep"),
         card.siblings.map((sibling, number) => option(name, `${index}-${number}`, sibling)),
         own(name, index, card.siblings)),
+      this.#cluster && kindIn(this.#cluster, database) === "ordered" ? unorderedWriteNotice(database) : null,
       confirmations(card.siblings, "Settling"),
       card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Settling replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew(card) }, "Show what it holds now")) : null,

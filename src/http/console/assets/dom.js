@@ -1,6 +1,8 @@
 // Builds elements and updates them in place. The console never turns a string into markup, and its
 // Content-Security-Policy forbids that, too.
 
+import { readable } from "./names.js";
+
 /** An HTML element. Properties that start with "on" are handlers; null, undefined and false are left out. */
 export function h(tag, properties, ...children) {
   return build(document.createElement(tag), properties, children);
@@ -96,21 +98,46 @@ const PREVIEW_LENGTH = 160;
 export function text(value, kind = "value") {
   if (value === "") return h("i", { class: "muted" }, "(empty)");
   if (value.length <= PREVIEW_LENGTH) return bdi(kind, value);
-  const all = h("bdi", { class: `${kind} all`, "data-keep": true });
-  // Don't split a surrogate pair.
-  const end = value.codePointAt(PREVIEW_LENGTH - 1) > 0xffff ? PREVIEW_LENGTH - 1 : PREVIEW_LENGTH;
-  return h("details", { class: "long", ontoggle: (event) => {
-    const shown = event.currentTarget.lastElementChild;
-    if (event.currentTarget.open && !shown.textContent) shown.textContent = value;
-  } }, h("summary", {}, bdi(kind, value.slice(0, end), "…"), " ",
-    h("span", { class: "more" }, `all ${value.length.toLocaleString("en")} characters`)), all);
+  return expandable(value, { kind, label: `all ${value.length.toLocaleString("en")} characters`, whole: () => value });
 }
 
-/** A key, as a link to its page. */
-export function keyLink(key) {
-  const shown = key.length > PREVIEW_LENGTH ? `${key.slice(0, PREVIEW_LENGTH)}…` : key;
-  return h("a", { href: `#/keys?key=${encodeURIComponent(key)}`, class: "key", title: key.length > PREVIEW_LENGTH ? key : null },
-    bdi("", shown));
+/** Shows the beginning of a client's text. It calls `whole()` for the text of the open state only when that is needed. */
+export function expandable(value, { kind, label, whole, open = false }) {
+  const fill = (event) => {
+    const shown = event.currentTarget.lastElementChild;
+    if (event.currentTarget.open && !shown.textContent) shown.textContent = whole();
+  };
+  return h("details", { class: "long", open, ontoggle: fill },
+    h("summary", {}, bdi(kind, shortened(value)), " ", h("span", { class: "more" }, label)),
+    h("bdi", { class: `${kind} all`, "data-keep": true }, open ? whole() : null));
+}
+
+function shortened(value) {
+  if (value.length <= PREVIEW_LENGTH) return value;
+  // Don't split a surrogate pair.
+  return `${value.slice(0, value.codePointAt(PREVIEW_LENGTH - 1) > 0xffff ? PREVIEW_LENGTH - 1 : PREVIEW_LENGTH)}…`;
+}
+
+/** Shows a stored key in its readable form. */
+export function keyName(key) {
+  return text(readable(key), "key");
+}
+
+/** A stored key, as a link to its page. `name` is the text of the link. */
+export function keyLink(key, name = readable(key)) {
+  return h("a", { href: `#/keys?key=${encodeURIComponent(key)}`, class: "key", title: name.length > PREVIEW_LENGTH ? name : null },
+    name === "" ? text(name) : bdi("", shortened(name)));
+}
+
+/** The content of an empty cell. */
+export const NOTHING = "–";
+
+/** Returns a table whose rows are `{ key, cells, level }`. The first cell names its row. */
+export function table(head, rows) {
+  const labelled = rows.map(({ key, cells, level }) => h("tr", { "data-key": key, class: level },
+    cells.map((cell, index) => h(index === 0 ? "th" : "td",
+      { "data-label": head[index], class: cell === NOTHING ? "nothing" : null, scope: index === 0 ? "row" : null }, cell))));
+  return h("table", {}, h("thead", {}, h("tr", {}, head.map((name) => h("th", { scope: "col" }, name)))), h("tbody", {}, labelled));
 }
 
 /** The node id in the dots of ordered writes. No node has it. */

@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { h, problem } from "./dom.js";
-import { collectionSummary, textOrBytes } from "./values.js";
+import { collectionSummary, elementName, textOrBytes } from "./values.js";
 
 const PAGE = 100;
 
@@ -54,13 +54,13 @@ export class Elements {
   }
 }
 
-/** An element of a list has no name, and gets no `data-key`, because its value may repeat. */
-function item(element) {
+/** An element of a list has no name. Its value may repeat, so its `data-key` includes its position. */
+function item(element, position) {
   const { name, name_base64, value, base64 } = element;
   const score = element.score ?? element.infinite_score;
   const [hasName, hasValue] = [(name ?? name_base64) !== undefined, (value ?? base64) !== undefined];
-  return h("li", hasName ? { "data-key": JSON.stringify(element) } : {},
-    hasName ? h("div", {}, textOrBytes(name, name_base64)) : null,
+  return h("li", { "data-key": JSON.stringify(hasName ? element : [position, element]) },
+    hasName ? h("div", {}, elementName(name, name_base64)) : null,
     hasValue ? h("div", {}, textOrBytes(value, base64)) : null,
     score === undefined ? null : h("div", {}, String(score)),
     fields(element));
@@ -68,6 +68,7 @@ function item(element) {
 
 /** Shows the fields of an entry of a stream, each on a line with its value. */
 function fields({ fields: texts, fields_base64: encoded }) {
-  const words = texts?.map((word) => textOrBytes(word)) ?? encoded?.map((word) => textOrBytes(api.textOf(word), word));
+  const show = (word, base64, at) => (at % 2 ? textOrBytes(word, base64) : elementName(word, base64));
+  const words = texts?.map((word, at) => show(word, null, at)) ?? encoded?.map((word, at) => show(api.textOf(word), word, at));
   return words ? h("div", {}, words.map((word, at) => (at % 2 ? null : h("div", {}, word, ": ", words[at + 1])))) : null;
 }

@@ -28,10 +28,7 @@ const MAX_COUNTED_CONFLICTS = 20;
 const views = {
   overview: new Overview(),
   conflicts: new Conflicts(announce),
-  keys: new Keys(announce, (where) => {
-    const parameters = Object.entries(where).filter(([, value]) => value !== null && value !== "");
-    location.hash = `#/keys?${parameters.map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&")}`;
-  }),
+  keys: new Keys(announce),
   feed: new Feed(),
   write: new Receipt(),
 };
@@ -171,7 +168,7 @@ const statusStream = new Stream({
   down,
 });
 
-/** `#/conflicts`, `#/keys?key=K`, `#/write/DOT`. */
+/** `#/conflicts`, `#/keys?database=N&match=PATTERN&key=K`, `#/write/DOT`. */
 function route() {
   const [path, query = ""] = location.hash.replace(/^#\/?/, "").split("?");
   const [name, dot] = path.split("/");

@@ -1,6 +1,7 @@
 // Describes the primary, the ordered databases and their voters. A finding's `summary` goes into the page's summary line.
 
 import { since } from "./cluster.js";
+import { keyLink } from "./dom.js";
 import { count, list, nodeName, when } from "./words.js";
 
 const ALL_DATABASES = 16;
@@ -169,7 +170,14 @@ function concurrentWrites(cluster) {
       ...reports.flatMap(({ name, writes, nodes, first_written, last_written }) => [
         `${name} got ${count(writes, "concurrent write")}, most recently those from `, when(first_written), " to ", when(last_written),
         `${namedPrimaries(nodes)}. `]),
-      "An id, a lock or a job may have been given twice. The logs of these nodes name the keys.",
+      "An id, a lock or a job may have been given twice. ", namedKeys(reports),
     ],
   }];
+}
+
+/** A report lacks the keys that the token may not read. */
+function namedKeys(reports) {
+  const keys = [...new Set(reports.flatMap((report) => report.keys))];
+  if (!keys.length) return "The logs of these nodes name the keys.";
+  return ["The keys include ", keys.map((key, index) => [index ? ", " : "", keyLink(key)]), ". The logs of these nodes name up to 100 a minute."];
 }

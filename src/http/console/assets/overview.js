@@ -2,17 +2,16 @@
 
 import * as api from "./api.js";
 import { since } from "./cluster.js";
-import { h, keyLink, render, writeLink } from "./dom.js";
+import { h, keyLink, NOTHING, render, table, writeLink } from "./dom.js";
 import { graph } from "./graph.js";
 import { Latency } from "./latency.js";
 import { isPrimary, orderedDatabases } from "./ordering.js";
+import { RequestRates } from "./rates.js";
 import { story } from "./story.js";
 import { bytes, count, duration, list, plain, progress, span, when } from "./words.js";
 
 /** With more links than this, the table starts with only this node's links and those that need attention. */
 const MAX_LINKS = 12;
-/** The content of an empty cell. */
-const NOTHING = "–";
 
 export class Overview {
   #cluster = null;
@@ -20,14 +19,16 @@ export class Overview {
   /** The pending writes of each peer whose details are open: `{ answer }` or `{ error }`. */
   #pending = new Map();
   #latency = new Latency();
+  #rates = new RequestRates();
   #findings = h("section", { "aria-label": "What is going on", class: "statements" });
   #graph = h("section", { "aria-labelledby": "graph-title" });
   #nodes = h("section", { "aria-labelledby": "nodes-title" });
+  #caches = h("section", { id: "caches", "aria-label": "Caches" });
   #links = h("section", { "aria-labelledby": "links-title" });
 
   constructor() {
     this.element = h("div", { class: "view" }, h("h1", { class: "unseen", tabindex: -1 }, "Cluster"), this.#findings,
-      h("div", { class: "columns" }, this.#graph, this.#nodes), this.#links, this.#latency.element);
+      h("div", { class: "columns cluster-columns" }, this.#graph, this.#nodes), this.#caches, this.#links, this.#latency.element);
   }
 
   show() {
@@ -41,6 +42,7 @@ export class Overview {
   /** Shows a cluster, or nothing while none is known. */
   update(cluster) {
     this.#cluster = cluster;
+    if (cluster) this.#rates.update(cluster);
     this.#draw();
     this.#latency.update(cluster);
     if (!cluster) this.#pending.clear();
@@ -50,15 +52,16 @@ export class Overview {
   #draw() {
     const cluster = this.#cluster;
     if (!cluster) {
-      for (const part of [this.#findings, this.#graph, this.#nodes, this.#links]) render(part);
+      for (const part of [this.#findings, this.#graph, this.#nodes, this.#caches, this.#links]) render(part);
       return;
     }
     const { findings } = story(cluster);
     render(this.#findings, findings.map((finding) => this.#finding(finding)));
     render(this.#graph, h("h2", { id: "graph-title" }, "Who reaches whom"), graph(cluster), legend());
     const ordered = orderedDatabases(cluster);
-    render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster), ordered ? h("p", { id: "ordered" }, ordered) : null,
-      cachesTable(cluster));
+    render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster, this.#rates), ordered ? h("p", { id: "ordered" }, ordered) : null,
+      dataTable(cluster));
+    render(this.#caches, cachesTable(cluster));
     render(this.#links, h("h2", { id: "links-title" }, "Links"), this.#linksTable());
   }
 
@@ -120,31 +123,45 @@ export class Overview {
   }
 }
 
-function table(head, rows) {
-  const labelled = rows.map(({ key, cells, level }) => h("tr", { "data-key": key, class: level },
-    cells.map((cell, index) => h(index === 0 ? "th" : "td",
-      { "data-label": head[index], class: cell === NOTHING ? "nothing" : null, scope: index === 0 ? "row" : null }, cell))));
-  return h("table", {}, h("thead", {}, h("tr", {}, head.map((name) => h("th", { scope: "col" }, name)))), h("tbody", {}, labelled));
-}
-
 function asOf(node) {
   if (node.self) return "now";
-  return node.age_ms === null ? "nothing known" : node.fresh ? "now" : `${duration(node.age_ms)} ago`;
+  return node.age_ms === null ? "nothing known" : node.fresh ? "now" : `${duration(node.age_ms)}\u00a0ago`;
 }
 
-function nodesTable(cluster) {
-  const head = ["Node", "Keys", "With several values", "Data on disk", "Running since", "As of"];
+function nodeRow(node, name, cells) {
+  return { key: node.key, level: node.fresh ? "" : "stale", cells: [name, ...cells] };
+}
+
+function nodesTable(cluster, rates) {
+  const head = ["Node", "Release", "Requests per second", "Memory", "Free disk", "Running since", "As of"];
   return table(head, cluster.nodes.map((node) => {
     const facts = node.facts;
-    const name = h("span", { title: node.address }, node.name, node.self ? h("small", {}, " this node") : null,
+    const name = h("span", { title: node.address, class: "node-name" }, node.name, node.self ? h("small", {}, " this node") : null,
       isPrimary(node) ? h("small", {}, " is the primary") : null,
       facts?.read_only ? h("small", { class: "bad" }, " is read-only") : null,
       facts?.draining ? h("small", { class: "bad" }, " is being drained") : null);
-    const cells = facts
-      ? [name, plain(facts.keys), plain(facts.conflicts), bytes(facts.disk_bytes), when(facts.started), asOf(node)]
-      : [name, NOTHING, NOTHING, NOTHING, NOTHING, asOf(node)];
-    return { key: node.key, level: node.fresh ? "" : "stale", cells };
+    return nodeRow(node, name, [facts?.version ?? NOTHING, rate(rates.of(node)), ...usage(facts?.usage), facts ? when(facts.started) : NOTHING, asOf(node)]);
   }));
+}
+
+function rate(perSecond) {
+  if (perSecond === null) return NOTHING;
+  return perSecond > 0 && perSecond < 9.95 ? perSecond.toFixed(1) : plain(Math.round(perSecond));
+}
+
+/** Returns the cells for memory and free disk. Nodes of release 0.4.0 report neither. */
+function usage(reported) {
+  const { memory_bytes = null, max_memory_bytes, free_disk_bytes = null } = reported ?? {};
+  return [
+    memory_bytes === null ? NOTHING : `${bytes(memory_bytes)}\u00a0of\u00a0${bytes(max_memory_bytes)}`,
+    free_disk_bytes === null ? NOTHING : bytes(free_disk_bytes),
+  ];
+}
+
+function dataTable(cluster) {
+  const rows = cluster.nodes.filter((node) => node.facts).map((node) =>
+    nodeRow(node, node.name, [plain(node.facts.keys), plain(node.facts.conflicts), bytes(node.facts.disk_bytes)]));
+  return h("div", { id: "data" }, h("h2", {}, "Data"), table(["Node", "Keys", "With several values", "Data on disk"], rows));
 }
 
 /** Returns nothing unless a node has cache databases. */
@@ -155,11 +172,10 @@ function cachesTable(cluster) {
     const { databases, differing, bytes: size, max_bytes, hits, misses, evicted_keys } = node.facts.caches;
     const named = [list(databases.map(String), 16),
       differing.length ? h("small", { class: "bad" }, ` ${list(differing.map(String), 16)}: no cache at all nodes, so not evicted`) : null];
-    const rate = hits + misses ? `${Math.round((100 * hits) / (hits + misses))}\u00a0% of ${plain(hits + misses)}` : NOTHING;
-    const cells = [node.name, named, `${bytes(size)} of ${bytes(max_bytes)}`, rate, plain(evicted_keys)];
-    return { key: node.key, level: node.fresh ? "" : "stale", cells };
+    const hitRate = hits + misses ? `${Math.round((100 * hits) / (hits + misses))}\u00a0% of ${count(hits + misses, "read")}` : NOTHING;
+    return nodeRow(node, node.name, [named, `${bytes(size)} of ${bytes(max_bytes)}`, hitRate, plain(evicted_keys)]);
   });
-  return h("div", { id: "caches" }, h("h2", {}, "Caches"), table(["Node", "Databases", "Size", "Hits", "Evicted keys"], rows));
+  return [h("h2", {}, "Caches"), table(["Node", "Databases", "Size", "Hits", "Evicted keys"], rows)];
 }
 
 function linkRow(cluster, link) {

@@ -1,4 +1,4 @@
-// The view "Write": shows when a write was accepted, when it reached each node, and why a node lacks it.
+// The view "Follow a write": shows when a write was accepted, when it reached each node, and why a node lacks it.
 
 import * as api from "./api.js";
 import { h, keyLink, ORDERED, problem, render, writeLink } from "./dom.js";
@@ -25,7 +25,7 @@ export class Receipt {
       event.preventDefault();
       location.hash = `#/write/${encodeURIComponent(this.#input.value.trim())}`;
     };
-    this.element = h("div", { class: "view" }, h("h1", { tabindex: -1 }, "A write"),
+    this.element = h("div", { class: "view" }, h("h1", { tabindex: -1 }, "Follow a write"),
       h("form", { class: "line", onsubmit: submitted }, h("label", { for: "dot" }, "Its name"), this.#input, h("button", { type: "submit" }, "Show")),
       this.#body);
   }

@@ -1,7 +1,9 @@
 // Shows values of every kind (text, other bytes, counters, collections) and their expiries.
 
 import * as clock from "./clock.js";
-import { h, text, writeLink } from "./dom.js";
+import { expandable, h, text, writeLink } from "./dom.js";
+import { indented, isJson } from "./json.js";
+import { isPrintable, readableBytes, readableText } from "./names.js";
 import { count, duration, when, writer } from "./words.js";
 
 /** How many bytes of a value that is not text are shown. */
@@ -27,22 +29,31 @@ export function collectionSummary(type, size) {
   return `a ${name} of ${count(size, element, elements)}`;
 }
 
-/** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. */
-export function content(shown) {
+/** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. With `open`, JSON
+ * is formatted at once. */
+export function content(shown, { open = false } = {}) {
   const { value, base64, counter, hyperloglog, too_large } = shown;
   if (hyperloglog) return h("i", { class: "muted" }, "a HyperLogLog");
   const type = collectionType(shown);
   if (type) return h("i", { class: "muted" }, too_large ? `a large ${COLLECTIONS[type].name}` : collectionSummary(type, shown.count ?? elementCount(base64)));
-  return [textOrBytes(value, base64), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
+  return [textOrBytes(value, base64, open), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
 }
 
 /** Shows `value` if it is text, otherwise the first bytes of `base64`. */
-export function textOrBytes(value, base64) {
-  if (typeof value === "string") return text(value);
+export function textOrBytes(value, base64, open = false) {
+  if (typeof value === "string") {
+    return isJson(value) ? expandable(value, { kind: "value", label: "formatted JSON", whole: () => indented(value), open }) : text(value);
+  }
   const bytes = atob(base64);
   const hex = [...bytes.slice(0, PREVIEW_BYTES)].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"));
   return [h("i", { class: "muted" }, `${count(bytes.length, "byte")}, not text: `),
     h("code", {}, hex.join(" "), bytes.length > PREVIEW_BYTES ? " …" : null)];
+}
+
+/** Shows the name of a field, a member or a group. If it is not printable, it gets escapes like a key. */
+export function elementName(name, base64) {
+  if (typeof name !== "string") return text(readableBytes(atob(base64)));
+  return isPrintable(name) || isJson(name) ? textOrBytes(name) : text(readableText(name));
 }
 
 /** Reads the length of a map or an array from its MessagePack: 4 bits of the first byte, or the next 2 or 4 bytes. */
@@ -58,20 +69,21 @@ export function metadata({ node, written_at, dot, counter, expires_at }) {
     writeLink(dot), expires_at ? [", ", countdown(expires_at)] : null);
 }
 
-/** Shows the time left until an expiry. `updateCountdowns` keeps it current. */
-export function countdown(iso) {
-  return h("time", { class: "countdown", datetime: iso, title: iso }, timeLeft(iso));
+/** Shows the time left until an expiry; if `brief`, only as "in 5 min". `updateCountdowns` keeps it current. */
+export function countdown(iso, { brief = false } = {}) {
+  return h("time", { class: brief ? "countdown brief" : "countdown", datetime: iso, title: iso }, timeLeft(iso, brief));
 }
 
 export function updateCountdowns() {
   for (const element of document.querySelectorAll(".countdown")) {
-    const words = timeLeft(element.dateTime);
+    const words = timeLeft(element.dateTime, element.classList.contains("brief"));
     if (element.textContent !== words) element.textContent = words;
   }
 }
 
-function timeLeft(iso) {
+function timeLeft(iso, brief) {
   const ms = clock.until(iso);
+  if (brief) return ms > 0 ? `in ${duration(ms)}` : "expired";
   return `${ms > 0 ? `expires in ${duration(ms)}` : "expired"}${clock.ofNode() ? "" : " by this browser's clock"}`;
 }
 

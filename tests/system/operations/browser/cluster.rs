@@ -1,9 +1,9 @@
 //! The view of the cluster: links that are cut, the loss of the page's own node, and the primary.
 
-use causeway_testkit::Cluster;
 use causeway_testkit::namespace::{block, enter, heal};
 use causeway_testkit::redis::ordered::{ORDERED, split, until_primary_among};
 use causeway_testkit::redis::{Client, caches, cluster};
+use causeway_testkit::{Cluster, until};
 use rustix::process::Signal;
 
 use super::driver::Browser;
@@ -99,6 +99,7 @@ async fn page_shows_the_voters_writes_apart_and_different_settings() {
     cluster.heal();
     browser.until("#verdict", "Two primaries have written.").await;
     browser.until(".statement.warn", "node0 got 1 concurrent write,").await;
+    assert_eq!(browser.texts(".statement a.key[href='#/keys?key=id']").await, ["id"]);
 
     cluster.nodes[2].crash();
     cluster.nodes[2] = cluster.launches[2].clone().with(ORDERED.0, "none").start_ready().await;
@@ -112,6 +113,29 @@ async fn page_shows_the_voters_writes_apart_and_different_settings() {
     browser.until(".facts", "ordered by").await;
     assert!(!browser.text().await.contains("node4294967295"));
     browser.picture("ordered-write").await;
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn nodes_show_their_release_requests_memory_and_free_disk() {
+    let browser = Browser::start().await;
+    let (cluster, ports) = cluster(&[]).await;
+    let cell = |column: &str| format!("[aria-labelledby=nodes-title] tr[data-key='1'] td[data-label='{column}']");
+    browser.open(&cluster.nodes[0], "/").await;
+    browser.until(&cell("Release"), env!("CARGO_PKG_VERSION")).await;
+    browser.until(&cell("Memory"), "B of ").await;
+    browser.until(&cell("Free disk"), "B").await;
+
+    let rate = async || browser.texts(&cell("Requests per second")).await.concat().replace(',', "").parse::<f64>().ok();
+    let is_idle = async || (rate().await? == 0.0).then_some(());
+    until(is_idle, async || browser.text().await).await;
+    let is_busy = async || {
+        Client::connect(ports[1]).call("GET a; GET b");
+        (rate().await? > 0.0).then_some(())
+    };
+    until(is_busy, async || browser.text().await).await;
+    browser.pictures("usage").await;
     browser.assert_no_errors().await;
 }
 

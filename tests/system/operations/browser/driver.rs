@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 /// The screens of a computer and of a phone.
 const DESK: (u32, u32) = (1280, 900);
-const PHONE: (u32, u32) = (390, 844);
+const PHONE: (u32, u32) = (375, 812);
 
 /// The field that contains an element's id in WebDriver.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
@@ -172,8 +172,9 @@ impl Browser {
             self.look(look).await;
             self.picture(&format!("{name}-{suffix}")).await;
         }
-        let widths = self.run("return [document.documentElement.scrollWidth, innerWidth]", &[]).await;
-        assert!(widths[0].as_u64() <= widths[1].as_u64(), "{name} is wider than a phone: {widths}");
+        // A phone's browser widens `innerWidth` to fit the page.
+        let width = self.run("return document.documentElement.scrollWidth", &[]).await;
+        assert!(width.as_u64() <= Some(PHONE.0.into()), "{name} is wider than a phone: {width}");
         self.look(Look::Light).await;
     }
 

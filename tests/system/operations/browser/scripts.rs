@@ -54,6 +54,21 @@ fn shown(text: &str) -> String {
     if text.len() <= SHOWN || !text.is_ascii() { text.to_owned() } else { format!("{}…", &text[..SHOWN]) }
 }
 
+/// Returns a key with escapes for those characters in the keys of these tests that are not printable.
+pub(super) fn readable(key: &str) -> String {
+    const INVISIBLE: &str =
+        "\u{200b}\u{200f}\u{2028}\u{2029}\u{202c}\u{202d}\u{202e}\u{2066}\u{e000}\u{feff}\u{fffe}\u{10ffff}";
+    let escaped = |character: char| match character.is_control() || INVISIBLE.contains(character) {
+        true => character.to_string().as_bytes().escape_ascii().to_string(),
+        false => character.to_string(),
+    };
+    key.chars().map(escaped).collect()
+}
+
+fn shown_key(key: &str) -> String {
+    shown(&readable(key))
+}
+
 /// Waits until the script returns these texts for `key`, in any order.
 async fn until_shows(browser: &Browser, script: &str, key: &str, wanted: impl IntoIterator<Item = String>) {
     let mut wanted: Vec<String> = wanted.into_iter().collect();
@@ -131,12 +146,12 @@ async fn every_view_shows_keys_and_values_as_text() {
     store(&cluster, &all).await;
     let node = &cluster.nodes[0];
     let origin = node.api.url("");
-    let keys = || all.iter().map(|stored| shown(&stored.key));
+    let keys = || all.iter().map(|stored| shown_key(&stored.key));
 
     browser.open(node, "/#/keys").await;
-    let listed = "return [...document.querySelectorAll('ul.keys a.key')].map((link) => link.textContent)";
+    let listed = "return [...document.querySelectorAll('.key-list a.key')].map((link) => link.textContent)";
     until_shows(&browser, listed, "", keys()).await;
-    assert_in_order(&browser, "ul.keys a.key").await;
+    assert_in_order(&browser, ".key-list a.key").await;
     browser.pictures("scripts-keys").await;
     assert_only_text(&browser, &origin).await;
 
@@ -144,7 +159,7 @@ async fn every_view_shows_keys_and_values_as_text() {
                 [...document.querySelectorAll('.held')].map((held) => held.querySelector('bdi').textContent)";
     for Stored { key, values } in &all {
         browser.run("location.hash = `#/keys?key=${arguments[0]}`", &[&encoded(key)]).await;
-        until_shows(&browser, held, &shown(key), values.iter().map(|value| shown(value))).await;
+        until_shows(&browser, held, &shown_key(key), values.iter().map(|value| shown(value))).await;
         browser.run("document.querySelectorAll('.held details').forEach((long) => long.open = true)", &[]).await;
         assert_only_text(&browser, &origin).await;
     }
@@ -157,7 +172,7 @@ async fn every_view_shows_keys_and_values_as_text() {
     let options = "return [...document.querySelectorAll('.card')].find((card) => card.querySelector('h2 bdi').textContent === arguments[0]) \
                    ?.querySelectorAll('.option label bdi:first-child').values().map((value) => value.textContent).toArray()";
     for Stored { key, values } in &all {
-        until_shows(&browser, options, &shown(key), values.iter().map(|value| shown(value))).await;
+        until_shows(&browser, options, &shown_key(key), values.iter().map(|value| shown(value))).await;
     }
     assert_in_order(&browser, ".card h2 a.key").await;
     browser.pictures("scripts-conflicts").await;
@@ -185,7 +200,8 @@ async fn pending_writes_are_shown_as_text() {
     }
     let fed = "return [...document.querySelectorAll('.feed .entry')].flatMap((entry) => \
                [entry.querySelector('a.key').textContent, entry.querySelector('a.key ~ bdi, a.key ~ details bdi').textContent])";
-    until_shows(&browser, fed, "", all.iter().flat_map(|Stored { key, values }| [shown(key), shown(&values[0])])).await;
+    until_shows(&browser, fed, "", all.iter().flat_map(|Stored { key, values }| [shown_key(key), shown(&values[0])]))
+        .await;
     assert_in_order(&browser, ".feed a.key").await;
     browser.pictures("scripts-feed").await;
     assert_only_text(&browser, &origin).await;
@@ -193,14 +209,14 @@ async fn pending_writes_are_shown_as_text() {
     let of_receipt = "return [...document.querySelectorAll('.facts a.key')].map((link) => link.textContent)";
     for (Stored { key, .. }, dot) in all.iter().zip(&dots) {
         browser.run("location.hash = `#/write/${arguments[0]}`", &[dot]).await;
-        until_shows(&browser, of_receipt, "", [shown(key)]).await;
+        until_shows(&browser, of_receipt, "", [shown_key(key)]).await;
         assert_only_text(&browser, &origin).await;
     }
 
     browser.open(node, "/").await;
     browser.click(".heal summary", "What would node2 get").await;
     let waiting = "return [...document.querySelectorAll('.heal a.key')].map((link) => link.textContent)";
-    until_shows(&browser, waiting, "", all.iter().map(|stored| shown(&stored.key))).await;
+    until_shows(&browser, waiting, "", all.iter().map(|stored| shown_key(&stored.key))).await;
     browser.pictures("scripts-waiting").await;
     assert_only_text(&browser, &origin).await;
 }

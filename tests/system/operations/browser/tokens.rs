@@ -150,7 +150,7 @@ async fn missing_permission_is_shown_in_its_view() {
     browser
         .until("#verdict", "No cluster status. The token is not for that: the token 'reader' lacks the scope 'status'.")
         .await;
-    browser.until("ul.keys", "cart/1").await;
+    browser.until(".key-list", "cart/1").await;
     browser.until(".held", "diary").await;
     browser.click(".one button", "Save").await;
     browser.until(".one .problem", "the token 'reader' lacks the scope 'write'").await;
@@ -182,7 +182,7 @@ async fn missing_permission_is_shown_in_its_view() {
     browser.click("nav a", "Keys").await;
     browser.until(".view .problem", "'shop' does not cover all keys with the prefix ''").await;
     browser.run("location.hash = '#/keys?prefix=cart/&key=cart/1'", &[]).await;
-    browser.until("ul.keys", "cart/1").await;
+    browser.until(".key-list", "cart/1").await;
     browser.until(".held", "pears").await;
     browser.type_value("plums").await;
     browser.click(".one button", "Save").await;

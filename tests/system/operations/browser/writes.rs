@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use causeway_testkit::{Cluster, Launch, free_ports, send_ok, until};
 
 use super::driver::{Browser, Key};
+use super::scripts::readable;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
@@ -16,15 +17,15 @@ async fn keys_are_found_written_and_deleted() {
     cluster.api(0).set("fruit/pear", &long).await;
     cluster.api(0).set("tool/saw", "sharp").await;
     browser.open(&cluster.nodes[0], "/#/keys?prefix=fruit").await;
-    browser.until("ul.keys", "fruit/apple").await;
+    browser.until(".key-list", "fruit/apple").await;
     assert!(!browser.text().await.contains("tool/saw"), "it does not begin so");
-    browser.click("ul.keys a", "fruit/pear").await;
+    browser.click(".key-list a", "fruit/pear").await;
     let cut = browser.until(".held", "all 10,000 characters").await;
     assert!(cut.len() < 500, "{cut}");
     browser.click(".held summary", "all 10,000").await;
     browser.until(".held .all", &long[..9_990]).await;
 
-    browser.click("ul.keys a", "fruit/apple").await;
+    browser.click(".key-list a", "fruit/apple").await;
     browser.until(".held", "green").await;
     browser.type_value("red").await;
     browser.click(".one button", "Save").await;
@@ -40,7 +41,7 @@ async fn keys_are_found_written_and_deleted() {
     cluster.api(0).set("tool/saw", "blunt").await;
     browser.until(".held", "blunt").await;
     assert_eq!(browser.run("return document.querySelector('#key-value').value", &[]).await, "blunt");
-    browser.click("ul.keys a", "fruit/apple").await;
+    browser.click(".key-list a", "fruit/apple").await;
     browser.until(".held", "red").await;
 
     browser.run("document.querySelector('[data-key=delete]').focus()", &[]).await;
@@ -52,7 +53,7 @@ async fn keys_are_found_written_and_deleted() {
     browser.click(".one button.danger", "Delete").await;
     browser.until("#announcement", "Deleted fruit/apple").await;
     browser.until(".one", "It has no value.").await;
-    browser.until_gone("ul.keys", "fruit/apple").await;
+    browser.until_gone(".key-list", "fruit/apple").await;
     assert_eq!(cluster.api(0).read("fruit/apple").await, None);
     browser.assert_no_errors().await;
 }
@@ -71,6 +72,7 @@ async fn a_write_is_followed_to_every_node() {
     browser.until(".held", "<b>fragile</b>").await;
     browser.click(".held a.dot", "0.").await;
     browser.until(".facts", &dot).await;
+    browser.until("nav a[aria-current]", "Follow a write").await;
     browser.until(".timeline [data-key='0']", "accepted it at ").await;
     browser.until(".timeline [data-key='1']", "has it since ").await;
     browser.until(".timeline [data-key='2']", "lacks it").await;
@@ -97,12 +99,12 @@ async fn any_key_can_be_found_and_written() {
         cluster.api(0).set(key, "old").await;
     }
     browser.open(&cluster.nodes[0], "/#/keys").await;
-    let shown = "return [...document.querySelectorAll('ul.keys a.key')].map((link) => link.textContent)";
+    let shown = "return [...document.querySelectorAll('.key-list a.key')].map((link) => link.textContent)";
     let all = async || (browser.run(shown, &[]).await.as_array()?.len() == strange.len()).then_some(());
     until(all, async || browser.text().await).await;
-    for key in strange {
-        let open =
-            "[...document.querySelectorAll('ul.keys a.key')].find((link) => link.textContent === arguments[0]).click()";
+    for key in strange.map(readable) {
+        let key = &*key;
+        let open = "[...document.querySelectorAll('.key-list a.key')].find((link) => link.textContent === arguments[0]).click()";
         browser.run(open, &[key]).await;
         let is_open = "return document.querySelector('.one h2')?.textContent === arguments[0] && \
                        document.querySelector('.held bdi')?.textContent";

@@ -1,0 +1,24 @@
+// Says what the kind of a database means for those who use this page.
+
+import { h } from "./dom.js";
+
+const KINDS = {
+  local: "is local: each node takes writes on its own, and they merge.",
+  ordered: "is ordered: the primary runs its Redis writes.",
+  cache: "is a cache: the nodes evict keys when it is full.",
+};
+
+export const describe = (database, kind) => `Database ${database} ${KINDS[kind]}`;
+
+/** Returns the kind of a database by this node's report. */
+export function kindIn(cluster, database) {
+  const { ordered, caches } = cluster.self.facts;
+  return ordered.databases.includes(database) ? "ordered" : caches?.databases.includes(database) ? "cache" : "local";
+}
+
+/** Returns the warning that belongs before each control that writes to an ordered database. */
+export function unorderedWriteNotice(database) {
+  return h("p", { class: "notice", "data-key": "unordered" }, h("b", {}, `Database ${database} is ordered, but a change from this page is not. `),
+    "This node takes it at once, without the primary or a majority, and it merges with concurrent writes. ",
+    "So an id, a lock or a job can be given twice. While applications use this key, change it with a Redis client.");
+}

@@ -1,0 +1,29 @@
+// Derives each node's requests per second from the counts in its last reports.
+
+/** A rate is the average over about this time. */
+const WINDOW_MS = 6_000;
+/** Reports that are closer together give no rate. */
+const MIN_SPAN_MS = 1_000;
+
+export class RequestRates {
+  /** The recent samples of each node, the oldest first. */
+  #samples = new Map();
+
+  update(cluster) {
+    for (const { key, facts } of cluster.nodes) {
+      if (!facts?.usage) continue;
+      const latest = { started: facts.started, at: Date.parse(facts.usage.measured), requests: facts.usage.requests };
+      // A restart resets the count, and a clock may go back.
+      const isUsable = ({ started, at }) => started === latest.started && at < latest.at && latest.at - at <= WINDOW_MS;
+      this.#samples.set(key, [...(this.#samples.get(key) ?? []).filter(isUsable), latest]);
+    }
+  }
+
+  /** Returns null if the present rate is not known. */
+  of(node) {
+    const samples = this.#samples.get(node.key);
+    if (!samples || !node.fresh || !node.facts.usage) return null;
+    const [first, last] = [samples[0], samples.at(-1)];
+    return last.at - first.at < MIN_SPAN_MS ? null : (1000 * (last.requests - first.requests)) / (last.at - first.at);
+  }
+}
