@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources};
+use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources, ConfigWatch};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
@@ -77,8 +77,10 @@ fn main() -> ExitCode {
     if let Some(command) = &line.command {
         return causeway_cli::run(command);
     }
-    match config::load(&ConfigSources::of_process(line.node)) {
-        Ok(config) => run(config),
+    let sources = ConfigSources::of_process(line.node);
+    let changes = ConfigWatch::new(sources.clone());
+    match config::load(&sources) {
+        Ok(config) => run(config, changes),
         Err(problems) => {
             eprintln!("causeway: {problems}");
             if problems.0.iter().any(|problem| matches!(problem, ConfigProblem::Missing { .. })) {
@@ -91,7 +93,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(config: Config) -> ExitCode {
+fn run(config: Config, changes: ConfigWatch) -> ExitCode {
     let (runtime, telemetry) = match start_telemetry(&config) {
         Ok(started) => started,
         Err(error) => {
@@ -103,7 +105,7 @@ fn run(config: Config) -> ExitCode {
         warn!(%error, "a core dump of this process may have secrets in it");
     }
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
-    let outcome = runtime.block_on(start_and_stop(Arc::new(config), telemetry));
+    let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry));
     // Nobody needs the remaining tasks any more, and they must not delay the exit.
     runtime.shutdown_background();
     match outcome {
@@ -127,7 +129,7 @@ fn start_telemetry(config: &Config) -> Result<(Runtime, Telemetry), StartError> 
 }
 
 /// Runs a node until a signal stops it. Returns whether all work in progress was finished.
-async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<bool, StartError> {
+async fn start_and_stop(config: Arc<Config>, changes: ConfigWatch, telemetry: Telemetry) -> Result<bool, StartError> {
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
     let registry = Registry::new();
     telemetry.register(&registry);
@@ -191,7 +193,7 @@ async fn start_and_stop(config: Arc<Config>, telemetry: Telemetry) -> Result<boo
     let _senders = causeway_replication::spawn(&urls, &mut running, observer, options);
     start.in_scope(|| banner(&config));
     drop(start);
-    Ok(run_until_signal(signals, running, servers, stop, telemetry).await)
+    Ok(run_until_signal(signals, changes.run(config.stops_on_change), running, servers, stop, telemetry).await)
 }
 
 /// Starts the thread for role reports and for the consensus group. If these waited behind clients, a busy node would seem cut off.
@@ -200,10 +202,11 @@ fn start_role_thread() -> Result<ExpressThread, StartError> {
     Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })
 }
 
-/// Waits for a signal or the failure of a background task, then stops the node. Returns whether it was a signal, and all work
-/// in progress was finished.
+/// Waits for a signal, for `reconfigured` or for the failure of a background task, then stops the node. Returns whether it was
+/// no failure, and all work in progress was finished.
 async fn run_until_signal(
     mut signals: Signals,
+    reconfigured: impl Future<Output = ()>,
     mut running: RunningNode,
     servers: Vec<ListenerTask>,
     stop: watch::Sender<bool>,
@@ -212,6 +215,10 @@ async fn run_until_signal(
     let name = tokio::select! {
         biased;
         name = signals.next() => name,
+        () = reconfigured => {
+            info!("the configuration file has changed: stopping, to start with it (CAUSEWAY_STOP_ON_CHANGE)");
+            return finish(running, servers, stop, telemetry).await;
+        }
         _ = &mut running.ended => {
             error!("the node's own thread has ended: a bug; the process ends with it");
             return false;
