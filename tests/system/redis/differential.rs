@@ -153,12 +153,13 @@ async fn random_commands_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let succeeded = compare_random_commands(COMMANDS, |_| {}, || servers.clients());
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses the commands of Redis Cluster, too, and lacks `SENTINEL`. Subscriptions, scripts and `SLOWLOG` have tests
-    // of their own.
+    // Redis refuses the commands of Redis Cluster, too, and lacks `SENTINEL`. Subscriptions, scripts, `MONITOR` and
+    // `SLOWLOG` have tests of their own.
     let missing = all
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
-    assert_eq!(Vec::from_iter(missing), ["asking", "cluster", "readonly", "readwrite", "sentinel", "slowlog"]);
+    let expected = ["asking", "cluster", "monitor", "readonly", "readwrite", "sentinel", "slowlog"];
+    assert_eq!(Vec::from_iter(missing), expected);
 }
 
 #[tokio::test]
