@@ -47,7 +47,7 @@ class UseNodes {
   }
 
   static List<String> keys(DataApi node, String context) throws ApiException {
-    return node.keys("java/", null, null, context, null, null, null).getKeys().stream().map(KeyOfPage::getKey).toList();
+    return node.keys("java/", null, null, context, null, null, null, null, null, null).getKeys().stream().map(KeyOfPage::getKey).toList();
   }
 
   static String type(ApiException refusal) {
