@@ -10,7 +10,7 @@ release_steps=(
 
 long_removals='test(/^redis::removals::.*::long_/)'
 long_caches='test(/^redis::caches::.*::long_/)'
-long_cliffs='test(/^redis::cliffs::/)'
+long_cliffs='test(/^redis::cliffs::.*long_/)'
 endurance='test(/::endurance_/)'
 
 step_licences() {
