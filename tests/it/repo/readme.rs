@@ -13,6 +13,6 @@ fn blocks_are_read_as_they_are_typed() {
 
 #[test]
 fn ellipsis_stands_for_any_text() {
-    assert!(matches("a…c…[0]", "abbcd[0]"));
+    assert!(matches("a…c…[0]", "abbcd[0]") && matches("0.…", "0.b4.1"));
     assert!(!matches("a…c…[0]", "abbcd[0,1]") && !matches("a…c", "bc") && !matches("a", "ab"));
 }

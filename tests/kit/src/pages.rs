@@ -55,5 +55,5 @@ pub fn examples(section: &str) -> Vec<Example> {
 pub fn matches(shown: &str, printed: &str) -> bool {
     let Some((start, rest)) = shown.split_once('…') else { return shown == printed };
     let Some(printed) = printed.strip_prefix(start) else { return false };
-    printed.char_indices().any(|(at, _)| matches(rest, &printed[at..]))
+    printed.char_indices().map(|(at, _)| at).chain([printed.len()]).any(|at| matches(rest, &printed[at..]))
 }
