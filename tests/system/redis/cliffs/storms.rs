@@ -19,6 +19,8 @@ const UNRETURNED_BYTES: usize = 40 * MIB;
 /// At each node.
 const WRITERS: usize = 34;
 const SLOW_READERS: usize = 5;
+/// A state transfer replays all that its receiver has written meanwhile. On a busy machine, that can take longer than the storm.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// Three nodes with the data for their largest commands.
 struct LoadedNodes {
@@ -83,7 +85,9 @@ impl LoadedNodes {
     async fn check_survival(&self) {
         for node in &self.nodes {
             eprintln!("peak {} MiB", node.peak_bytes() / MIB);
-            node.client().call("SET last 1; WAIT 2 0");
+            let mut client = node.client();
+            client.stream.set_read_timeout(Some(CATCH_UP_TIMEOUT)).unwrap();
+            client.call("SET last 1; WAIT 2 0");
         }
         check_nodes_survive(&self.nodes, "ZCARD copy0", self.members).await;
     }
