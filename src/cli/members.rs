@@ -1,6 +1,7 @@
 //! `causeway members`: compares the nodes' lists of members in the answer of `GET /cluster`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use causeway_client::RawRequest;
 use clap::Args;
@@ -13,6 +14,9 @@ use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, Table, counted, shown};
 use super::status::age;
 
+/// A node asks a peer for its report at most every 400 ms. So its first answer may be from before that peer's restart.
+const SECOND_LOOK_AFTER: Duration = Duration::from_millis(500);
+
 #[derive(Clone, Debug, Args)]
 pub struct MembersArgs {
     /// Prints one JSON object
@@ -24,7 +28,11 @@ pub struct MembersArgs {
 
 pub(super) async fn run(members: &MembersArgs) -> Result<(), CliError> {
     let client = NodeClient::new(&members.nodes)?;
-    let cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
+    let mut cluster: MembersAnswer = client.fetch(&RawRequest::get("/cluster")).await?;
+    if !cluster.disagreements().is_empty() || !cluster.never_answered().is_empty() {
+        tokio::time::sleep(SECOND_LOOK_AFTER).await;
+        cluster = client.fetch(&RawRequest::get("/cluster")).await?;
+    }
     let disagreements = cluster.disagreements();
     match members.json {
         true => output::line(cluster.report(&disagreements))?,

@@ -8,7 +8,7 @@ source hosts.sh
 show_logs() { # show_logs STATUS COMMAND
   [ "$1" != 0 ] || return 0
   echo "last command: $2"
-  for host in {a,b,c,d,e}.example.com; do ssh "$host" journalctl --unit causeway --lines 15 --output cat || true; done
+  for host in {a,b,c,d,e}.example.com; do ssh "$host" journalctl --unit causeway --lines 15 --output cat 2>/dev/null || true; done
 }
 trap 'show_logs $? "$BASH_COMMAND"; remove_hosts' EXIT
 
