@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
 use causeway_node::{RunMode, SubmitError};
-use causeway_protocol::replica::TraceContext;
 use tokio::task::spawn_blocking;
 
 use super::ServerState;
@@ -50,7 +49,7 @@ enum Place {
 
 /// Runs the steps that a connection has parsed together.
 pub(super) struct Executor<'a> {
-    server: &'a Arc<ServerState>,
+    pub(super) server: &'a Arc<ServerState>,
     pub(super) steps: Arc<Vec<Step>>,
     pub(super) plan: Plan,
     /// Set at the primary, which runs the steps for a client of any node.
@@ -80,18 +79,18 @@ impl<'a> Executor<'a> {
         mut client: Submission<'_, '_, impl ClientStream>,
     ) -> io::Result<Result<BatchResult>> {
         let (server, session) = (self.server, client.session);
-        let range =
-            if session.skips_reply() { first..first + 1 } else { self.plan.lessons.batch_at(first, &self.steps) };
+        let range = if session.skips_reply() { first..first + 1 } else { self.plan.batch_at(first, &self.steps) };
         let (range, is_forwarded) = forwarding::split(server, &self.steps, range, session);
         let telemetry = BatchTelemetry::begin(&server.options, &self.steps[range.clone()], session.database);
+        self.plan.trace = telemetry.trace();
         self.plan.begin(range, is_forwarded);
         let mut forwarder = None;
         let outcome = loop {
             let attempt = if self.plan.is_forwarded {
                 let new = || Box::new(Forwarder::new(server, &self.steps[self.plan.range.clone()], session));
-                Box::pin(forwarder.get_or_insert_with(new).attempt(&self.plan, &mut client, telemetry.trace())).await?
+                Box::pin(forwarder.get_or_insert_with(new).attempt(&mut self.plan, &mut client)).await?
             } else {
-                self.attempt_for(&mut client, telemetry.trace()).await?
+                self.attempt_for(&mut client).await?
             };
             match attempt {
                 Attempt::Done(result) => break Ok(result),
@@ -99,9 +98,6 @@ impl<'a> Executor<'a> {
                 Attempt::Refused(error) => break Err(error),
             }
         };
-        if let (true, Ok(result)) = (self.plan.is_forwarded, &outcome) {
-            self.plan.adapt_window(result.finished);
-        }
         telemetry.end(outcome.as_ref().map(|result| result.dot));
         Ok(outcome)
     }
@@ -112,11 +108,7 @@ impl<'a> Executor<'a> {
         if error.scope == ErrorScope::OutcomeUnknown && !self.plan.is_forwarded { steps } else { &steps[..1] }
     }
 
-    async fn attempt_for(
-        &self,
-        client: &mut Submission<'_, '_, impl ClientStream>,
-        trace: Option<TraceContext>,
-    ) -> io::Result<Attempt> {
+    async fn attempt_for(&self, client: &mut Submission<'_, '_, impl ClientStream>) -> io::Result<Attempt> {
         if let Some(refusal) = client.standing_refusal.clone().filter(|_| self.has(|spec| spec.access.writes())) {
             return Ok(self.judge(Err(refusal)));
         }
@@ -127,21 +119,16 @@ impl<'a> Executor<'a> {
             reply_memory =
                 Box::pin(client.socket.beside(ReplyMemory::wait_for(self.plan.reply_bytes, self.server))).await?;
         }
-        Ok(self.attempt(client.session, reply_memory, trace).await)
+        Ok(self.attempt(client.session, reply_memory).await)
     }
 
     /// Runs the planned steps once, at this node.
-    pub(super) async fn attempt(
-        &self,
-        session: &ClientSession,
-        reply_memory: ReplyMemory,
-        trace: Option<TraceContext>,
-    ) -> Attempt {
+    pub(super) async fn attempt(&self, session: &ClientSession, reply_memory: ReplyMemory) -> Attempt {
         let (plan, (place, write_refusal)) = (&self.plan, self.place(session));
         let mut batch = CommandBatch::new(self.server, &self.steps, plan.range.clone(), session, reply_memory);
         (batch.write_refusal, batch.overdue) = (write_refusal, plan.lessons.overdue);
         batch.order = BatchOrder::of(self.mode.as_ref());
-        self.judge(self.run(batch, place, trace).await.map(|run| run.end(self.server, &self.steps)))
+        self.judge(self.run(batch, place).await.map(|run| run.end(self.server, &self.steps)))
     }
 
     fn judge(&self, result: Result<BatchResult>) -> Attempt {
@@ -181,7 +168,7 @@ impl<'a> Executor<'a> {
         }
     }
 
-    async fn run(&self, mut batch: CommandBatch, place: Place, trace: Option<TraceContext>) -> Result<BatchRun> {
+    async fn run(&self, mut batch: CommandBatch, place: Place) -> Result<BatchRun> {
         if self.plan.awaits_caches {
             Box::pin(self.server.node.caches().until_room()).await.map_err(SubmitError::from)?;
         }
@@ -193,7 +180,7 @@ impl<'a> Executor<'a> {
             Place::Here => Some(batch.read(counts_keys)),
             Place::Reader => spawn_blocking(move || batch.read(counts_keys)).await.ok(),
             Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || batch.read(counts_keys))).await,
-            Place::Writer => Some(self.write(batch, trace).await),
+            Place::Writer => Some(self.write(batch).await),
         };
         run.ok_or_else(bug)?
     }
@@ -222,12 +209,12 @@ impl<'a> Executor<'a> {
         Ok(permits)
     }
 
-    async fn write(&self, batch: CommandBatch, trace: Option<TraceContext>) -> Result<BatchRun> {
+    async fn write(&self, batch: CommandBatch) -> Result<BatchRun> {
         self.server.broker.until_room().await;
         if let Some(RunMode::Proposed(proposal)) = &self.mode {
-            return Box::pin(forwarding::write_to_draft(proposal, batch, self.plan.lessons, trace)).await;
+            return Box::pin(forwarding::write_to_draft(proposal, batch, self.plan.clone())).await;
         }
-        let steps = &self.steps[self.plan.range.clone()];
+        let (steps, trace) = (&self.steps[self.plan.range.clone()], self.plan.trace);
         // An op continues only one trace.
         let may_share =
             self.mode.is_none() && trace.is_none() && !self.plan.is_repeated && !batch.session.needs_own_op();

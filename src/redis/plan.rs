@@ -2,15 +2,18 @@
 
 use std::ops::Range;
 
+use causeway_protocol::replica::TraceContext;
+
 use super::ServerState;
 use super::batch;
 use super::commands::CommandSpec;
 use super::error::Need;
 use super::pipeline::Step;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Plan {
     pub(super) range: Range<usize>,
+    pub(super) trace: Option<TraceContext>,
     pub(super) op_bytes: usize,
     pub(super) reply_bytes: usize,
     pub(super) awaits_caches: bool,
@@ -34,21 +37,19 @@ pub(super) struct Lessons {
     window: Option<usize>,
 }
 
-impl Lessons {
-    /// Returns the steps that can be one batch.
-    pub(super) fn batch_at(self, first: usize, steps: &[Step]) -> Range<usize> {
-        let end = first + if first < self.singly_until { 1 } else { batch::length(&steps[first..]) };
-        first..self.overdue.filter(|overdue| (first..end).contains(overdue)).map_or(end, |overdue| overdue + 1)
-    }
-}
-
 impl Plan {
+    /// Returns the steps that can be one batch.
+    pub(super) fn batch_at(&self, first: usize, steps: &[Step]) -> Range<usize> {
+        let end = first + if first < self.lessons.singly_until { 1 } else { batch::length(&steps[first..]) };
+        first..self.lessons.overdue.filter(|step| (first..end).contains(step)).map_or(end, |step| step + 1)
+    }
+
     /// Plans the first attempt of a batch.
     pub(super) fn begin(&mut self, mut range: Range<usize>, is_forwarded: bool) {
         if let Some(window) = self.lessons.window.filter(|_| is_forwarded) {
             range.end = range.end.min(range.start + window);
         }
-        *self = Self { range, is_forwarded, lessons: self.lessons, ..Self::default() };
+        *self = Self { range, is_forwarded, trace: self.trace, lessons: self.lessons, ..Self::default() };
     }
 
     /// Notes how many of the steps the primary has finished.

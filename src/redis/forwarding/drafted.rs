@@ -10,26 +10,21 @@ use std::time::Instant;
 use causeway_net::security::auth::Scope;
 use causeway_node::{Proposal, SubmitError};
 use causeway_protocol::format::forwarding::BatchOutcome;
-use causeway_protocol::replica::{EntryDraft, TraceContext};
+use causeway_protocol::replica::EntryDraft;
 
 use super::primary::outcome_of;
 use crate::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, TIME_SLICE};
 use crate::commands::{Access, CommandSpec, Flag};
 use crate::error::{CommandError, ErrorScope, Need, Result};
 use crate::memory::{ALLOWANCE_BYTES, ReplyMemory};
-use crate::plan::Lessons;
+use crate::plan::Plan;
 use crate::telemetry::CommitSpan;
 use crate::turn::TurnPermits;
 
 /// Returns when the entry is applied. If the entry has taken the replies, the result has none.
-pub(crate) async fn write_to_draft(
-    proposal: &Proposal,
-    batch: CommandBatch,
-    lessons: Lessons,
-    trace: Option<TraceContext>,
-) -> Result<BatchRun> {
-    let parent = trace.filter(|_| batch.server.options.sampler.is_some());
-    let drafting = proposal.draft(move |draft| match run(draft, batch, lessons, trace) {
+pub(crate) async fn write_to_draft(proposal: &Proposal, batch: CommandBatch, plan: Plan) -> Result<BatchRun> {
+    let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
+    let drafting = proposal.draft(move |draft| match run(draft, batch, plan) {
         Ok((mut run, outcome)) => {
             // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
             run.permits = TurnPermits::default();
@@ -45,16 +40,11 @@ pub(crate) async fn write_to_draft(
 }
 
 /// Also returns the outcome of the forwarded batch, if it ends here.
-fn run(
-    draft: &mut EntryDraft<'_>,
-    first: CommandBatch,
-    mut lessons: Lessons,
-    trace: Option<TraceContext>,
-) -> Result<(BatchRun, Option<BatchOutcome>)> {
+fn run(draft: &mut EntryDraft<'_>, first: CommandBatch, mut plan: Plan) -> Result<(BatchRun, Option<BatchOutcome>)> {
     let (server, steps, began) = (first.server.clone(), first.steps.clone(), Instant::now());
     let (continues_command, room) = (first.session.is_half_done(), first.reply_memory.bytes);
     let mut write = |batch: CommandBatch| {
-        let (run, op) = server.node.transact_on(draft, trace, |reader| batch.run(reader))?;
+        let (run, op) = server.node.transact_on(draft, plan.trace, |reader| batch.run(reader))?;
         Ok::<_, CommandError>(run.with_op(op, true))
     };
     let mut run = write(first)?;
@@ -64,10 +54,10 @@ fn run(
     let total = &mut run.result;
     while total.finished < steps.len() && total.session.unfinished.is_none() {
         // The next batch would not know that a transaction is overdue.
-        if began.elapsed() >= TIME_SLICE && lessons.overdue < Some(total.finished) {
+        if began.elapsed() >= TIME_SLICE && plan.lessons.overdue < Some(total.finished) {
             break;
         }
-        let range = lessons.batch_at(total.finished, &steps);
+        let range = plan.batch_at(total.finished, &steps);
         let reply_bytes = room.saturating_sub(total.replies.bytes.len());
         let needs_other_thread = |spec: &CommandSpec| {
             spec.access == Access::Scan
@@ -78,10 +68,12 @@ fn run(
             break;
         }
         let mut next = CommandBatch::new(&server, &steps, range, &total.session, ReplyMemory::prepaid(reply_bytes));
-        (next.order, next.may_take_parts, next.overdue) = (BatchOrder::Ordered, false, lessons.overdue);
+        (next.order, next.may_take_parts, next.overdue) = (BatchOrder::Ordered, false, plan.lessons.overdue);
         match write(next) {
             Ok(run) => total.append(run.end(&server, &steps)),
-            Err(CommandError { scope: ErrorScope::Retry(Need::Discard(step)), .. }) => lessons.overdue = Some(step),
+            Err(CommandError { scope: ErrorScope::Retry(Need::Discard(step)), .. }) => {
+                plan.lessons.overdue = Some(step)
+            }
             Err(_) => break,
         }
     }

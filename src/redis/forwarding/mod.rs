@@ -21,7 +21,6 @@ use std::pin::pin;
 
 use causeway_node::{NodeHandle, OrderRefusal, OrderedSettings};
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec};
-use causeway_protocol::replica::TraceContext;
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 use tokio::task::coop::unconstrained;
@@ -106,11 +105,10 @@ impl<'a> Forwarder<'a> {
     /// Makes one round trip.
     pub(super) async fn attempt(
         &mut self,
-        plan: &Plan,
+        plan: &mut Plan,
         client: &mut Submission<'_, '_, impl ClientStream>,
-        trace: Option<TraceContext>,
     ) -> io::Result<Attempt> {
-        let Self { server, steps, cancellation, lacking_scripts, was_declined } = self;
+        let Self { server, steps, ref mut cancellation, ref mut lacking_scripts, ref mut was_declined } = *self;
         let (forwarding, session, socket) = (&server.forwarding, client.session, &mut *client.socket);
         let counted = |outcome, attempt| {
             server.options.metrics.count_ordered(outcome);
@@ -152,15 +150,15 @@ impl<'a> Forwarder<'a> {
             Ok(Err(refusal)) => return Ok(refused(refusal.into())),
             Err(end) => return Ok(end),
         };
-        (batch.reply_bytes, batch.trace) = (reply_bytes, trace);
+        (batch.reply_bytes, batch.trace) = (reply_bytes, plan.trace);
         batch.is_alone = plan.reply_bytes > 0 || batch.size() > MAX_SHARING_BYTES;
         let ran = if write.is_forwarded() { "forwarded" } else { "primary" };
         let outcome = write.run(batch, cancellation.until_given_up(socket)).await;
         *was_declined = outcome == BatchOutcome::Declined;
         Ok(match outcome {
             BatchOutcome::Ran(replies) => {
-                let result = result(server, session, replies, cancellation);
-                counted(ran, Attempt::Done(BatchResult { reply_memory, ..result }))
+                plan.adapt_window(replies.finished);
+                counted(ran, Attempt::Done(BatchResult { reply_memory, ..self.result(session, replies) }))
             }
             BatchOutcome::InDoubt => counted("in-doubt", Attempt::Refused(IN_DOUBT)),
             BatchOutcome::NoMajority => refused(OrderRefusal::NoMajority.into()),
@@ -174,6 +172,20 @@ impl<'a> Forwarder<'a> {
             BatchOutcome::NeedsOwnBundle(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
         })
     }
+
+    fn result(&self, before: &ClientSession, replies: BatchReplies) -> BatchResult {
+        let BatchReplies { finished, bytes, errors, dot, database, watches, mut awaited } = replies;
+        if let (0, Some(awaited), Some(left)) = (finished, &mut awaited, self.cancellation.time_left()) {
+            // The wait for the primary counts towards the timeout.
+            awaited.timeout_ms = left.as_micros().div_ceil(1_000) as u64;
+        }
+        let watched = before.watched.clone().filter(|_| watches);
+        let session = ClientSession { database: database.into(), watched, ..before.clone() };
+        let mut result = BatchResult { finished, dot, ..BatchResult::empty(session) };
+        (result.replies.bytes, result.replies.errors) = (bytes.into(), errors.into_iter().map(Into::into).collect());
+        blocking::after_attempt(self.server, &mut result, awaited);
+        result
+    }
 }
 
 /// Returns the refusal of a transaction that would change a connection at the primary.
@@ -182,23 +194,4 @@ fn changes_connection(step: &Step) -> Option<CommandError> {
     let name = command.spec.name.to_ascii_uppercase();
     let message = format!("Transaction discarded because it writes to an ordered database: send {name} outside of it");
     Some(refusal("EXECABORT", message))
-}
-
-fn result(
-    server: &ServerState,
-    before: &ClientSession,
-    replies: BatchReplies,
-    cancellation: &WriteCancellation<'_>,
-) -> BatchResult {
-    let BatchReplies { finished, bytes, errors, dot, database, watches, mut awaited } = replies;
-    if let (0, Some(awaited), Some(left)) = (finished, &mut awaited, cancellation.time_left()) {
-        // The wait for the primary counts towards the timeout.
-        awaited.timeout_ms = left.as_micros().div_ceil(1_000) as u64;
-    }
-    let watched = before.watched.clone().filter(|_| watches);
-    let session = ClientSession { database: database.into(), watched, ..before.clone() };
-    let mut result = BatchResult { finished, dot, ..BatchResult::empty(session) };
-    (result.replies.bytes, result.replies.errors) = (bytes.into(), errors.into_iter().map(Into::into).collect());
-    blocking::after_attempt(server, &mut result, awaited);
-    result
 }

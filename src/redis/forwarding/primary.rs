@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use causeway_node::{BatchRunner, RunMode};
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch};
-use causeway_protocol::replica::TraceContext;
 use futures_util::future::BoxFuture;
 
 use super::blocking::awaited_keys;
@@ -20,72 +19,70 @@ use crate::{ServerState, scripts};
 
 impl BatchRunner for ServerState {
     fn run(self: Arc<Self>, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {
-        Box::pin(async move { run(&self, batch, mode).await })
+        Box::pin(async move {
+            let ForwardedBatch { reply_bytes, trace, .. } = batch;
+            // The outcomes of the log come one by one, so no batch waits for another.
+            let may_wait = batch.is_alone || matches!(mode, RunMode::Proposed(_));
+            let brings_scripts = !batch.scripts.is_empty();
+            for source in &batch.scripts {
+                scripts::learn(&self, source, true).await;
+            }
+            let Some((steps, session)) = message::decode(batch) else { return BatchOutcome::InDoubt };
+            let lacking = message::lacking_scripts(&self, &steps);
+            if !lacking.is_empty() && !brings_scripts {
+                return BatchOutcome::NeedsScripts(lacking);
+            }
+            let telemetry = BatchTelemetry::begin_at_primary(&self.options, &steps, session.database, trace);
+            let mut executor = Executor::new(&self, steps);
+            executor.mode = Some(mode);
+            executor.plan.trace = telemetry.trace().or(trace);
+            let outcome = run_first_steps(executor, session, reply_bytes, may_wait).await;
+            telemetry.end(Ok(if let BatchOutcome::Ran(replies) = &outcome { replies.dot } else { None }));
+            outcome
+        })
     }
 }
 
-async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) -> BatchOutcome {
-    let ForwardedBatch { reply_bytes, trace, .. } = batch;
-    // The outcomes of the log come one by one, so no batch waits for another.
-    let may_wait = batch.is_alone || matches!(mode, RunMode::Proposed(_));
-    let brings_scripts = !batch.scripts.is_empty();
-    for source in &batch.scripts {
-        scripts::learn(server, source, true).await;
-    }
-    let Some((steps, session)) = message::decode(batch) else { return BatchOutcome::InDoubt };
-    let lacking = message::lacking_scripts(server, &steps);
-    if !lacking.is_empty() && !brings_scripts {
-        return BatchOutcome::NeedsScripts(lacking);
-    }
-    let telemetry = BatchTelemetry::begin_at_primary(&server.options, &steps, session.database, trace);
-    let mut executor = Executor::new(server, steps);
-    executor.mode = Some(mode);
-    let result = run_first_steps(server, executor, session, reply_bytes, may_wait, telemetry.trace().or(trace)).await;
-    telemetry.end(Ok(result.as_ref().ok().and_then(|result| result.dot)));
-    result.map_or_else(|outcome| outcome, |result| outcome_of(server, result))
-}
-
-/// Runs the steps that can be one local batch. The client's node sends the others again. The error says why no step has a reply.
+/// Runs the steps that can be one local batch. The client's node sends the others again.
 async fn run_first_steps(
-    server: &ServerState,
     mut executor: Executor<'_>,
     session: ClientSession,
     reply_bytes: usize,
     may_wait: bool,
-    trace: Option<TraceContext>,
-) -> Result<BatchResult, BatchOutcome> {
-    let mut total = BatchResult::empty(session);
-    executor.plan.begin(executor.plan.lessons.batch_at(0, &executor.steps), false);
+) -> BatchOutcome {
+    let (server, mut total) = (executor.server, BatchResult::empty(session));
+    executor.plan.begin(executor.plan.batch_at(0, &executor.steps), false);
     loop {
         // The client's node can't take up half a step, so nothing may keep this one from its end.
         let may_give_back = !total.session.is_half_done();
-        match executor.attempt(&total.session, ReplyMemory::prepaid(reply_bytes), trace).await {
+        match executor.attempt(&total.session, ReplyMemory::prepaid(reply_bytes)).await {
             Attempt::Done(result) => {
                 total.append(result);
                 if !total.session.is_half_done() {
-                    return Ok(total);
+                    break;
                 }
                 executor.plan.begin(total.finished..total.finished + 1, false);
             }
             // Only `XREADGROUP` can need more room when it is half done. Its parts have delivered nothing, so it may begin again.
-            Attempt::Needs(Need::Replies(_)) if total.finished > 0 => return Ok(total),
-            Attempt::Needs(Need::Replies(bytes)) => return Err(BatchOutcome::NeedsOwnBundle(bytes)),
+            Attempt::Needs(Need::Replies(_)) if total.finished > 0 => break,
+            Attempt::Needs(Need::Replies(bytes)) => return BatchOutcome::NeedsOwnBundle(bytes),
             Attempt::Needs(Need::LongTurn | Need::LargeTurn) if may_give_back && !may_wait => {
-                return Err(BatchOutcome::NeedsOwnBundle(0));
+                return BatchOutcome::NeedsOwnBundle(0);
             }
             Attempt::Needs(need) => executor.plan.provide(need, &executor.steps, server),
-            Attempt::Refused(error) if error.scope == ErrorScope::OutcomeUnknown => return Err(BatchOutcome::InDoubt),
+            Attempt::Refused(error) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
             Attempt::Refused(error) if may_give_back && is_for_next_primary(server, &error) => {
-                return Err(BatchOutcome::Declined);
+                return BatchOutcome::Declined;
             }
             Attempt::Refused(error) => {
                 // Libraries would repeat the command after `READONLY`.
                 let error = if error.code == "READONLY" { CommandError { code: "ERR", ..error } } else { error };
                 total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
-                return Ok(total);
+                break;
             }
         }
     }
+    outcome_of(server, total)
 }
 
 /// Whether this node is about to lose the role, and the next primary would not refuse.
