@@ -19,17 +19,26 @@ pub(super) fn new(dir: &Path, members: &[HostFolder]) -> Result<String, CliError
 pub(super) fn changed(script: &str, leaving: &[SiteHost], joining: &[HostFolder]) -> String {
     let mut text = String::new();
     let mut urls = Vec::new();
-    for line in script.lines() {
-        match line.trim().strip_prefix(NODES_LINE) {
-            Some(list) => {
-                let list = list.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
+    let mut rest = script;
+    while let Some(line) = rest.lines().next() {
+        match rest.trim_start_matches([' ', '\t']).strip_prefix(NODES_LINE).map(first_word) {
+            Some((list, after)) => {
+                let parts = list.split([',', '\\']).map(str::trim);
                 // In a script of 0.4.0, each added host has a line that extends the variable.
-                urls.extend(list.split(',').filter(|url| *url != "$CAUSEWAY_NODE").map(str::to_owned));
+                urls.extend(parts.filter(|url| !matches!(*url, "" | "$CAUSEWAY_NODE")).map(str::to_owned));
+                rest = after;
             }
             None => text.extend([line, "\n"]),
         }
+        rest = rest.split_once('\n').map_or("", |(_, later_lines)| later_lines);
     }
     urls.retain(|url| SiteHost::of_url(url).is_none_or(|host| !leaving.contains(&host)));
     urls.extend(joining.iter().map(HostFolder::client_url));
     format!("{text}{NODES_LINE}\"{}\"\n", urls.join(","))
+}
+
+/// Splits off a word of the shell. In quotes, it may have blanks and several lines.
+fn first_word(text: &str) -> (&str, &str) {
+    let quoted = ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.split_once(quote));
+    quoted.unwrap_or_else(|| text.split_at(text.find(char::is_whitespace).unwrap_or(text.len())))
 }

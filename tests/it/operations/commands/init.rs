@@ -85,6 +85,23 @@ fn added_host_gets_an_unused_id_and_edits_stay() {
 }
 
 #[test]
+fn edited_list_of_nodes_keeps_all_its_urls() {
+    let lists = [
+        "\"https://a:8000, https://b:8000\" # two",
+        "'https://a:8000 ,https://b:8000,'\r",
+        "\"https://a:8000,\\\n  https://b:8000\n\"",
+        "https://a:8000,https://b:8000 # \"two",
+    ];
+    for list in lists {
+        let place = InitDirectory::with(&["a", "b"]);
+        fs::write(place.path("client.env"), format!("\n  export CAUSEWAY_NODE={list}\nexport MINE=1")).unwrap();
+        place.init_succeeds(&["--add", "c"]);
+        let expected = "\nexport MINE=1\nexport CAUSEWAY_NODE=\"https://a:8000,https://b:8000,https://c:8000\"\n";
+        assert_eq!(place.read("client.env"), expected, "{list}");
+    }
+}
+
+#[test]
 fn replaced_and_removed_hosts_leave_all_lists_and_keep_their_ids() {
     let place = InitDirectory::with(&["--ordered", "0", "--ordered-majority", "a", "b", "c"]);
     place.edit("a/causeway.toml", "removed = []", "# mine");
