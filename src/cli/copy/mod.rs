@@ -94,7 +94,7 @@ struct CopyPlan {
     target_database: Option<u64>,
     key_pattern: Option<Vec<u8>>,
     relation: ServerRelation,
-    target_info: ServerInfo,
+    target_is_node: bool,
 }
 
 pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
@@ -132,7 +132,8 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let expected: Option<u64> = databases.iter().map(|database| database.keys).sum();
     let progress = Progress::new(expected.filter(|_| key_pattern.is_none()));
     let mut transfer = Transfer::new(source, &source_info, target, progress).await?;
-    copy_databases(&mut transfer, databases, CopyPlan { target_database, key_pattern, relation, target_info }).await?;
+    let plan = CopyPlan { target_database, key_pattern, relation, target_is_node: target_info.is_node() };
+    copy_databases(&mut transfer, databases, plan).await?;
     let final_info = ServerInfo::of(&mut transfer.source).await?;
     if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
@@ -157,7 +158,7 @@ async fn copy_databases(transfer: &mut Transfer, databases: Vec<Database>, plan:
             continue;
         }
         if !std::mem::replace(&mut has_checked, true) {
-            separation::check(plan.relation, &mut transfer.source, &mut transfer.target, &plan.target_info).await?;
+            separation::check(plan.relation, &mut transfer.source, &mut transfer.target, plan.target_is_node).await?;
         }
         transfer.copy_database(plan.key_pattern.as_deref()).await?;
         if with_field_expiry > 0 {

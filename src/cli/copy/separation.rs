@@ -113,7 +113,7 @@ pub(super) async fn check(
     relation: ServerRelation,
     source: &mut CopySide,
     target: &mut CopySide,
-    target_info: &ServerInfo,
+    target_is_node: bool,
 ) -> Result<(), CliError> {
     let same = |why| Err(CliError::Usage(format!("FROM and TO hold the same data: {why}")));
     let (needed, replicas, wait_ms) = match relation {
@@ -125,7 +125,7 @@ pub(super) async fn check(
         // The number of replicas behind a proxy is unknown, so this waits for more than there are.
         ServerRelation::Unrelated => (0, 1_000, 500),
     };
-    let probes = if target_info.is_node() { 1 } else { PROXY_PROBES };
+    let probes = if target_is_node { 1 } else { PROXY_PROBES };
     let keys = Vec::from_iter((0..probes).map(|_| format!("causeway-copy-{:032x}", fastrand::u128(..))));
     write_each(target, &keys, b"SET", &[b"", b"EX", b"60"]).await?;
     let wait = target.try_command(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.to_string().as_bytes()]).await?;

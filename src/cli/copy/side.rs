@@ -20,6 +20,10 @@ impl CopySide {
         Ok(Self { address, tls, client, database: 0 })
     }
 
+    pub(super) fn database(&self) -> u64 {
+        self.database
+    }
+
     /// Sends a command that the server may lack. A proxy may answer it by closing the connection, so this opens a new one then.
     pub(super) async fn try_command(&mut self, words: &[&[u8]]) -> Result<Reply, CliError> {
         if let Ok(reply) = self.client.probe(words).await {

@@ -33,7 +33,6 @@ pub(super) struct Transfer {
     tells_expiry_time: bool,
     /// Whether the target has `MULTI`, which a proxy may lack.
     has_transactions: bool,
-    database: u64,
 }
 
 /// A page with the key's expiry in Unix milliseconds.
@@ -49,12 +48,11 @@ impl Transfer {
         let tells_expiry_time = source.try_command(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
         let has_transactions = target.has_transactions().await?;
         let source_is_node = source_info.is_node();
-        Ok(Self { source, target, progress, source_is_node, tells_expiry_time, has_transactions, database: 0 })
+        Ok(Self { source, target, progress, source_is_node, tells_expiry_time, has_transactions })
     }
 
     /// Chooses the databases. The inner error is the refusal of either side.
     pub(super) async fn select(&mut self, from: u64, to: u64) -> Result<KeyOutcome<()>, CliError> {
-        self.database = from;
         let at_source = self.source.select(from).await?.map_err(|why| format!("at FROM: {why}"));
         Ok(at_source.and(self.target.select(to).await?))
     }
@@ -212,7 +210,7 @@ impl Transfer {
     }
 
     pub(super) fn key_name(&self, key: &[u8]) -> String {
-        format!("'{}' in database {}", escaped_bytes(key), self.database)
+        format!("'{}' in database {}", escaped_bytes(key), self.source.database())
     }
 }
 
