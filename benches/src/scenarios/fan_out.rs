@@ -22,7 +22,8 @@ pub(super) fn run_all(bench: &Bench) -> Result<()> {
 
 fn measure(bench: &Bench, nodes: usize) -> Result<Row> {
     eprintln!("{nodes} nodes");
-    let cluster = Cluster::start(bench.launch()?, nodes)?;
+    // Many nodes on few processors answer so late that they would refuse some of the clients.
+    let cluster = Cluster::start(bench.launch()?.with("CAUSEWAY_MAX_WAITING_MS", 60_000), nodes)?;
     let ids = cluster.ids();
     let mut row = Row::new(&format!("{nodes} nodes"));
 

@@ -35,7 +35,9 @@ pub(super) fn run_all(bench: &Bench) -> Result<()> {
     ];
     let mut rows = Vec::new();
     for case in rates {
-        rows.extend(bench.in_turns([case], |rate, row| measure(bench, &cluster, &load, rate.map(Pace::Open), row))?);
+        rows.extend(
+            bench.in_turns([case], |rate, row| measure(bench, &cluster, &load, rate.map(Pace::Open), row).map(drop))?,
+        );
     }
     bench.report.add(&format!("writes on one of {NODES} nodes, read on another"), rows);
     Ok(())
@@ -49,11 +51,10 @@ pub(super) fn distance(bench: &Bench) -> Result<()> {
             let case = format!("{delay_ms} ms each way, {load}");
             bench.compare(&case, clusters.iter().map(|cluster| (cluster.name, cluster)), |cluster, row| {
                 let carried_bytes = || cluster.links.iter().map(DelayedPort::carried_bytes).sum::<u64>();
-                let ops_before = cluster.nodes[0].ops()?;
                 let bytes_before = carried_bytes();
-                measure(bench, cluster, &cluster.resp(NODES, replicas::write(bench)), Some(pace), row)?;
-                let deliveries = (cluster.nodes[0].ops()? - ops_before) * (NODES as u64 - 1);
-                row.add("wire B/op and peer", (carried_bytes() - bytes_before) as f64 / deliveries as f64);
+                let writes = measure(bench, cluster, &cluster.resp(NODES, replicas::write(bench)), Some(pace), row)?;
+                let deliveries = writes * (NODES as u64 - 1);
+                row.add("wire B/write and peer", (carried_bytes() - bytes_before) as f64 / deliveries as f64);
                 Ok(())
             })?;
         }
@@ -69,20 +70,21 @@ fn capacity(bench: &Bench, cluster: &Cluster, load: &Workload) -> Result<f64> {
     Ok(outcome.requests as f64 / began.elapsed().as_secs_f64())
 }
 
-/// Adds one round to a row, and waits until all nodes have its writes. Without a pace, there is no load.
-fn measure(bench: &Bench, cluster: &Cluster, load: &Workload, pace: Option<Pace>, row: &mut Row) -> Result<()> {
+/// Adds one round to a row, and waits until all nodes have its writes. Returns their number. Without a pace, there is no load.
+fn measure(bench: &Bench, cluster: &Cluster, load: &Workload, pace: Option<Pace>, row: &mut Row) -> Result<u64> {
     let time = bench.slice();
     let (loaded, visible) = beside(
         |_| pace.map(|pace| load.run(CLIENTS, pace, Amount::Time(time))).transpose(),
         || block_on(probe(cluster.nodes[0].port, cluster.nodes[1].port, time)),
     )?;
-    if let Some(loaded) = loaded {
+    if let Some(loaded) = &loaded {
         row.add("ops/s", loaded.per_second());
         row.add_quantiles("write ", &loaded.latency);
     }
     row.add_quantiles("visible ", &visible);
     row.add("probes", visible.len() as f64);
-    cluster.settle()
+    cluster.settle()?;
+    Ok(visible.len() + loaded.map_or(0, |loaded| loaded.requests))
 }
 
 /// Writes on one node, and reads on another with the write's context, one after the other.
