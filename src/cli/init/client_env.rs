@@ -25,7 +25,12 @@ pub(super) fn changed(script: &str, leaving: &[SiteHost], joining: &[HostFolder]
             Some((list, after)) => {
                 let parts = list.split([',', '\\']).map(str::trim);
                 // In a script of 0.4.0, each added host has a line that extends the variable.
-                urls.extend(parts.filter(|url| !matches!(*url, "" | "$CAUSEWAY_NODE")).map(str::to_owned));
+                let added = parts.filter(|url| !matches!(*url, "" | "$CAUSEWAY_NODE" | "${CAUSEWAY_NODE}"));
+                urls.extend(added.map(str::to_owned));
+                if let Some(next_command) = after.trim_start_matches([' ', '\t']).strip_prefix(';') {
+                    rest = next_command.trim_start();
+                    continue;
+                }
                 rest = after;
             }
             None => text.extend([line, "\n"]),
@@ -37,8 +42,22 @@ pub(super) fn changed(script: &str, leaving: &[SiteHost], joining: &[HostFolder]
     format!("{text}{NODES_LINE}\"{}\"\n", urls.join(","))
 }
 
-/// Splits off a word of the shell. In quotes, it may have blanks and several lines.
-fn first_word(text: &str) -> (&str, &str) {
-    let quoted = ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.split_once(quote));
-    quoted.unwrap_or_else(|| text.split_at(text.find(char::is_whitespace).unwrap_or(text.len())))
+/// Splits off a word of the shell, and removes its quotes. In quotes or after a backslash, it may have blanks and
+/// several lines.
+fn first_word(text: &str) -> (String, &str) {
+    let mut word = String::new();
+    let mut rest = text;
+    while let Some(next) = rest.chars().next() {
+        if (next == ';' || next.is_whitespace()) && !word.ends_with('\\') {
+            break;
+        }
+        let (first, after) = rest.split_at(next.len_utf8());
+        let part;
+        (part, rest) = match next {
+            '"' | '\'' => after.split_once(next).unwrap_or(("", after)),
+            _ => (first, after),
+        };
+        word.push_str(part);
+    }
+    (word, rest)
 }

@@ -91,6 +91,10 @@ fn edited_list_of_nodes_keeps_all_its_urls() {
         "'https://a:8000 ,https://b:8000,'\r",
         "\"https://a:8000,\\\n  https://b:8000\n\"",
         "https://a:8000,https://b:8000 # \"two",
+        "\"https://a:8000\",https://b:8000",
+        "https://a:8000,'https://b:8000';",
+        "https://a:8000,\\\nhttps://b:8000",
+        "https://a:8000 ; export CAUSEWAY_NODE=${CAUSEWAY_NODE},https://b:8000",
     ];
     for list in lists {
         let place = InitDirectory::with(&["a", "b"]);
