@@ -2,9 +2,9 @@
 # The steps before a release. The step `reproducible` runs only by name.
 
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
-# they compute, so the other steps run beside them.
+# they compute, so the other steps run beside them. The simulations only compute, and take the time that both series leave.
 release_steps=(
-  tools build conformance 'static removals caches cliffs openapi upgrades install guide docs client benches schedules consensus&'
+  tools 'consensus schedules&' build conformance 'static removals caches cliffs openapi upgrades install guide docs client benches&'
   licences kubernetes images artefacts metrics generated console redis pods compose swarm readme dockerfile
 )
 
@@ -212,8 +212,8 @@ step_benches() {
   fi
   command -v etcd >/dev/null || leave_out "the benchmarks of etcd, which is not in ../shared/bin"
   need_conda_package kvrocks 2.14
-  cargo build --locked --workspace --all-targets
-  timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
+  cargo build --locked --workspace --bin bench --bench core
+  timeout --verbose 3600 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
   cargo test --locked --workspace --bench core
 }
 
@@ -250,16 +250,23 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
 
 # Other seeds than those of CI.
 step_schedules() {
+  yield_processors
   need_simulator
   simulate run 5000 --first 10000
   simulate run 2500 --first 5000 --extended
   simulate run 1500 --first 15000 --messages
-  for mode in caches types hyperloglogs streams; do simulate run 10000 --first 15000 "--$mode"; done
+  simulate run 2500 --first 15000 --caches
+  for mode in types hyperloglogs streams; do simulate run 10000 --first 15000 "--$mode"; done
 }
 
 step_consensus() {
-  simulate_consensus consensus run 2000
+  (yield_processors && simulate_consensus consensus run 2000)
   timeout --verbose 3600 cargo test --locked --test planted -- --ignored long_
+}
+
+yield_processors() { # lets other steps go first, for the rest of this subshell
+  renice --priority 10 --pid "$BASHPID" >/dev/null
+  simulator_seconds=10800
 }
 
 step_compose() {

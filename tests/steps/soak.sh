@@ -17,6 +17,7 @@ step_many_schedules() {
   simulate run 30000
   simulate run 15000 --extended
   simulate run 10000 --first 15000 --messages
+  simulate run 10000 --first 15000 --caches
   for mode in types hyperloglogs streams; do simulate run 500000 "--$mode"; done
 }
 
