@@ -213,7 +213,7 @@ step_benches() {
   command -v etcd >/dev/null || leave_out "the benchmarks of etcd, which is not in ../shared/bin"
   need_conda_package kvrocks 2.14
   cargo build --locked --workspace --bin bench --bench core
-  timeout --verbose 3600 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
+  timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
   cargo test --locked --workspace --bench core
 }
 
@@ -266,7 +266,6 @@ step_consensus() {
 
 yield_processors() { # lets other steps go first, for the rest of this subshell
   renice --priority 10 --pid "$BASHPID" >/dev/null
-  simulator_seconds=10800
 }
 
 step_compose() {
