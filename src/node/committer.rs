@@ -77,15 +77,7 @@ impl Committer {
     }
 
     fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
-        let caches = self.caches.configured();
-        let mut updates = batch.appends().iter().flat_map(|append| &append.states);
-        if caches.is_empty() || !updates.any(|update| caches.has_key(&update.key)) {
-            return self.events.commit(batch, checkpoint);
-        }
-        let before = self.storage.disk().snapshot()?;
-        self.events.commit(batch, checkpoint)?;
-        self.caches.note_commit(batch, [&*before, &*self.storage.disk().snapshot()?]);
-        Ok(())
+        self.caches.follow_commit(batch, &*self.storage, || self.events.commit(batch, checkpoint))
     }
 
     /// A failure shows at the next commit.

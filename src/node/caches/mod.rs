@@ -26,7 +26,7 @@ use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::CacheReport;
 use causeway_protocol::replica::{CacheDatabases, Op, Write};
 use causeway_protocol::types::{Change, Key};
-use causeway_storage::{CommitBatch, Snapshot};
+use causeway_storage::{CommitBatch, Storage, StorageError};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -189,13 +189,24 @@ impl Caches {
         self.is_near_headroom.load(Relaxed) && self.size.bytes() > 0
     }
 
-    /// Counts a commit, from the states before and after it.
-    pub(super) fn note_commit(&self, batch: &CommitBatch, states: [&dyn Snapshot; 2]) {
+    /// Calls `commit`, which must store the batch, and counts what that changes in the caches.
+    pub(super) fn follow_commit(
+        &self,
+        batch: &CommitBatch,
+        storage: &dyn Storage,
+        commit: impl FnOnce() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut updates = batch.appends().iter().flat_map(|append| &append.states);
+        if self.configured.is_empty() || !updates.any(|update| self.configured.has_key(&update.key)) {
+            return commit();
+        }
+        self.size.follow_commit(batch.appends(), storage, commit)?;
         let evicted: usize = batch.appends().iter().map(|append| append.op.evicted_keys()).sum();
         self.evicted_keys.fetch_add(evicted as u64, Relaxed);
-        if self.size.note_commit(batch.appends(), states) > self.limit.load(Relaxed) {
+        if self.size.bytes() > self.limit.load(Relaxed) {
             self.over_limit.notify_one();
         }
+        Ok(())
     }
 
     pub(super) fn note_installed_state(&self) {

@@ -2,14 +2,17 @@
 //!
 //! A walk over a snapshot counts them, and each later commit adds its difference. A commit can't read all elements that a bulk
 //! removal takes, so it estimates many. The size is then *in doubt*, and the node counts again soon.
+//!
+//! Readers see a commit before its difference is added. One lock covers both steps, so that a snapshot and a size can be taken together.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, Ordering::Relaxed};
 
 use causeway_protocol::replica::{Append, CacheDatabases, KeyUpdate};
 use causeway_protocol::types::key_name::{DATABASES, database_of};
 use causeway_protocol::types::{KeyStates, Name, NameRange, Siblings, Unreadable};
-use causeway_storage::{Snapshot, Storage};
+use causeway_storage::{Snapshot, Storage, StorageError};
 use parking_lot::Mutex;
 
 /// Of a larger collection, only so many elements are read for an estimate.
@@ -21,15 +24,8 @@ pub(super) struct CacheSize {
     databases: AtomicU16,
     bytes: AtomicI64,
     is_in_doubt: AtomicBool,
-    last_count: Mutex<LastCount>,
-}
-
-#[derive(Default)]
-struct LastCount {
-    /// That of its snapshot.
-    position: u64,
-    /// The difference of all later commits.
-    growth: i64,
+    /// The difference of all commits since the snapshot of the last count. A commit holds this lock.
+    growth_since_count: Mutex<i64>,
 }
 
 impl CacheSize {
@@ -49,17 +45,22 @@ impl CacheSize {
         self.is_in_doubt.load(Relaxed)
     }
 
+    /// Returns a snapshot, and the size that the caches have in it. Waits for a commit that is under way.
+    pub(super) fn with_snapshot(&self, storage: &dyn Storage) -> Result<(Arc<dyn Snapshot>, u64), StorageError> {
+        let _between_commits = self.growth_since_count.lock();
+        Ok((storage.snapshot()?, self.bytes()))
+    }
+
     /// Counts the keys of these databases. That may take long; calls must not overlap.
     pub(super) fn count(&self, databases: CacheDatabases, storage: &dyn Storage) -> Result<(), Unreadable> {
         let snapshot = {
-            let mut last_count = self.last_count.lock();
+            let mut growth_since_count = self.growth_since_count.lock();
             if self.databases.swap(databases.0, Relaxed) != databases.0 {
                 self.bytes.store(0, Relaxed);
             }
             self.is_in_doubt.store(false, Relaxed);
-            let snapshot = storage.snapshot()?;
-            *last_count = LastCount { position: snapshot.position(), growth: 0 };
-            snapshot
+            *growth_since_count = 0;
+            storage.snapshot()?
         };
         let mut bytes = 0;
         for database in databases.numbers() {
@@ -70,21 +71,27 @@ impl CacheSize {
                 }
             }
         }
-        let last_count = self.last_count.lock();
-        self.bytes.store(bytes + last_count.growth, Relaxed);
+        let growth_since_count = self.growth_since_count.lock();
+        self.bytes.store(bytes + *growth_since_count, Relaxed);
         Ok(())
     }
 
-    /// Returns the size after the commit.
-    pub(super) fn note_commit(&self, appends: &[Append], [before, after]: [&dyn Snapshot; 2]) -> u64 {
-        let mut last_count = self.last_count.lock();
-        if after.position() > last_count.position {
-            // The store reports the damage.
-            let growth = self.growth(appends, before.records(), after.records()).unwrap_or(0);
-            last_count.growth += growth;
-            self.bytes.fetch_add(growth, Relaxed);
-        }
-        self.bytes()
+    /// Calls `commit`, which must store these appends, and adds their difference.
+    pub(super) fn follow_commit(
+        &self,
+        appends: &[Append],
+        storage: &dyn Storage,
+        commit: impl FnOnce() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut growth_since_count = self.growth_since_count.lock();
+        let before = storage.disk().snapshot()?;
+        commit()?;
+        let after = storage.disk().snapshot()?;
+        // The store reports the damage.
+        let growth = self.growth(appends, before.records(), after.records()).unwrap_or(0);
+        *growth_since_count += growth;
+        self.bytes.fetch_add(growth, Relaxed);
+        Ok(())
     }
 
     fn growth(&self, appends: &[Append], before: &dyn KeyStates, after: &dyn KeyStates) -> Result<i64, Unreadable> {

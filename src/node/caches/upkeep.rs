@@ -123,15 +123,13 @@ async fn keep_evicting(node: &NodeHandle) {
     loop {
         let limit = caches.limit.load(Relaxed);
         let own_limit = if evicts_first(node) { limit } else { shared_limit(limit) };
-        let excess = caches.size.bytes().saturating_sub(own_limit);
-        if excess == 0 {
+        if caches.size.bytes() <= own_limit {
             caches.ceiling.store(hard_limit(caches.max_bytes), Relaxed);
             let _ = timeout(CHECK_INTERVAL, caches.over_limit.notified()).await;
             continue;
         }
         let searching = node.clone();
-        // A little more than the excess, so that each op evicts many keys.
-        let round = move || (find_victims(&searching, &mut hand, excess + limit / 128), hand);
+        let round = move || (find_victims(&searching, &mut hand, own_limit), hand);
         let Ok((victims, moved)) = spawn_blocking(round).await else { return };
         hand = moved;
         let freed = match victims {
@@ -156,12 +154,22 @@ fn evicts_first(node: &NodeHandle) -> bool {
     !view.links.iter().any(|link| link.away_since.is_none() && link.node.is_some_and(|peer| peer < own))
 }
 
-fn find_victims(node: &NodeHandle, hand: &mut Hand, bytes: u64) -> Result<Vec<Victim>, Unreadable> {
-    let (snapshot, reads) = (node.snapshot()?, &node.caches().reads);
-    hand.round(
-        &CacheKeys { snapshot: &*snapshot, databases: node.view().caches, reads, now: node.cluster_time() },
-        bytes,
-    )
+/// Moves the hand only over a snapshot that is above the limit. After a large delete, the hand would otherwise take the few keys
+/// that are left, however new they are.
+fn find_victims(node: &NodeHandle, hand: &mut Hand, limit: u64) -> Result<Vec<Victim>, Unreadable> {
+    let caches = node.caches();
+    let (snapshot, bytes) = caches.size.with_snapshot(&*node.shared.storage)?;
+    if bytes <= limit {
+        return Ok(Vec::new());
+    }
+    let keys = CacheKeys {
+        snapshot: &*snapshot,
+        databases: node.view().caches,
+        reads: &caches.reads,
+        now: node.cluster_time(),
+    };
+    // A little more than the excess, so that each op evicts many keys.
+    hand.round(&keys, bytes - limit + limit / 128)
 }
 
 /// Deletes the victims that were not written meanwhile. Returns their bytes.
