@@ -2,14 +2,14 @@
 
 use std::process::{Output, Stdio};
 
-use causeway_client::{Client, Item};
+use causeway_client::Item;
 use causeway_testkit::build_directory;
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::nodes::{Cluster, until};
+use crate::nodes::{Cluster, patient, until};
 
 fn example(name: &str, arguments: &[&str]) -> Command {
     let program = build_directory().join("examples").join(name);
@@ -34,7 +34,7 @@ async fn run_at(name: &str, arguments: &[&str], nodes: &[&str]) -> Vec<String> {
 }
 
 async fn items(node: &str, prefix: &str) -> Vec<Item> {
-    Client::new([node]).unwrap().session().items(prefix).try_collect().await.unwrap()
+    patient([node]).build().unwrap().session().items(prefix).try_collect().await.unwrap()
 }
 
 #[tokio::test]

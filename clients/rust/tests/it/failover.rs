@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use causeway_client::{Client, Error, ProblemKind, Values, WriteOptions};
-use causeway_testkit::{Link, free_port};
+use causeway_testkit::{HANG_TIMEOUT, Link, free_port};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use crate::nodes::{Cluster, at_all_nodes, until};
+use crate::nodes::{Cluster, at_all_nodes, patient, until};
 
 #[tokio::test]
 async fn a_session_goes_on_when_its_node_is_killed() {
@@ -33,7 +33,7 @@ async fn a_session_goes_on_when_its_node_is_killed() {
 #[tokio::test]
 async fn context_of_a_dead_node_can_be_deferred() {
     let mut cluster = Cluster::start().await;
-    let client = Client::builder(cluster.urls()).wait(Duration::from_millis(100)).build().unwrap();
+    let client = patient(cluster.urls()).wait(Duration::from_millis(100)).build().unwrap();
     let mut session = client.session();
     session.write(Values::new().set("k", "old"), at_all_nodes()).await.unwrap();
     cluster.cut_off(0);
@@ -61,7 +61,7 @@ async fn session_survives_lost_answers_and_silent_nodes() {
     let urls = [link.url(), cluster.url(1).to_owned()];
 
     // A write whose answer was lost is made once.
-    let client = Client::builder(&urls).timeout(Duration::from_secs(30)).build().unwrap();
+    let client = patient(&urls).build().unwrap();
     let mut session = client.session();
     session.read("once").await.unwrap();
     link.lose_answers(true);
@@ -78,14 +78,15 @@ async fn session_survives_lost_answers_and_silent_nodes() {
     assert_eq!(found.iter().map(|sibling| &sibling.dot).collect::<Vec<_>>(), [&written.dot]);
 
     // If the outcome stays unknown, the error says so, and the write can go to another node.
-    let mut session = client.session().with_timeout(Duration::from_secs(1));
+    let mut session = client.session();
     session.read("unknown").await.unwrap();
+    let mut session = session.with_timeout(Duration::from_secs(1));
     link.lose_answers(true);
     let error = session.set("unknown", "v").await.unwrap_err();
     let Error::OutcomeUnknown(unknown) = error else { panic!("{error}") };
     assert_eq!((&unknown.node, &unknown.values), (&link.url(), &Values::new().set("unknown", "v")));
     let options = WriteOptions::new().idempotency_key(unknown.idempotency_key);
-    let mut session = session.with_timeout(Duration::from_secs(10));
+    let mut session = session.with_timeout(HANG_TIMEOUT);
     let written = session.write(unknown.values, options).await.unwrap();
     // node1 may already have received the write from node0.
     assert_eq!(written.durable_on, [1]);

@@ -10,7 +10,7 @@ use causeway_client::{Client, Error, Event, ProblemKind, Siblings};
 use causeway_testkit::Link;
 use futures_util::StreamExt;
 
-use crate::nodes::{Cluster, until};
+use crate::nodes::{Cluster, patient, until};
 
 const WRITERS: usize = 3;
 /// The minimum number of updates before and after each fault.
@@ -102,10 +102,10 @@ async fn nothing_acknowledged_is_lost_or_doubled() {
     let dots: BTreeSet<_> = done.iter().map(|(_, dot)| dot.clone()).collect();
     assert_eq!((items.len(), dots.len()), (done.len(), done.len()));
     for url in cluster.urls() {
-        assert_eq!(merged(&Client::new([url]).unwrap().session().read(KEY).await.unwrap()), items);
+        assert_eq!(merged(&patient([url]).build().unwrap().session().read(KEY).await.unwrap()), items);
     }
     // The log has one write for each answer, despite retries.
-    let client = Client::new([cluster.url(0)]).unwrap();
+    let client = cluster.client_of(0);
     client.session().set("set/end", "").await.unwrap();
     let mut watch = client.watch(KEY).from_cursor("0");
     let mut made = Vec::new();

@@ -3,8 +3,8 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-use causeway_client::{Acks, Client, WriteOptions};
-use causeway_testkit::{redis, until_within};
+use causeway_client::{Acks, Client, ClientBuilder, WriteOptions};
+use causeway_testkit::{HANG_TIMEOUT, redis, until_within};
 
 pub(crate) async fn until<T>(what: &str, condition: impl AsyncFnMut() -> Option<T>) -> T {
     until_within(Duration::from_secs(60), condition, async || format!("it never comes: {what}")).await
@@ -12,7 +12,12 @@ pub(crate) async fn until<T>(what: &str, condition: impl AsyncFnMut() -> Option<
 
 /// The options of a write that waits until all nodes have it.
 pub(crate) fn at_all_nodes() -> WriteOptions {
-    WriteOptions::new().acks(Acks::All).wait(Duration::from_secs(8))
+    WriteOptions::new().acks(Acks::All).wait(HANG_TIMEOUT)
+}
+
+/// Prepares a client that gives up only on a node that hangs. With the default timeouts, a test would judge the machine's speed.
+pub(crate) fn patient(urls: impl IntoIterator<Item = impl AsRef<str>>) -> ClientBuilder {
+    Client::builder(urls).timeout(2 * HANG_TIMEOUT).attempt_timeout(HANG_TIMEOUT).connect_timeout(HANG_TIMEOUT)
 }
 
 pub(crate) struct Cluster {
@@ -39,7 +44,12 @@ impl Cluster {
     }
 
     pub(crate) fn client(&self) -> Client {
-        Client::new(&self.urls).unwrap()
+        patient(&self.urls).build().unwrap()
+    }
+
+    /// Returns a client that knows only one node.
+    pub(crate) fn client_of(&self, node: usize) -> Client {
+        patient([self.url(node)]).build().unwrap()
     }
 
     /// Connects to the Redis port of node 0.

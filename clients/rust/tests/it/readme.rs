@@ -99,11 +99,8 @@ async fn write(client: Client, writer: usize) -> Result<BTreeSet<String>, Error>
 #[tokio::test]
 async fn readme_update_survives_concurrency_and_partition() {
     let cluster = Cluster::start().await;
-    let writers = |first| {
-        (first..first + 4)
-            .map(|writer| write(Client::new([cluster.url(writer % 3)]).unwrap(), writer))
-            .collect::<Vec<_>>()
-    };
+    let writers =
+        |first| (first..first + 4).map(|writer| write(cluster.client_of(writer % 3), writer)).collect::<Vec<_>>();
     let mut wanted = try_join_all(writers(0)).await.unwrap();
     cluster.cut_off(0);
     wanted.extend(try_join_all(writers(4)).await.unwrap());

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use causeway_client::{Acks, Client, Error, ProblemKind, Replaces, Siblings, Values, WriteOptions};
+use causeway_client::{Acks, Error, ProblemKind, Replaces, Siblings, Values, WriteOptions};
 use futures_util::TryStreamExt;
 
-use crate::nodes::{Cluster, at_all_nodes};
+use crate::nodes::{Cluster, at_all_nodes, patient};
 
 fn joined(siblings: &Siblings) -> String {
     let mut values: Vec<&str> = siblings.values().collect();
@@ -23,7 +23,7 @@ async fn session_reads_its_writes_at_any_node() {
     let written = session.write(values, WriteOptions::new()).await.unwrap();
     assert_eq!((written.durable_on.as_slice(), written.enough, written.replayed), (&[0][..], true, false));
     for node in [2, 1, 0] {
-        let elsewhere = Client::new([cluster.url(node)]).unwrap();
+        let elsewhere = cluster.client_of(node);
         let mut later = elsewhere.session_from(session.context().unwrap());
         let found = later.read("a").await.unwrap();
         assert_eq!((found.value(), found.in_conflict(), found.len()), (Some("1"), false, 1));
@@ -47,7 +47,7 @@ async fn session_reads_its_writes_at_any_node() {
     let written = session.write(Values::new().set("b", "5"), all).await.unwrap();
     assert!(!written.enough && written.durable_on.contains(&0), "{written:?}");
     // No other node can supply what only node0 has.
-    let other = Client::builder([cluster.url(1)]).timeout(Duration::from_secs(2)).wait(Duration::from_millis(100));
+    let other = patient([cluster.url(1)]).wait(Duration::from_millis(100));
     let mut other = other.build().unwrap().session_from(session.context().unwrap());
     let error = other.read("b").await.unwrap_err();
     assert_eq!(error.kind(), Some(ProblemKind::ContextNotReached), "{error}");

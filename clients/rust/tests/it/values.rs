@@ -7,7 +7,7 @@ use causeway_testkit::Link;
 use causeway_testkit::redis::EMPTY;
 use futures_util::TryStreamExt;
 
-use crate::nodes::{Cluster, until};
+use crate::nodes::{Cluster, patient, until};
 use crate::watches::{change, next};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -48,7 +48,7 @@ async fn one_write_has_every_kind_of_change() {
 async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
     const MAP: &[u8] = b"\x81\xa1f\xa1v";
     let cluster = Cluster::start().await;
-    let client = Client::new([cluster.url(0)]).unwrap();
+    let client = cluster.client_of(0);
     let (mut session, mut watch) = (client.session(), client.watch_key("h"));
     assert!(matches!(next(&mut watch).await, Event::Start { .. }));
     cluster.redis().call("HSET h f v");
@@ -63,7 +63,7 @@ async fn a_hash_of_the_redis_protocol_reads_as_bytes() {
 #[tokio::test]
 async fn elements_of_several_pages_are_listed() {
     let cluster = Cluster::start().await;
-    let client = Client::builder([cluster.url(0)]).timeout(Duration::from_secs(60)).build().unwrap();
+    let client = cluster.client_of(0);
     let mut session = client.session();
     let members: Vec<_> = (0..1_050).map(|member| format!("{member:04}")).collect();
     assert_eq!(cluster.redis().ask(&[b"HSET", b"h&1", b"f", b"v", b"\xff", b"\xfe"]), 2);
@@ -128,7 +128,7 @@ async fn key_watch_distinguishes_bytes_from_deletes() {
 #[tokio::test]
 async fn a_prefix_of_several_pages_is_listed_and_deleted() {
     let cluster = Cluster::start().await;
-    let client = Client::builder([cluster.url(0)]).timeout(Duration::from_secs(60)).build().unwrap();
+    let client = cluster.client_of(0);
     let mut session = client.session();
     for part in ["a/1", "a/2", "b/1", "b/2"] {
         let values = (0..600).map(|key| (format!("{part}/{key}"), Some(String::new()))).collect();
@@ -163,7 +163,7 @@ async fn an_add_whose_answer_is_lost_counts_once() {
     cluster.restart(0).await;
     link.lose_answers(false);
     let options = WriteOptions::new().idempotency_key(lost.idempotency_key);
-    let written = Client::new([lost.node]).unwrap().session().write(lost.values, options).await.unwrap();
+    let written = patient([lost.node]).build().unwrap().session().write(lost.values, options).await.unwrap();
     assert_eq!((written.replayed, written.sums["k"]), (true, 5));
     cluster.heal();
     cluster.until_equal(0).await;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use causeway_client::{Acks, Change, Client, Event, Values, Watch, WriteOptions};
+use causeway_client::{Acks, Change, Event, Values, Watch, WriteOptions};
 use futures_util::StreamExt;
 
-use crate::nodes::{Cluster, at_all_nodes};
+use crate::nodes::{Cluster, at_all_nodes, patient};
 
 pub(crate) async fn next(watch: &mut Watch) -> Event {
     watch.next().await.unwrap().unwrap()
@@ -25,7 +25,7 @@ async fn value(watch: &mut Watch) -> String {
 #[tokio::test]
 async fn a_watch_goes_on_over_restarts_and_from_its_cursor() {
     let mut cluster = Cluster::start().await;
-    let client = Client::builder(cluster.urls()).timeout(Duration::from_secs(120)).build().unwrap();
+    let client = patient(cluster.urls()).timeout(Duration::from_secs(120)).build().unwrap();
     let mut watch = client.watch("k");
     let Event::Start { context, cursor } = next(&mut watch).await else { panic!("no start") };
     assert_eq!(watch.cursor(), Some(cursor.clone()));
@@ -40,7 +40,7 @@ async fn a_watch_goes_on_over_restarts_and_from_its_cursor() {
     assert_eq!((&told.entries[0].value, &told.entries[0].replaces), (&None, &vec![first.dot.clone()]));
 
     cluster.nodes[0].crash();
-    let mut elsewhere = Client::new([cluster.url(1)]).unwrap().session();
+    let mut elsewhere = cluster.client_of(1).session();
     elsewhere.set("k", "3").await.unwrap();
     // Dropping a pending `next` loses no event.
     let _ = tokio::time::timeout(Duration::from_millis(100), watch.next()).await;
