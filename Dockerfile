@@ -18,7 +18,7 @@ RUN find src clients ! -type d ! -name Cargo.toml -delete && find . -type d -emp
       awk '/^\[/ { skip = /^\[\[/ } !skip' "$manifest" >Cargo.deps && mv Cargo.deps "$manifest" || exit; \
     done \
  && for member in src/*/; do touch "$member/lib.rs"; done \
- && for member in benches clients/* tests/*; do mkdir "$member/src" && touch "$member/src/lib.rs"; done \
+ && for member in benches clients/* tests/crates/*; do mkdir "$member/src" && touch "$member/src/lib.rs"; done \
  && echo 'fn main() {}' >src/main.rs
 
 FROM ${BUILD_IMAGE} AS build

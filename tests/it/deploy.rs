@@ -113,7 +113,7 @@ fn clone_with_autocrlf_has_the_same_bytes() {
 /// All scripts and the Dockerfile, with continued lines joined.
 fn scripts() -> Vec<(PathBuf, String)> {
     let mut scripts = vec![root().join("Dockerfile"), root().join(".ci/run")];
-    for directory in ["deploy", "deploy/offline", "tests", "tests/steps"] {
+    for directory in ["deploy", "deploy/offline", "tests", "tests/steps", "tests/tools"] {
         let files = fs::read_dir(root().join(directory)).unwrap().map(|entry| entry.unwrap().path());
         scripts.extend(files.filter(|path| path.is_file() && path.extension().is_none_or(|suffix| suffix == "sh")));
     }

@@ -42,7 +42,7 @@ step_format() {
 
 step_scripts() {
   shellcheck -x .ci/run deploy/{up,down,swarm,binary,bill-of-materials,release,common.sh,offline/*-image,helm/generate,kubernetes/restore-backup} \
-    tests/{run,steps/*.sh,fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey,generated/run,system/deploy/sites/*.sh}
+    tests/{run,steps/*.sh,tools/{fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey},suites/generated/run,system/deploy/sites/*.sh}
 }
 
 step_lint() {
@@ -70,7 +70,7 @@ without_shared() { # prints a filter for the tests that need a missing file of .
 }
 
 step_upgrade() {
-  upgrade_from "$(tail -n 1 tests/upgrade/releases | cut -d ' ' -f 1)"
+  upgrade_from "$(tail -n 1 tests/releases/commits | cut -d ' ' -f 1)"
 }
 
 upgrade_from() { # upgrade_from VERSION

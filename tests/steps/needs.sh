@@ -42,14 +42,14 @@ need_redis_server() { # Debian's package redis-server would start a service. Its
 
 need_redis_apps() { # need_redis_apps APPS MORE_APPS: installs the libraries and programs that their drivers need
   CAUSEWAY_TEST_DRIVERS=$(find "$@" -name 'app_*.py' -exec readlink -f {} + | sort)
-  CAUSEWAY_TEST_SIDEKIQ_7=$(tests/debian-next ruby-sidekiq ruby-redis-client ruby-connection-pool)/usr/share/rubygems-integration/all
+  CAUSEWAY_TEST_SIDEKIQ_7=$(tests/tools/debian-next ruby-sidekiq ruby-redis-client ruby-connection-pool)/usr/share/rubygems-integration/all
   export CAUSEWAY_TEST_DRIVERS CAUSEWAY_TEST_SIDEKIQ_7 CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
   { cat "$1/requirements.txt" && echo valkey==6.2.0; } >"$scratch/requirements.txt"
   (need_python redis-apps "$scratch/requirements.txt")
   export CAUSEWAY_TEST_MORE_APPS_PYTHON=$target/redis-more-apps/bin/python
   (need_python redis-more-apps "$2/requirements.txt")
   # Installing the exporter would start a service.
-  PATH=$PATH:$(tests/debian-next prometheus-redis-exporter)/usr/bin
+  PATH=$PATH:$(tests/tools/debian-next prometheus-redis-exporter)/usr/bin
 }
 
 need_conda_package() { # need_conda_package NAME VERSION [PROGRAM]: installs a program from conda-forge, unless it is on the PATH
@@ -65,7 +65,7 @@ need_conda_package() { # need_conda_package NAME VERSION [PROGRAM]: installs a p
 
 need_nextest() { # conda-forge's build spares five minutes of compiling
   ! command -v micromamba >/dev/null || need_conda_package cargo-nextest 0.9.132
-  PATH=$PATH:$(tests/cargo-tool cargo-nextest 0.9.132)
+  PATH=$PATH:$(tests/tools/cargo-tool cargo-nextest 0.9.132)
 }
 
 need_server() { # need_server NAME LIBRARY...: only unpacks Debian's package of the program, which would start a service
@@ -110,7 +110,7 @@ simulate_consensus() { # simulate_consensus PROFILE ARGUMENT...
 # need_release VERSION: builds a release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.
 need_release() {
   local commit source=$scratch/release-$1
-  commit=$(sed -n "s/^$1 //p" tests/upgrade/releases)
+  commit=$(sed -n "s/^$1 //p" tests/releases/commits)
   if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
     leave_out "the upgrade from $1, which is not in this clone's history"
     exit

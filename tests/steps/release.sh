@@ -14,23 +14,23 @@ long_cliffs='test(/^redis::cliffs::.*long_/)'
 endurance='test(/::endurance_/)'
 
 step_licences() {
-  need_python licences tests/licences/requirements.txt
+  need_python licences tests/tools/cargo-deny.txt
   cargo deny --locked check --hide-inclusion-graph licenses bans sources
 }
 
 step_kubernetes() {
-  need_python kubernetes tests/kubernetes/requirements.txt
-  command -v kubectl >/dev/null || PATH=$PATH:$(tests/debian-next kubectl)/usr/bin
+  need_python kubernetes tests/suites/kubernetes/requirements.txt
+  command -v kubectl >/dev/null || PATH=$PATH:$(tests/tools/debian-next kubectl)/usr/bin
   need_helm
   deploy/helm/generate --check
   helm lint --quiet --strict deploy/helm/causeway
-  check_python tests/kubernetes
+  check_python tests/suites/kubernetes
 }
 
 step_images() {
   need_python python clients/python/requirements.txt
   need_docker
-  check_python tests/images
+  check_python tests/suites/images
 }
 
 step_docs() {
@@ -112,8 +112,8 @@ check_conformance() { # check_conformance BINARY: runs the reference's own scrip
 }
 
 step_metrics() {
-  command -v promtool >/dev/null || PATH=$PATH:$(tests/debian-next promtool)/usr/bin
-  command -v prometheus >/dev/null || PATH=$PATH:$(tests/debian-next prometheus)/usr/bin
+  command -v promtool >/dev/null || PATH=$PATH:$(tests/tools/debian-next promtool)/usr/bin
+  command -v prometheus >/dev/null || PATH=$PATH:$(tests/tools/debian-next prometheus)/usr/bin
   need_static_binary
   start_nodes 2
   curl -fsS -X PATCH "${urls[0]}/set" -H 'Content-Type: application/json' -d '{"values":{"k":"v"}}' >/dev/null
@@ -125,7 +125,7 @@ step_metrics() {
   promtool check rules deploy/prometheus/alerts.yml
   promtool test rules deploy/prometheus/alerts-test.yml
   need_python python clients/python/requirements.txt
-  CAUSEWAY_BINARY=$binary check_python tests/dashboard
+  CAUSEWAY_BINARY=$binary check_python tests/suites/dashboard
 }
 
 step_upgrades() {
@@ -133,16 +133,16 @@ step_upgrades() {
   need_static_binary
   while read -r version _ <&3; do
     (upgrade_from "$version")
-  done 3< <(grep -v '^#' tests/upgrade/releases)
+  done 3< <(grep -v '^#' tests/releases/commits)
 }
 
 step_openapi() {
   local least=2000 report=$scratch/report.json
-  need_python schemathesis tests/openapi/requirements.txt
+  need_python schemathesis tests/suites/openapi/requirements.txt
   need_static_binary
   # A short test can reach these limits.
   CAUSEWAY_MAX_VALUE_BYTES=4096 CAUSEWAY_MAX_ENTRIES=50 start_nodes 1
-  cp -r tests/openapi "$scratch"
+  cp -r tests/suites/openapi "$scratch"
   cd "$scratch/openapi" || exit
   # A drained node would refuse the writes of all other cases. Two checks don't apply: a delete with an old context keeps unseen
   # values, and a value may expire before it is read. Workers are threads, and `ast.parse` of Python 3.11 can fail in two at once.
@@ -158,11 +158,11 @@ step_openapi() {
 
 step_generated() {
   local directory=$scratch/generated jars=../shared/bin/java
-  need_python generated tests/generated/requirements.txt
+  need_python generated tests/suites/generated/requirements.txt
   need_package javac default-jdk-headless
   need_static_binary
   start_nodes 2
-  cp -r tests/generated "$directory"
+  cp -r tests/suites/generated "$directory"
   curl -fsS -o "$directory/openapi.json" "${urls[0]}/openapi.json"
   if [ -d "$jars" ]; then ln -s "$(readlink -f "$jars")" "$directory/jars"; else leave_out "the Java client, whose libraries are not in $jars"; fi
   timeout --verbose 600 "$directory/run" "${urls[@]}"
@@ -173,7 +173,7 @@ step_redis() {
   local kits=../shared/redis kit program selected=test_tools.py left_out=
   export CAUSEWAY_TEST_KITS=$scratch/kits CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-10}
   need_static_binary
-  PATH=$PATH:$(tests/valkey)
+  PATH=$PATH:$(tests/tools/valkey)
   if [ -d "$kits/apps" ] && [ -d "$kits/more-apps" ]; then
     need_package node nodejs
     need_package javac default-jdk-headless
@@ -199,14 +199,14 @@ step_redis() {
     leave_out "libraries and programs that use Redis, whose kits and drivers are not in $kits"
   fi
   need_python_client
-  CAUSEWAY_BINARY=$binary check_python tests/redis "$selected" -k "${left_out# and }"
+  CAUSEWAY_BINARY=$binary check_python tests/suites/redis "$selected" -k "${left_out# and }"
 }
 
 # Runs every benchmark briefly. The benchmarks check each answer.
 step_benches() {
   local etcd=(../shared/bin/etcd-*.xz)
   need_static_binary
-  PATH=$PATH:$(tests/valkey)
+  PATH=$PATH:$(tests/tools/valkey)
   if [ -e "${etcd[0]}" ]; then
     xz --decompress --stdout "${etcd[0]}" | install /dev/stdin "$target/tools/etcd"
   fi
@@ -232,7 +232,7 @@ step_removals() {
 
 step_caches() {
   need_static_binary
-  PATH=$PATH:$(tests/valkey)
+  PATH=$PATH:$(tests/tools/valkey)
   run_ignored "$long_caches" --success-output final
 }
 
@@ -290,7 +290,7 @@ step_pods() {
     leave_out "the chart on a real Kubernetes, because 0.2.0 and 0.3.0 are not in this clone's history"
     return
   fi
-  need_python kubernetes tests/kubernetes/requirements.txt
+  need_python kubernetes tests/suites/kubernetes/requirements.txt
   need_helm
   need_static_binary
   need_image "$binary"
@@ -301,12 +301,12 @@ step_pods() {
   "$kube" load-image "$cluster" "$scratch/images.tar" >/dev/null
   "$kube" kubectl "$cluster" config view --flatten >"$scratch/kubeconfig"
   KUBECONFIG=$scratch/kubeconfig PATH=$(dirname "$binary"):$cluster/tools/bin:$PATH \
-    timeout --verbose 1800 "$kube" run "$cluster" python tests/kubernetes/scenarios.py "$CAUSEWAY_IMAGE" "$scratch"
+    timeout --verbose 1800 "$kube" run "$cluster" python tests/suites/kubernetes/scenarios.py "$CAUSEWAY_IMAGE" "$scratch"
 }
 
 extract_released() { # extract_released VERSION DIRECTORY: copies a directory of a release to $scratch/VERSION
   mkdir "$scratch/$1"
-  git archive "$(sed -n "s/^$1 //p" tests/upgrade/releases):$2" | tar --extract --directory "$scratch/$1"
+  git archive "$(sed -n "s/^$1 //p" tests/releases/commits):$2" | tar --extract --directory "$scratch/$1"
 }
 
 step_swarm() {
@@ -360,7 +360,7 @@ step_readme() {
   need_image "$CAUSEWAY_TEST_BINARY"
   need_jaeger
   need_compose_project
-  config=$(tests/compose-v2)
+  config=$(tests/tools/compose-v2)
   export CAUSEWAY_TEST_CLONE=$scratch/clone
   for run in $(seq "$runs"); do
     say "run $run of $runs"
@@ -397,7 +397,7 @@ step_dockerfile() {
     leave_out "docker-compose 1.29, which is not installed"
   fi
   fresh_clone "$CAUSEWAY_TEST_CLONE"
-  config=$(tests/compose-v2)
+  config=$(tests/tools/compose-v2)
   DOCKER_CONFIG=$config CAUSEWAY_TEST_COMPOSE_COMMAND='docker compose' run_ignored "$filter"
 }
 

@@ -1,4 +1,4 @@
-//! Nodes as Redis Sentinels. tests/redis has the libraries of other languages.
+//! Nodes as Redis Sentinels. tests/suites/redis has the libraries of other languages.
 
 use causeway_testkit::redis::{Client, RedisNode, cluster, with_port};
 use causeway_testkit::{Cluster, ask, free_ports, until};

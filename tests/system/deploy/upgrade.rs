@@ -2,7 +2,7 @@
 //! while clients write to all of them.
 //!
 //! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from a commit that
-//! `tests/upgrade/releases` names.
+//! `tests/releases/commits` names.
 
 mod clearings;
 mod extended;

@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 TEXT = (ROOT / "deploy/kubernetes/README.md").read_text()
 
 # The `sh` blocks, by their heading and their position below it.

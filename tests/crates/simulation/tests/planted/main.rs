@@ -26,8 +26,8 @@ use plant::planted;
 
 /// How many schedules the simulation may need to find a bug.
 const SCHEDULES: u64 = 10_000;
-const SEEDS: &str = "tests/simulation/tests/planted/seeds.txt";
-const CONSENSUS_SEEDS: &str = "tests/simulation/tests/planted/consensus-seeds.txt";
+const SEEDS: &str = "tests/crates/simulation/tests/planted/seeds.txt";
+const CONSENSUS_SEEDS: &str = "tests/crates/simulation/tests/planted/consensus-seeds.txt";
 
 /// The bugs, and the options of the simulator that find them.
 const SUITES: [(&[Bug], &[&str]); 7] = [
@@ -41,7 +41,7 @@ const SUITES: [(&[Bug], &[&str]); 7] = [
 ];
 
 fn root() -> &'static Path {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."))
 }
 
 fn read(file: &str) -> String {
@@ -131,7 +131,7 @@ fn copy_with_bugs(name: &str, bugs: impl Iterator<Item = &'static Bug>) -> PathB
     if copy.exists() {
         std::fs::remove_dir_all(&copy).unwrap();
     }
-    for part in ["src", "tests/simulation"] {
+    for part in ["src", "tests/crates/simulation"] {
         copy_all(&root().join(part), &copy.join(part));
     }
     for part in [
@@ -139,11 +139,11 @@ fn copy_with_bugs(name: &str, bugs: impl Iterator<Item = &'static Bug>) -> PathB
         "Cargo.lock",
         "benches",
         "clients",
-        "tests/checker",
-        "tests/consensus",
+        "tests/crates/checker",
+        "tests/crates/consensus",
         "tests/it",
-        "tests/kit",
-        "tests/protocol",
+        "tests/crates/kit",
+        "tests/crates/protocol",
         "tests/system",
     ] {
         std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();

@@ -170,7 +170,7 @@ proptest! {
 
 #[test]
 fn fuzz_corpus_ops_are_refused_with_the_right_error() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/op");
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../fuzz/corpus/op");
     let mut refused = 0;
     for file in fs::read_dir(corpus).unwrap() {
         let bytes = sealed(&fs::read(file.unwrap().path()).unwrap());

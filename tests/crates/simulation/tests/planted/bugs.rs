@@ -44,11 +44,11 @@ pub(crate) const INCOMING_STATE: &str = "src/protocol/replica/state_transfer/inc
 const ANCESTRY: &str = "src/protocol/causality/ancestry.rs";
 const LINEAGE: &str = "src/protocol/causality/lineage.rs";
 const CONTEXT: &str = "src/protocol/causality/context.rs";
-const REQUESTS: &str = "tests/simulation/src/world/requests.rs";
-const FAULTS: &str = "tests/simulation/src/world/faults.rs";
-const SIMULATED_TRANSFER: &str = "tests/simulation/src/world/state_transfer.rs";
-const COMMITS: &str = "tests/simulation/src/world/commits.rs";
-const TRIMMING: &str = "tests/simulation/src/world/trimming.rs";
+const REQUESTS: &str = "tests/crates/simulation/src/world/requests.rs";
+const FAULTS: &str = "tests/crates/simulation/src/world/faults.rs";
+const SIMULATED_TRANSFER: &str = "tests/crates/simulation/src/world/state_transfer.rs";
+const COMMITS: &str = "tests/crates/simulation/src/world/commits.rs";
+const TRIMMING: &str = "tests/crates/simulation/src/world/trimming.rs";
 
 pub(crate) const BUGS: &[Bug] = &[
     // Idempotency keys.

@@ -27,7 +27,7 @@ use super::{examples, write_push};
 
 macro_rules! fixture {
     ($($part:expr),+) => {
-        include_str!(concat!("../../../../src/protocol/format/fixtures/", $($part),+))
+        include_str!(concat!("../../../../../src/protocol/format/fixtures/", $($part),+))
     };
 }
 

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 EMPTY_TAR = bytes(1024)
 OCI = "application/vnd.oci.image"
 STAND_IN = "causeway-jaeger-standin:local"
