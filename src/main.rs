@@ -282,9 +282,8 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     if let Some(redis) = config.redis_advertise.clone() {
         running.handle.roles().advertise(address(redis), config.sentinel_advertise.clone().map(address));
     }
-    let seed = [getrandom::u64()?, getrandom::u64()?];
     let ordering = match config.ordered {
-        Some(settings) => running.handle.enable_ordering(settings, config.own_url.clone(), seed),
+        Some(settings) => running.handle.enable_ordering(settings, config.own_url.clone(), getrandom::u64()?),
         None => running.handle.disable_ordering(),
     };
     ordering.map_err(system("can't use the journal of the ordered databases"))?;

@@ -78,7 +78,7 @@ impl<'a> GroupDriver<'a> {
     }
 
     /// A founder makes a voter of each node, before that has joined. A restart then must not look like a lost disk.
-    /// The write comes only when a group can form, because an older release can't open a directory with a journal.
+    /// The write comes only when a group can form, because release 0.4.0 can't open a directory with a journal.
     async fn store_identity(&mut self, roll: &RollCall<'_>) {
         let may_form = matches!(roll.own.standing, Standing::Searching | Standing::CutOff | Standing::Apart)
             && roll.peers.len() == roll.options.peers.len();
@@ -198,15 +198,12 @@ fn log_change(before: Standing, roll: &RollCall<'_>) {
             "this node has no primary, and its side writes apart: ids, locks and jobs can repeat. To refuse such writes, set \
              CAUSEWAY_REDIS_ORDERED_MAJORITY=1"
         ),
-        Standing::Unordered => tracing::warn!(
-            "writes to ordered databases are local until all nodes have CAUSEWAY_REDIS_ORDERED and release 0.5.0 or newer"
-        ),
+        Standing::Unordered => {
+            tracing::warn!("writes to ordered databases are local until all nodes have CAUSEWAY_REDIS_ORDERED");
+        }
         Standing::Led if matches!(before, Standing::CutOff | Standing::Apart) => {
             tracing::info!("this node has a primary again");
         }
-        Standing::Upgrading => tracing::warn!(
-            "ordered writes are not exact through faults until all listed nodes have answered with release 0.5.0 or newer"
-        ),
-        Standing::Led | Standing::Searching | Standing::Alone => {}
+        Standing::Led | Standing::Searching | Standing::Upgrading | Standing::Alone => {}
     }
 }

@@ -52,8 +52,6 @@ pub struct HostCondition {
     /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
     pub is_joining: bool,
     pub is_receiving_state: bool,
-    /// Whether the node orders writes as release 0.4.0 does.
-    pub is_upgrading: bool,
 }
 
 /// How a batch writes.

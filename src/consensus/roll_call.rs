@@ -19,7 +19,7 @@ pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub enum PeerNews {
     Voter(Arc<VoterReport>),
-    /// It has no ordered databases, or an older release.
+    /// It has no ordered databases.
     Outsider(NodeId),
 }
 

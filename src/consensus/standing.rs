@@ -2,7 +2,6 @@
 //!
 //! | the node | its [`Standing`] | its writes |
 //! |---|---|---|
-//! | is in no group, and a peer may run release 0.4.0 | `Upgrading` | take the way of that release |
 //! | is in no group, and has no peers | `Alone` | are local |
 //! | has a primary | `Led` | go to the primary, once the node has caught up |
 //! | knows of no group, and a peer lacks the setting | `Unordered` | are local |
@@ -63,9 +62,7 @@ impl StandingRule {
         // When a cut heals, the primary's call is on its way. So the writes of that side wait, and are not refused.
         let is_healed = self.standing == Standing::Apart && reaches_order;
         let waited = if is_healed { Duration::ZERO } else { self.without_primary + awake };
-        self.standing = if is_outside && condition.is_upgrading {
-            Standing::Upgrading
-        } else if is_outside && roll.options.peers.is_empty() {
+        self.standing = if is_outside && roll.options.peers.is_empty() {
             Standing::Alone
         } else if has_primary {
             Standing::Led

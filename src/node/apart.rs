@@ -1,7 +1,6 @@
 //! Counts the writes that this node has run apart. They are its own ops with the mark of an ordered write.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_protocol::format::group::reports::ApartWrites;
 use causeway_protocol::replica::Visible;
@@ -11,15 +10,13 @@ use parking_lot::Mutex;
 const INCIDENT_GAP_MS: u64 = 60_000;
 
 pub(super) struct ApartCounter {
-    /// The primary of a tenure makes such ops, too.
-    pub(super) uses_tenures: Arc<AtomicBool>,
     pub(super) writes: Arc<Mutex<Option<ApartWrites>>>,
 }
 
 impl ApartCounter {
     /// Returns whether the op counts.
     pub(super) fn note(&self, visible: &Visible) -> bool {
-        if !visible.op.is_ordered || visible.from.is_some() || self.uses_tenures.load(Ordering::Relaxed) {
+        if !visible.op.is_ordered || visible.from.is_some() {
             return false;
         }
         let (mut counted, now_ms) = (self.writes.lock(), visible.received.0);

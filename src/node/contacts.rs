@@ -30,6 +30,7 @@ pub struct Contacts {
 struct LastContact {
     boot: Option<BootId>,
     failure: Option<String>,
+    is_incompatible: bool,
 }
 
 impl Contacts {
@@ -38,7 +39,19 @@ impl Contacts {
     }
 
     pub(super) fn note_answer(&self, link: LinkId, boot: u64) {
-        self.peers[link.0].lock().boot = Some(BootId(boot));
+        let mut contact = self.peers[link.0].lock();
+        contact.boot = Some(BootId(boot));
+        contact.is_incompatible = false;
+    }
+
+    /// Records that a peer has no version of the protocol in common with this node. Returns whether that is news.
+    pub fn note_incompatible(&self, link: LinkId) -> bool {
+        !std::mem::replace(&mut self.peers[link.0].lock().is_incompatible, true)
+    }
+
+    /// Whether the peer has refused this node's protocol, and has not answered a push since.
+    pub fn is_incompatible(&self, link: LinkId) -> bool {
+        self.peers[link.0].lock().is_incompatible
     }
 
     /// Records why the last attempt to reach a peer failed, in a sentence; `None` if it succeeded.

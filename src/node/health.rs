@@ -80,9 +80,7 @@ impl NodeHealth {
         match self.state() {
             ServiceState::Serving => Fitness::Serving,
             ServiceState::ReadOnly if !self.is_draining() => Fitness::ReadOnly,
-            ServiceState::CatchingUp if self.catch_up.borrow().is_new => Fitness::Joining,
-            ServiceState::CatchingUp => Fitness::CatchingUp,
-            ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
+            ServiceState::CatchingUp | ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
         }
     }
 
@@ -102,14 +100,9 @@ impl NodeHealth {
         self.disk_reserve.take(0, Spender::ClientWrite)
     }
 
-    /// Whether the last ops of a peer had no room.
-    pub(super) fn refuses_peers(&self) -> bool {
-        self.disk_reserve.refuses_peers()
-    }
-
     /// Fails if the ops of a write could not come back from another node.
     pub(super) fn check_takes_ops(&self) -> Result<(), SubmitError> {
-        if self.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
+        if self.disk_reserve.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
     }
 
     pub fn is_draining(&self) -> bool {

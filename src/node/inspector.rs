@@ -173,7 +173,7 @@ impl Inspector {
         let lacks = view.lacks(link);
         let failure = link.away_since.and_then(|_| self.node.contacts().failure(LinkId(index)));
         let unreadable = || versions::unreadable_for(link, self.node.disk().versions().held);
-        let why = failure.or_else(|| not_understood(view, link, &lacks)).or_else(unreadable);
+        let why = failure.or_else(unreadable);
         Ok(LinkReport {
             to: link.node.map(|node| node.0),
             address: self.node.members().addresses.get(index).cloned().unwrap_or_default(),
@@ -207,36 +207,5 @@ impl Inspector {
     /// start time. Steps without writes are left out.
     pub fn latencies(&self, link: &LinkView) -> Vec<(WallMs, LatencyReport)> {
         link.node.map_or_else(Vec::new, |node| self.node.shared.history.latencies(node, super::wall_now()))
-    }
-}
-
-/// Why a reachable peer can't get what it lacks: its version is too old.
-fn not_understood(view: &View, link: &LinkView, lacks: &[OpRange]) -> Option<String> {
-    let node = link.node.filter(|_| view.is_too_old(link, lacks))?;
-    Some(format!("node {node} runs a version without state transfer, and needs it to get what it lacks: upgrade it"))
-}
-
-#[cfg(test)]
-mod tests {
-    use causeway_protocol::causality::{Incarnation, NodeId, Origin, VersionVector};
-    use causeway_protocol::replica::Protocol;
-
-    use super::*;
-
-    #[test]
-    fn peer_without_state_transfer_is_reported() {
-        let own = Origin::new(NodeId(0), Incarnation(7));
-        let (vector, floor) = ([own.dot(9)].into_iter().collect(), [own.dot(4)].into_iter().collect());
-        let link = |protocol| LinkView {
-            node: Some(NodeId(2)),
-            vector: Some(VersionVector::new()),
-            protocol: Some(protocol),
-            ..LinkView::default()
-        };
-        let links = vec![link(Protocol::UNVERSIONED), link(Protocol::OWN)];
-        let view = View { vector, floor, links, ..View::default() };
-        let why = |index: usize| not_understood(&view, &view.links[index], &view.lacks(&view.links[index]));
-        let expected = "node 2 runs a version without state transfer, and needs it to get what it lacks: upgrade it";
-        assert_eq!((why(0).as_deref(), why(1)), (Some(expected), None));
     }
 }

@@ -73,7 +73,7 @@ pub use key_counts::KeyCounter;
 pub use keyspace_events::KeyspaceEvents;
 pub use messages::{KeyChanges, MessageOutlet, MessageSink};
 pub use observer::{NoObserver, Observer, ObserverPair, PushAttempt};
-pub use ordering::{BatchRunner, BundleItem, OrderRefusal, OrderedWrite, OrderedWrites, TenureWrites};
+pub use ordering::{BatchRunner, OrderRefusal, OrderedWrite, OrderedWrites};
 pub use peer_reports::{PeerReport, PendingReport};
 pub use replies::deliver_replies;
 pub use roles::Roles;

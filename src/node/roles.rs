@@ -11,14 +11,12 @@ use std::time::Duration;
 use causeway_consensus::{ConsensusGroup, PeerNews};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::role::{ClientAddress, OrderedSettings, RoleReport, SentinelDemand};
-use causeway_protocol::replica::{LinkId, View};
-use causeway_protocol::roles::legacy::{HeldOps, Routing};
+use causeway_protocol::replica::LinkId;
 use causeway_protocol::roles::{Directory, Fitness, RoleChoice};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::health::NodeHealth;
-use super::versions::lacks_roles;
 use super::views::Views;
 
 pub struct Roles {
@@ -28,9 +26,6 @@ pub struct Roles {
     choice: Mutex<RoleChoice>,
     directory: watch::Sender<Directory>,
     ordered: OnceLock<OrderedRole>,
-    pub(super) uses_tenures: Arc<AtomicBool>,
-    /// That of the tenures.
-    routing: watch::Sender<Routing>,
     has_resigned: AtomicBool,
 }
 
@@ -38,17 +33,19 @@ pub struct Roles {
 pub(super) struct OrderedRole {
     pub(super) settings: OrderedSettings,
     pub(super) group: Arc<ConsensusGroup>,
-    /// Random bits of this process.
-    pub(super) boot: u64,
-    /// The newest protocol that each peer spoke before this node's start.
-    pub(super) spoken: Vec<Option<u32>>,
 }
 
 impl Roles {
     pub(super) fn new(own: NodeId, peers: usize, views: Arc<Views>, health: Arc<NodeHealth>) -> Self {
-        let (directory, ordered, uses_tenures, routing, has_resigned) = Default::default();
-        let choice = Mutex::new(RoleChoice::new(own, peers));
-        Self { own, views, health, choice, directory, ordered, uses_tenures, routing, has_resigned }
+        Self {
+            own,
+            views,
+            health,
+            choice: Mutex::new(RoleChoice::new(own, peers)),
+            directory: watch::Sender::default(),
+            ordered: OnceLock::new(),
+            has_resigned: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn own(&self) -> NodeId {
@@ -56,17 +53,14 @@ impl Roles {
     }
 
     pub(super) fn order(&self, ordered: OrderedRole) {
-        self.health.awaits_group.store(!ordered.spoken.is_empty(), Ordering::Relaxed);
+        let has_peers = !self.views.latest().links.is_empty();
+        self.health.awaits_group.store(has_peers, Ordering::Relaxed);
         self.ordered.get_or_init(|| ordered);
         self.choose(|_| {});
     }
 
     pub(super) fn ordered(&self) -> Option<&OrderedRole> {
         self.ordered.get()
-    }
-
-    pub(super) fn uses_tenures(&self) -> bool {
-        self.uses_tenures.load(Ordering::Relaxed)
     }
 
     /// Sets the addresses by which clients reach this node. The node then takes part in the choice of the primary.
@@ -77,19 +71,24 @@ impl Roles {
     /// Passes on a peer's report and how long it took; `None` if the peer does not answer.
     pub fn hear(&self, link: LinkId, answer: Option<(RoleReport, Duration)>) {
         if let Some(ordered) = self.ordered() {
-            let news = match &answer {
-                Some((RoleReport { node, .. }, _)) if *node == self.own.0 => None,
-                Some((RoleReport { voter: Some(voter), .. }, took)) => {
-                    Some((PeerNews::Voter(voter.clone().into()), *took))
-                }
-                Some((report, took)) => Some((PeerNews::Outsider(NodeId(report.node)), *took)),
-                None => {
-                    lacks_roles(&self.views.latest().links[link.0]).map(|it| (PeerNews::Outsider(it), Duration::ZERO))
-                }
-            };
+            let news = answer.as_ref().and_then(|(report, took)| Some((self.news_in(report, link)?, *took)));
             ordered.group.hear(link, news);
         }
         self.choose(|choice| choice.hear(link, answer));
+    }
+
+    /// Returns what a report tells the group. A peer that is too old has no voter report either, but may have the setting. So a peer
+    /// counts as one without the setting only if it has answered a push in this node's protocol.
+    fn news_in(&self, report: &RoleReport, link: LinkId) -> Option<PeerNews> {
+        if report.node == self.own.0 {
+            return None;
+        }
+        if let Some(voter) = &report.voter {
+            return Some(PeerNews::Voter(voter.clone().into()));
+        }
+        let has_answered_push = self.views.latest().links[link.0].protocol.is_some();
+        // The peer may have gone back to release 0.4.0 since that push.
+        (has_answered_push && report.old_order.is_none()).then_some(PeerNews::Outsider(NodeId(report.node)))
     }
 
     /// Returns the report for this node's peers.
@@ -112,15 +111,6 @@ impl Roles {
         self.report().claims()
     }
 
-    pub(super) fn watch_routing(&self) -> watch::Receiver<Routing> {
-        self.routing.subscribe()
-    }
-
-    /// The routing does not change while the result exists.
-    pub(super) fn lock(&self) -> MutexGuard<'_, RoleChoice> {
-        self.choice.lock()
-    }
-
     /// Makes this node unfit to be the primary, for good.
     pub(super) fn resign(&self) {
         self.has_resigned.store(true, Ordering::Relaxed);
@@ -133,14 +123,9 @@ impl Roles {
         change(&mut choice);
         let before = choice.report().primary;
         let now = self.views.mono_time();
-        let view = self.views.latest().clone();
-        let is_unavailable = self.ordered().is_some_and(|ordered| self.follow_group(ordered, &mut choice, &view));
+        let is_unavailable = self.ordered().is_some_and(|ordered| self.follow_group(ordered, &mut choice));
         let is_unfit = is_unavailable || self.has_resigned.load(Ordering::Relaxed);
         choice.decide(now, if is_unfit { Fitness::Unfit } else { self.health.fitness() });
-        choice.set_lagging(self.health.is_receiving_state() || view.read_only || self.health.refuses_peers());
-        choice.hand_over(now, HeldOps { vector: &view.vector, ancestry: &view.ancestry });
-        let routing = choice.routing();
-        self.routing.send_if_modified(|old| std::mem::replace(old, routing.clone()) != *routing);
         let (report, directory) = (choice.report(), choice.directory());
         if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
             tracing::info!(term = report.term, "node {primary} is the primary");
@@ -159,14 +144,10 @@ impl Roles {
     }
 
     /// Passes the group's decisions on. Returns whether clients of ordered databases should use another node.
-    fn follow_group(&self, ordered: &OrderedRole, choice: &mut RoleChoice, view: &View) -> bool {
+    fn follow_group(&self, ordered: &OrderedRole, choice: &mut RoleChoice) -> bool {
         let group = ordered.group.views().borrow().clone();
         choice.appoint(ordered.group.report(), &group.status);
-        let spoken = view.links.iter().zip(&ordered.spoken);
-        let spoken: Vec<_> = spoken.map(|(link, before)| link.protocol.map(|it| it.newest).or(*before)).collect();
-        choice.follow_upgrade(ordered.settings, ordered.boot, &spoken);
-        self.uses_tenures.store(choice.uses_tenures(), Ordering::Relaxed);
-        if group.is_ready || (choice.uses_tenures() && !choice.routing().is_retiring) {
+        if group.is_ready {
             self.health.awaits_group.store(false, Ordering::Relaxed);
         }
         group.is_unavailable

@@ -132,7 +132,7 @@ pub fn start(
         messages: parts.messages.clone(),
         events: parts.events.clone(),
         waiters: parts.waiters.clone(),
-        apart: ApartCounter { uses_tenures: parts.roles.uses_tenures.clone(), writes: parts.ordering.apart.clone() },
+        apart: ApartCounter { writes: parts.ordering.apart.clone() },
         view,
         state: OwnerState::default(),
     };

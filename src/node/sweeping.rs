@@ -41,7 +41,7 @@ pub async fn keep_sweeping(node: NodeHandle) {
 /// Returns whether it took a step.
 fn sweep(node: &NodeHandle) -> Result<bool, StorageError> {
     let storage = node.disk();
-    if node.versions().may_migrate_elements() {
+    if node.versions().may_hold_elements() {
         storage.migrate_elements()?;
     }
     Ok(storage.sweeps() > 0 && storage.sweep()?)

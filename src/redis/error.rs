@@ -190,7 +190,7 @@ impl From<OrderRefusal> for CommandError {
         match error {
             OrderRefusal::Unwritable(error) => error.into(),
             OrderRefusal::NoMajority | OrderRefusal::CutOff => refusal("NOREPLICAS", error.to_string()),
-            OrderRefusal::OlderPeer(_) | OrderRefusal::NotJoined(_) => refusal("ERR", error.to_string()),
+            OrderRefusal::NotJoined(_) => refusal("ERR", error.to_string()),
         }
     }
 }
@@ -210,9 +210,6 @@ impl From<SubmitError> for CommandError {
                 refusal("READONLY", message)
             }
             SubmitError::Refused(WriteError::OpTooLarge { .. }) => refusal("ERR", message).by_limit(RESULT_SETTING),
-            SubmitError::Refused(WriteError::LegacyHashTooLarge { .. }) => {
-                refusal("ERR", message).by_limit("CAUSEWAY_MAX_VALUE_BYTES")
-            }
             SubmitError::Refused(_) | SubmitError::OlderPeer(_) => refusal("ERR", message),
         }
     }

@@ -83,7 +83,6 @@ impl PeerCalls {
         let (body, empty) = (CallBody::from(Vec::new()), auth::digest(&[]));
         let reply = match self.signed(wire, keys, HELLO_CALL, None, body, empty).await? {
             Ok(reply) => reply,
-            Err(reply) if reply.status == StatusCode::NOT_FOUND => return Err(PushFailure::KnowsNoSecrets),
             Err(reply) => return Err(refused(&reply)),
         };
         let challenge = SignedCall::challenge(&reply.body).map_err(PushFailure::NotProven)?;

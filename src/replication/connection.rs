@@ -13,8 +13,8 @@ use futures_util::stream;
 use reqwest::{Body, Client, Response};
 use tokio::time::{Instant, timeout_at};
 
+use super::GROUP_CALL;
 use super::failure::PushFailure;
-use super::{COMMANDS_CALL, GROUP_CALL};
 
 /// How long connecting may take, with the name look-up.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
@@ -78,8 +78,7 @@ impl PeerConnection<'_> {
         let (status, headers) = (response.status(), response.headers());
         let content_type = headers.get(CONTENT_TYPE).map_or_else(Vec::new, |found| found.as_bytes().to_vec());
         let (proof, wanted) = (text(headers, &HeaderName::from_static(auth::HEADER)), text(headers, &WWW_AUTHENTICATE));
-        let has_replies = [COMMANDS_CALL, GROUP_CALL].contains(&path);
-        let body = self.read(response, if has_replies { MAX_REPLIES_BYTES } else { MAX_ANSWER_BYTES }).await?;
+        let body = self.read(response, if path == GROUP_CALL { MAX_REPLIES_BYTES } else { MAX_ANSWER_BYTES }).await?;
         Ok(PeerReply { status, content_type, proof, wanted, body })
     }
 

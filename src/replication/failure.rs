@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use causeway_net::security::auth::UnverifiedAnswer;
 use causeway_net::security::tls;
-use causeway_protocol::format::FormatError;
+use causeway_protocol::format::{FormatError, UPGRADE_ADVICE};
 use causeway_protocol::replica::Rejection;
 
 /// A failed attempt. The peer may still have taken the push, if only its answer was lost.
@@ -34,14 +34,12 @@ pub(super) enum PushFailure {
     Unexpected(StatusCode, String),
     #[error("it speaks TLS, but this node calls it by http://: write https:// in CAUSEWAY_PEERS")]
     TlsNeeded,
-    #[error("it lacks ops that are in no log any more, and runs a version without state transfer: upgrade it")]
-    TakesNoState,
+    #[error("its release does not work beside this node's. {UPGRADE_ADVICE}")]
+    Incompatible,
     #[error("{0}")]
     NotAdmitted(String),
     #[error("its answer {0}: the sender lacks the cluster's secret, or the answer was altered on the way")]
     NotProven(UnverifiedAnswer),
-    #[error("this node has a secret, and it runs a version that can't check any: upgrade it first")]
-    KnowsNoSecrets,
     #[error("its answer can't be read: {0}")]
     Undecodable(#[from] FormatError),
     #[error("its answer has more than {0} bytes")]
@@ -76,6 +74,7 @@ impl PushFailure {
         match status {
             StatusCode::SERVICE_UNAVAILABLE => Self::Unavailable(body),
             StatusCode::BAD_REQUEST if body.contains("/problems/tls-needed") => Self::TlsNeeded,
+            StatusCode::BAD_REQUEST if FormatError::is_text_of_protocol_error(&body) => Self::Incompatible,
             _ => Self::Unexpected(status, body),
         }
     }
@@ -96,8 +95,8 @@ impl PushFailure {
             Self::Rejected(Rejection::Malformed { .. }) => "malformed",
             Self::Rejected(Rejection::Unreadable(_)) => "peer-unreadable",
             Self::Unavailable(_) | Self::NotTaken => "unavailable",
-            Self::TakesNoState => "takes-no-state",
-            Self::NotAdmitted(_) | Self::KnowsNoSecrets => "not-authenticated",
+            Self::Incompatible => "incompatible-release",
+            Self::NotAdmitted(_) => "not-authenticated",
             Self::NotProven(_) => "answer-not-authenticated",
             Self::Unexpected(..) | Self::TlsNeeded | Self::Undecodable(_) | Self::AnswerTooLarge(_) => {
                 "unexpected-answer"

@@ -3,8 +3,7 @@
 //! [`router`] serves the calls that peers make. `POST /replication/v1/push` ([`CALL`]) takes ops,
 //! `POST /replication/v1/state` ([`TRANSFER_CALL`]) takes chunks of a state transfer,
 //! `POST /replication/v1/facts` ([`REPORT_CALL`]) returns the node report,
-//! `POST /replication/v1/group` ([`GROUP_CALL`]) takes the calls of the consensus group,
-//! `POST /replication/v1/commands` ([`COMMANDS_CALL`]) takes ordered writes as release 0.4.0 sends them, and
+//! `POST /replication/v1/group` ([`GROUP_CALL`]) takes the calls of the consensus group, and
 //! `POST /replication/v1/role` ([`ROLE_CALL`]) returns the role report. If the cluster has a secret, calls are
 //! signed ([`causeway_net::security::auth`]), and `POST /replication/v1/hello` ([`HELLO_CALL`]) returns the challenge that
 //! signatures need. [`spawn`] starts a sender for each peer. It carries out the replica's orders, several at once on a long
@@ -19,7 +18,6 @@ mod calls;
 mod connection;
 mod failure;
 mod group;
-mod legacy;
 mod receiver;
 mod reports;
 mod resolver;
@@ -66,9 +64,6 @@ pub const ROLE_MARK: &str = "causeway-roles";
 
 /// The path of the calls between the members of the consensus group.
 pub const GROUP_CALL: &str = "/replication/v1/group";
-
-/// The path of the call that carries a bundle of commands to the primary of a tenure.
-pub const COMMANDS_CALL: &str = "/replication/v1/commands";
 
 /// How pushes and state transfers are sent.
 #[derive(Clone, Debug)]
@@ -131,10 +126,6 @@ pub fn spawn(
             (handle.clone(), GroupCalls::new(handle.members().own, options.clone(), role_runtime.clone()));
         let ordering = async move { node.ordering().keep_ordering(Arc::new(calls)).await };
         senders.spawn_on(watched("the group of the ordered databases", ordering), &role_runtime);
-        for (url, items) in urls.iter().zip(handle.ordering().tenures().bundle_items()) {
-            let sending = legacy::keep_sending(items, transport(url), handle.clone());
-            senders.spawn(watched(format!("the task for ordered writes to {url}"), sending));
-        }
     }
     for (index, (url, orders)) in urls.iter().zip(node.orders.drain(..)).enumerate() {
         if handle.roles().report().takes_part() {

@@ -1,4 +1,4 @@
-//! The replication endpoint: takes pushes, chunks of state transfers, calls of the group and bundles of commands.
+//! The replication endpoint: takes pushes, chunks of state transfers, and calls of the group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use axum::routing::post;
 use causeway_net::security::guard::{self, PeerGuard};
 use causeway_node::{NodeHandle, PushError};
 use causeway_protocol::format::group::calls;
-use causeway_protocol::format::{FormatError, forwarding, message, state_transfer};
+use causeway_protocol::format::{FormatError, message, state_transfer};
 use causeway_protocol::replica::{Op, Rejection};
 use causeway_util::budget::{Budget, Lease};
 use futures_util::StreamExt;
@@ -24,7 +24,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::reports::{self, ReportEndpoint};
-use super::{CALL, COMMANDS_CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
+use super::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
 
 /// What a push may have besides its largest op.
 const ENVELOPE_BYTES: usize = 1 << 20;
@@ -34,10 +34,6 @@ const ENTRY_ENVELOPE_BYTES: usize = 64 << 20;
 
 /// Every node takes a chunk of so many bytes, whatever its settings. It has at least one key with all its siblings.
 const COMMON_BODY_BYTES: usize = 128 << 20;
-
-/// From this version on, a sender whose push is too large begins a state transfer, whose chunks have parts of a collection.
-/// An older one would send the push for ever.
-const FIRST_PROTOCOL_WITH_FALLBACK: u32 = 5;
 
 /// A push or a chunk takes about so many times its length: as a body, decoded, and encoded again.
 const COPIES: usize = 4;
@@ -68,15 +64,15 @@ struct Endpoint {
 pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router {
     let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
     let max_body_bytes = max_push_bytes.max(COMMON_BODY_BYTES);
-    // Commands wait for pushes, so they must not take their room.
-    let [room, room_of_commands] = [(); 2].map(|()| node.account().budget(node.account().size() / 4));
+    // The calls of the group wait for pushes, so they must not take their room.
+    let [room, room_of_group] = [(); 2].map(|()| node.account().budget(node.account().size() / 4));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
     let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, room, logged: Arc::default() };
-    let bundles = Router::new().route(COMMANDS_CALL, post(bundle)).route(GROUP_CALL, post(group_call));
-    let bundles = bundles.with_state(Endpoint { room: room_of_commands, ..endpoint.clone() });
-    let calls = calls.with_state(endpoint).merge(report).merge(role).merge(bundles);
+    let group_endpoint = Endpoint { room: room_of_group, ..endpoint.clone() };
+    let group = Router::new().route(GROUP_CALL, post(group_call)).with_state(group_endpoint);
+    let calls = calls.with_state(endpoint).merge(report).merge(role).merge(group);
     // The guard covers every call.
     calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
 }
@@ -90,7 +86,7 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
         let _turn = if length > Op::LONG_ENCODING_BYTES { Some(account.large_turn().lock_owned().await) } else { None };
         let push = decode(body, message::decode_push).await?.inspect_err(|error| endpoint.log_refusal(error))?;
         let weight = push.ops.iter().map(|op| op.weight()).max().unwrap_or(0);
-        if weight > account.largest_write() && push.sender.protocol.newest >= FIRST_PROTOCOL_WITH_FALLBACK {
+        if weight > account.largest_write() {
             let limit = format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", account.largest_write());
             return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
         }
@@ -118,16 +114,6 @@ async fn to_its_end(
     work: impl Future<Output = Result<Response, CallRefusal>> + Send + 'static,
 ) -> Result<Response, CallRefusal> {
     if length <= SHORT_BYTES { work.await } else { tokio::spawn(work).await.map_err(CallRefusal::internal)? }
-}
-
-async fn bundle(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let length = check(request.headers(), endpoint.max_body_bytes)?;
-    let Some(_room) = endpoint.take_room(length) else {
-        skip(request.into_body()).await;
-        return Ok(respond(forwarding::encode_answer(&forwarding::BundleAnswer::Declined)));
-    };
-    let bundle = decode(read(request.into_body(), length).await?, forwarding::decode_bundle).await??;
-    Ok(respond(forwarding::encode_answer(&endpoint.node.ordering().tenures().answer_bundle(bundle).await)))
 }
 
 async fn group_call(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {

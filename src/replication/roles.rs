@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks one peer again and again, until the node has ended. The peer is away after two failures in a row, because the first
-/// may come from a stale connection.
+/// may come from a stale connection. A peer of an incompatible release is away, too: its clients don't get this node's writes.
 pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHandle) {
     let (cluster, from) = (node.members().cluster.to_string(), Some(node.members().own.0));
     let mut has_failed = false;
@@ -32,6 +32,7 @@ pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHa
         if is_first_failure {
             continue;
         }
+        let answer = answer.filter(|_| !node.contacts().is_incompatible(link));
         node.roles().hear(link, answer.map(|report| (report, began.elapsed())));
         tokio::select! {
             () = node.ended() => return,

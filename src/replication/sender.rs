@@ -44,8 +44,6 @@ pub(super) struct Sender {
     /// The state transfer to the peer, if any.
     transfer: Option<TransferSender>,
     pace: TransferPace,
-    /// Whether it was logged that the peer can't take a state.
-    is_refusal_logged: bool,
     /// An op that is too large for the peer's settings. The peer gets a state transfer instead.
     oversized: Option<Dot>,
 }
@@ -78,7 +76,6 @@ impl Sender {
             handle,
             observer,
             transfer: None,
-            is_refusal_logged: false,
             oversized: None,
         }
     }
@@ -224,7 +221,6 @@ impl Sender {
         let outcome = self.transport.chunk(chunk.body.clone(), chunk.is_last).await;
         self.pace.sent(chunk.body.len(), Instant::now());
         self.adapt(outcome.as_ref().err());
-        self.note_refusal(outcome.as_ref().err());
         let answer = outcome?;
         self.chunk_answered(&chunk, &answer.outcome)?;
         Ok(answer)
@@ -281,17 +277,6 @@ impl Sender {
         self.handle.transfers().set_sending(self.link, None);
     }
 
-    /// Logs once, not at every attempt, that the peer must be upgraded.
-    fn note_refusal(&mut self, failure: Option<&PushFailure>) {
-        let Some(failure @ PushFailure::TakesNoState) = failure else {
-            self.is_refusal_logged &= failure.is_some();
-            return;
-        };
-        if !std::mem::replace(&mut self.is_refusal_logged, true) {
-            tracing::warn!(address = &*self.transport.url, "a state transfer is impossible: {failure}");
-        }
-    }
-
     /// Reads and encodes the ops to send and begins the span of the attempt. Only a read from the disk is worth another
     /// thread.
     async fn batch(&self, push: Push, wanted: Vec<OpRange>, probe: bool) -> (Result<EncodedPush, PushFailure>, Span) {
@@ -342,7 +327,14 @@ impl Sender {
         outcome: Result<&PushAnswer, &PushFailure>,
         span: Span,
     ) {
-        self.handle.contacts().tried(self.link, outcome.err().map(PushFailure::to_string));
+        let contacts = self.handle.contacts();
+        contacts.tried(self.link, outcome.err().map(PushFailure::to_string));
+        // The peer may be away already, for another reason.
+        if let Err(failure @ PushFailure::Incompatible) = outcome
+            && contacts.note_incompatible(self.link)
+        {
+            tracing::warn!("the peer at {} counts as away: {failure}", self.transport.url);
+        }
         let (node, error) = match outcome {
             Ok(answer) => (Some(answer.receiver.node), None),
             Err(failure) => (expected, Some((failure.error_type(), failure.to_string()))),

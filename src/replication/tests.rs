@@ -125,7 +125,7 @@ async fn unsigned_answer_is_refused_with_a_secret() {
     let cases = [
         ("answer-not-authenticated", good(), "its answer is not signed"),
         ("answer-not-authenticated", signed, "its answer does not match its signature"),
-        ("not-authenticated", response("404 Not Found", "text/plain", b""), "upgrade it first"),
+        ("unexpected-answer", response("404 Not Found", "text/plain", b""), "404"),
         ("not-authenticated", refused("no-secret"), "this node has a secret and it has none"),
         ("not-authenticated", refused("unknown-key"), "it does not know the secret"),
         ("not-authenticated", refused("of-tomorrow"), "for an unknown reason"),
@@ -142,18 +142,6 @@ async fn unsigned_answer_is_refused_with_a_secret() {
     let refused = fails(&peer(vec![refused("secret-missing")]).await).await;
     assert_eq!(refused.error_type(), "not-authenticated");
     assert!(refused.to_string().contains("this node sent none"), "{refused}");
-}
-
-#[tokio::test]
-async fn missing_state_transfer_support_has_its_own_error() {
-    let (listener, url) = listening().await;
-    tokio::spawn(async move {
-        let mut connection = accept_request(&listener, CHUNK_REQUEST).await;
-        connection.write_all(&response("404 Not Found", "application/problem+json", b"{}")).await.unwrap();
-    });
-    let failure = transport(&url).chunk(b"chunk".to_vec().into(), false).await.unwrap_err();
-    assert_eq!(failure.error_type(), "takes-no-state");
-    assert!(failure.to_string().contains("upgrade it"), "{failure}");
 }
 
 #[tokio::test]
@@ -179,14 +167,16 @@ async fn a_rejection_is_passed_on() {
 
 #[tokio::test]
 async fn version_mismatch_is_reported() {
-    let why = "node 0 speaks version 1 of the protocol, this node versions 3 to 4: upgrade the older of them";
+    // Releases 0.1.0 to 0.5.0 have this text.
+    let why = "node 0 speaks version 6 of the protocol, this node versions 1 to 5: upgrade the older of them";
     let refused = fails(&peer(vec![response("400 Bad Request", "text/plain", why.as_bytes())]).await).await;
-    assert_eq!(refused.to_string(), format!("it answered 400 Bad Request: {why}"));
+    assert_eq!(refused.error_type(), "incompatible-release");
+    assert!(refused.to_string().ends_with("upgrade through each release, or upgrade all nodes at once"), "{refused}");
     let mut newer = an_answer();
     newer.receiver.protocol = Protocol { oldest: 8, newest: 9 };
     let answer = response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&newer));
     let failure = fails(&peer(vec![answer]).await).await;
-    let expected = "its answer can't be read: node 1 speaks versions 8 to 9 of the protocol, this node versions 1 to 6";
+    let expected = "its answer can't be read: node 1 speaks versions 8 to 9 of the protocol, this node version 6";
     assert!(failure.to_string().starts_with(expected), "{failure}");
 }
 

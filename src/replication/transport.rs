@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use bytes::Bytes;
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::format::forwarding::{self, Bundle, BundleAnswer};
 use causeway_protocol::format::report::{self, NodeReport, ReportRequest};
 use causeway_protocol::format::role::{self, RoleReport};
 use causeway_protocol::format::state_transfer::{self, ChunkAnswer};
@@ -20,7 +18,7 @@ use super::calls::PeerCalls;
 use super::connection::{CallBody, LastProgress, PeerConnection, PeerReply, connect_timeout};
 use super::failure::PushFailure;
 use super::resolver::SystemResolver;
-use super::{CALL, COMMANDS_CALL, GROUP_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
+use super::{CALL, GROUP_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
 
 /// How long the peer's *network* may leave sent data unacknowledged. This is shorter than the progress timeout, so a cut is
 /// noticed soon. A peer with a slow disk still acknowledges data and gets the longer time.
@@ -70,10 +68,7 @@ impl Transport {
     /// Sends one chunk of a state and waits for its answer.
     pub(super) async fn chunk(&self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
         let stall_timeout = if is_last { INSTALL_TIMEOUT } else { self.options.progress_timeout };
-        match self.exchange(TRANSFER_CALL, body.into(), stall_timeout, state_transfer::decode_answer).await {
-            Err(PushFailure::Unexpected(StatusCode::NOT_FOUND, _)) => Err(PushFailure::TakesNoState),
-            other => other,
-        }
+        self.exchange(TRANSFER_CALL, body.into(), stall_timeout, state_transfer::decode_answer).await
     }
 
     pub(super) async fn role(&self, request: Vec<u8>, stall_timeout: Duration) -> Result<RoleReport, PushFailure> {
@@ -91,14 +86,6 @@ impl Transport {
         let reply = self.calls.call(&wire, REPORT_CALL, report::encode_request(request).into()).await.ok()?;
         let report = report::decode_report(&reply.accepted().ok()?).ok()?;
         request.to.is_none_or(|to| to == report.node).then_some(report)
-    }
-
-    pub(super) async fn commands(&self, bundle: Bundle) -> Result<BundleAnswer, PushFailure> {
-        /// A flush can take minutes. Role reports tell much sooner that a primary is gone.
-        const BUNDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
-        let body = forwarding::encode_bundle(&bundle);
-        drop(bundle);
-        self.exchange(COMMANDS_CALL, body.into(), BUNDLE_TIMEOUT, forwarding::decode_answer).await
     }
 
     /// Fails if the exchange makes no progress for `stall_timeout`.

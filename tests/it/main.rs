@@ -8,4 +8,5 @@ mod faults;
 mod local;
 mod operations;
 mod redis;
+mod releases;
 mod repo;

@@ -74,7 +74,7 @@ mod redis {
     }
     mod histories;
     mod ranks;
-    pub(crate) mod removals;
+    mod removals;
     mod sharding;
     mod sizes;
     mod usage;

@@ -9,8 +9,8 @@ mod replica;
 use causeway_protocol::causality::{Incarnation, NodeId, Origin};
 use causeway_protocol::format::group::calls;
 use causeway_protocol::format::{
-    FormatError, ancestry, backup, base, checkpoint, context, forwarding, frame, identity, message, op, report, role,
-    siblings, state_transfer,
+    FormatError, ancestry, backup, base, checkpoint, context, frame, identity, message, op, report, role, siblings,
+    state_transfer,
 };
 pub use hyperloglog::hyperloglog;
 pub use replica::replica;
@@ -76,8 +76,6 @@ pub fn push(input: &[u8]) {
         1 => same(&sealed(rest), message::decode_rejection, message::encode_rejection),
         247 => same(&sealed(rest), calls::decode_request, calls::encode_request),
         248 => same(&sealed(rest), calls::decode_answer, calls::encode_answer),
-        249 => same(&sealed(rest), forwarding::decode_bundle, forwarding::encode_bundle),
-        250 => same(&sealed(rest), forwarding::decode_answer, forwarding::encode_answer),
         251 => same(&sealed(rest), role::decode, role::encode),
         252 => same(&sealed(rest), state_transfer::decode_answer, state_transfer::encode_answer),
         253 => same(&sealed(rest), state_transfer::decode_chunk, |chunk| {

@@ -34,7 +34,7 @@ pub(super) struct OrderedDatabasesView {
 struct GroupStatusView {
     /// `led`: the node has a primary. `searching`: it has had none for less than five seconds, and its ordered writes wait.
     /// `cut-off`: it refuses them. `apart`: its side writes without a majority. `unordered`: they are local, because a peer
-    /// lacks the setting. `upgrading`: it orders them as release 0.4.0 does. `alone`: it has no peers.
+    /// lacks the setting. `upgrading`: it runs 0.5.0, and orders them as 0.4.0 does. `alone`: it has no peers.
     standing: &'static str,
     /// The group's primary, or the node at which this side writes apart; `null` if there is neither.
     #[schema(required)]

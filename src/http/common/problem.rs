@@ -208,10 +208,8 @@ impl From<SubmitError> for Problem {
             SubmitError::Refused(WriteError::OpTooLarge { key, limit } | WriteError::ContextTooOld { key, limit }) => {
                 Self::new(Kind::CollectionTooLarge, detail).about(&key).with("limit", limit)
             }
-            // No request of this API removes expired values or writes a hash.
-            SubmitError::Refused(WriteError::NothingExpired | WriteError::LegacyHashTooLarge { .. }) => {
-                Self::new(Kind::Internal, detail)
-            }
+            // No request of this API removes expired values.
+            SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
             SubmitError::Refused(WriteError::ReadOnly) => Self::new(Kind::ReadOnly, detail),
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_consensus::{GroupHost, HostCondition, JournalWrite, ReplicaTask, RunMode};
 use causeway_protocol::causality::{NodeId, VersionVector};
@@ -29,7 +28,6 @@ pub(super) struct NodeHost {
     health: Arc<NodeHealth>,
     disk_reserve: Arc<DiskReserve>,
     runner: Arc<RunnerSlot>,
-    uses_tenures: Arc<AtomicBool>,
     journal: Arc<Mutex<JournalFile>>,
 }
 
@@ -42,7 +40,6 @@ impl NodeHost {
             health: node.health.clone(),
             disk_reserve: node.disk_reserve.clone(),
             runner: node.ordering.runner.clone(),
-            uses_tenures: node.roles.uses_tenures.clone(),
             journal: Arc::new(Mutex::new(journal)),
         }
     }
@@ -82,7 +79,6 @@ impl GroupHost for NodeHost {
             is_serving: self.health.state_of_store() == ServiceState::Serving,
             is_joining: self.health.is_joining(),
             is_receiving_state: self.health.is_receiving_state(),
-            is_upgrading: self.uses_tenures.load(Ordering::Relaxed),
         }
     }
 

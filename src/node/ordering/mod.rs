@@ -1,19 +1,18 @@
 //! The writes of ordered databases. [`causeway_consensus`] decides where they run and when they are answered; [`host`] gives it the
-//! parts of this node. While a peer may run release 0.4.0, they take the way of [`legacy`] instead.
+//! parts of this node.
 //!
 //! The Redis port [opens](OrderedWrites::open) a write and passes it a batch. The [`BatchRunner`] of the primary runs the batch.
 //!
 //! Promise: a batch runs at most once for each call. If the node can't tell whether it has, the outcome says so.
 
 mod host;
-mod legacy;
 
 use std::io;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use causeway_consensus::{ConsensusGroup, GroupNetwork, GroupOptions, RunMode, WriteRoute};
-use causeway_protocol::causality::VersionVector;
+use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus, Standing};
 use causeway_protocol::format::role::OrderedSettings;
@@ -21,8 +20,6 @@ use causeway_protocol::replica::View;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use host::NodeHost;
-use legacy::TenureWrite;
-pub use legacy::{BundleItem, TenureWrites};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -65,8 +62,6 @@ pub enum OrderRefusal {
         "this node is cut off from the primary, and may not write apart: it reaches a node that has a primary, or has never caught up"
     )]
     CutOff,
-    #[error("ordered databases need the new release on every node, but node {0} has an older one: upgrade it")]
-    OlderPeer(u32),
     #[error(transparent)]
     NotJoined(#[from] StalledJoin),
 }
@@ -76,7 +71,6 @@ pub struct OrderedWrites {
     health: Arc<NodeHealth>,
     roles: Arc<Roles>,
     runner: Arc<RunnerSlot>,
-    tenures: TenureWrites,
     /// The owner counts them.
     pub(super) apart: Arc<Mutex<Option<ApartWrites>>>,
     /// Each write of this node's clients shares it. A node that stops takes it for good.
@@ -85,20 +79,16 @@ pub struct OrderedWrites {
 
 /// A write of a client that has found its way.
 pub struct OrderedWrite<'a> {
-    way: WriteWay<'a>,
+    group: &'a ConsensusGroup,
+    route: WriteRoute,
     is_forwarded: bool,
     _gate: RwLockReadGuard<'a, ()>,
-}
-
-enum WriteWay<'a> {
-    Group(&'a ConsensusGroup, WriteRoute),
-    Tenure(TenureWrite<'a>),
 }
 
 impl NodeHandle {
     /// Turns ordered databases on, before any peer can ask for a report. `address` is this node's own URL, and `seed` are random
     /// bits of this process. Reads the journal.
-    pub fn enable_ordering(&self, settings: OrderedSettings, address: String, seed: [u64; 2]) -> io::Result<()> {
+    pub fn enable_ordering(&self, settings: OrderedSettings, address: String, seed: u64) -> io::Result<()> {
         let members = self.members();
         let ids = self.view().links.iter().map(|link| link.node).collect::<Vec<_>>();
         let options = GroupOptions {
@@ -107,13 +97,12 @@ impl NodeHandle {
             removed: (*members.removed).clone(),
             needs_majority: settings.needs_majority,
             account: self.account().clone(),
-            ..GroupOptions::new(members.own, seed[0])
+            ..GroupOptions::new(members.own, seed)
         };
         let journal = self.disk().journal();
         let stored = journal.read()?;
         let group = ConsensusGroup::new(options, Arc::new(NodeHost::new(&self.shared, journal)), stored.as_deref());
-        let spoken = self.versions().spoken_before_start();
-        self.roles().order(OrderedRole { settings, boot: seed[1], spoken, group: group.into() });
+        self.roles().order(OrderedRole { settings, group: group.into() });
         Ok(())
     }
 
@@ -128,9 +117,7 @@ impl NodeHandle {
 
 impl OrderedWrites {
     pub(super) fn new(views: Arc<Views>, health: Arc<NodeHealth>, roles: Arc<Roles>) -> Self {
-        let (runner, apart, gate): (Arc<RunnerSlot>, _, _) = Default::default();
-        let tenures = TenureWrites::new(views.clone(), health.clone(), roles.clone(), runner.clone());
-        Self { views, health, roles, runner, tenures, apart, gate }
+        Self { views, health, roles, runner: Arc::default(), apart: Arc::default(), gate: RwLock::default() }
     }
 
     pub fn settings(&self) -> Option<OrderedSettings> {
@@ -166,10 +153,6 @@ impl OrderedWrites {
         self.health.has_room().is_err() && self.group().is_some_and(ConsensusGroup::may_have_successor)
     }
 
-    pub fn tenures(&self) -> &TenureWrites {
-        &self.tenures
-    }
-
     pub fn set_runner(&self, runner: Weak<dyn BatchRunner>) {
         self.runner.0.get_or_init(|| runner);
     }
@@ -190,60 +173,44 @@ impl OrderedWrites {
     pub async fn open(&self) -> Result<OrderedWrite<'_>, OrderRefusal> {
         /// Not each reason for a refusal changes the route.
         const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-        let OrderedRole { group, settings, .. } = self.roles.ordered().expect("only an ordered database forwards");
+        let OrderedRole { group, settings } = self.roles.ordered().expect("only an ordered database forwards");
         let mut changes = None;
         loop {
             let gate = self.gate.read().await;
             self.health.check_writable()?;
-            if let Some((way, is_forwarded)) = self.find_way(group, settings.needs_majority)? {
-                return Ok(OrderedWrite { way, is_forwarded, _gate: gate });
+            let route = group.route();
+            if let Some(runner) = self.runner_on(route, settings.needs_majority)? {
+                let is_forwarded = runner != self.roles.own();
+                if is_forwarded {
+                    self.health.check_takes_ops()?;
+                }
+                return Ok(OrderedWrite { group, route, is_forwarded, _gate: gate });
             }
             drop(gate);
-            let Some((views, routing)) = &mut changes else {
-                // Most writes find a way at once, and need no receivers.
-                changes = Some((group.views(), self.roles.watch_routing()));
-                continue;
-            };
-            tokio::select! {
-                _ = views.changed() => {}
-                _ = routing.changed() => {}
-                () = sleep(CHECK_INTERVAL) => {}
+            match &mut changes {
+                // Most writes have a route at once, and need no receiver.
+                None => changes = Some(group.views()),
+                Some(views) => _ = timeout(CHECK_INTERVAL, views.changed()).await,
             }
         }
     }
 
-    /// Also returns whether the way leads to another node.
-    fn find_way<'a>(
-        &'a self,
-        group: &'a ConsensusGroup,
-        needs_majority: bool,
-    ) -> Result<Option<(WriteWay<'a>, bool)>, OrderRefusal> {
-        if self.roles.uses_tenures() {
-            self.health.check_join()?;
-            let Some(write) = self.tenures.open()? else { return Ok(None) };
-            let is_forwarded = write.is_forwarded();
-            return Ok(Some((WriteWay::Tenure(write), is_forwarded)));
-        }
-        let route = group.route();
-        let runs_at = match route {
-            WriteRoute::Primary(primacy) => primacy.voter.node,
-            WriteRoute::Apart(voter) => voter.node,
-            WriteRoute::Local => self.roles.own(),
+    /// Returns the node that runs a write on this route; `None` if the write must wait.
+    fn runner_on(&self, route: WriteRoute, needs_majority: bool) -> Result<Option<NodeId>, OrderRefusal> {
+        match route {
+            WriteRoute::Primary(primacy) => Ok(Some(primacy.voter.node)),
+            WriteRoute::Apart(voter) => Ok(Some(voter.node)),
+            WriteRoute::Local => Ok(Some(self.roles.own())),
             WriteRoute::Wait | WriteRoute::Refuse => {
                 self.health.check_join()?;
                 self.health.check_takes_ops()?;
-                return match route {
+                match route {
                     WriteRoute::Refuse if needs_majority => Err(OrderRefusal::NoMajority),
                     WriteRoute::Refuse => Err(OrderRefusal::CutOff),
                     _ => Ok(None),
-                };
+                }
             }
-        };
-        let is_forwarded = runs_at != self.roles.own();
-        if is_forwarded {
-            self.health.check_takes_ops()?;
         }
-        Ok(Some((WriteWay::Group(group, route), is_forwarded)))
     }
 
     /// Returns the databases whose expired values only the primary removes.
@@ -268,7 +235,7 @@ impl OrderedWrites {
     /// Waits until no node needs this one, and the peers have its ops.
     async fn until_replaced(&self, group: &ConsensusGroup) {
         let has_successor = || self.views.latest().links.iter().any(|link| link.away_since.is_none());
-        while (group.is_needed() && has_successor()) || self.roles.lock().is_followed() {
+        while group.is_needed() && has_successor() {
             sleep(RETRY_PAUSE).await;
         }
         let own: VersionVector = self.views.latest().vector.entries_of(self.roles.own()).collect();
@@ -285,11 +252,8 @@ impl OrderedWrite<'_> {
     /// Runs a batch at the primary, and waits until the client may have the replies.
     /// If `unwanted` is ready while the batch still waits for a bundle, it counts as declined.
     pub async fn run(self, batch: ForwardedBatch, unwanted: impl Future<Output = ()>) -> BatchOutcome {
-        let Self { way, _gate: gate, .. } = self;
-        let outcome = match way {
-            WriteWay::Group(group, route) => group.submit(route, batch, unwanted).await,
-            WriteWay::Tenure(write) => Box::pin(write.run(batch, unwanted)).await,
-        };
+        let Self { group, route, _gate: gate, .. } = self;
+        let outcome = group.submit(route, batch, unwanted).await;
         drop(gate);
         if outcome == BatchOutcome::Declined {
             sleep(RETRY_PAUSE).await;

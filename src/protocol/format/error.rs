@@ -6,6 +6,9 @@ use crate::replica::Protocol;
 /// The highest counter that decoders accept: far beyond any use, and low enough that additions can't overflow.
 pub const MAX_COUNTER: u64 = i64::MAX as u64;
 
+/// What an operator must know about two nodes that have no version of the protocol in common.
+pub const UPGRADE_ADVICE: &str = "Nothing is lost: upgrade through each release, or upgrade all nodes at once";
+
 /// The bytes could not be decoded, and nothing of them was used. `what` is the expected kind of record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
@@ -19,7 +22,7 @@ pub enum FormatError {
     #[error("{what} has version {found}, {}", known(*found, *oldest, *newest))]
     Version { what: &'static str, found: u8, oldest: u8, newest: u8 },
     /// The sender and this node have no version of the protocol in common.
-    #[error("node {node} speaks {found} of the protocol, this node {}: upgrade the older of them", Protocol::OWN)]
+    #[error("node {node} speaks {found} of the protocol, this node {}. {UPGRADE_ADVICE}", Protocol::OWN)]
     Protocol { node: NodeId, found: Protocol },
     /// The checksum matches, but the payload is not a valid record of this kind.
     #[error("{what} is malformed: {problem}")]
@@ -42,6 +45,11 @@ impl FormatError {
     /// Whether a program of another version wrote the bytes, so that only such a program can read them.
     pub fn is_of_another_version(&self) -> bool {
         matches!(self, Self::Version { .. } | Self::Protocol { .. })
+    }
+
+    /// Whether a peer's refusal is the text of [`Self::Protocol`]. All releases have these words in it.
+    pub fn is_text_of_protocol_error(refusal: &str) -> bool {
+        refusal.contains(" of the protocol, this node version")
     }
 
     pub(super) fn malformed(what: &'static str, problem: impl ToString) -> Self {

@@ -1,31 +1,12 @@
-//! The writes of ordered databases on their way to the primary, and their replies. A *bundle* is one request between peers,
-//! with the batches of several clients. The primary keeps nothing between two requests.
+//! The writes of ordered databases on their way to the primary, and their replies. The [calls of the group](super::group::calls)
+//! carry them. The primary keeps no session between two batches.
 
 pub use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::role::Tenure;
-use super::{FormatError, dto};
-use crate::causality::{Dot, VersionVector};
+use crate::causality::Dot;
 use crate::replica::TraceContext;
 use crate::types::{Expiry, KeyVersion};
-
-const BUNDLE: &str = "bundle of commands";
-const ANSWER: &str = "answer to a bundle of commands";
-const VERSION: u8 = 1;
-
-/// Without batches, it is the primary's request to a witness.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Bundle {
-    /// The receiver must follow it. No node of another cluster does.
-    #[n(0)]
-    pub tenure: Tenure,
-    /// The ops of the sender. The receiver waits for them.
-    #[n(1)]
-    pub vector: VersionVector,
-    #[n(2)]
-    pub batches: Vec<ForwardedBatch>,
-}
 
 /// Consecutive commands of one client.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -47,9 +28,9 @@ pub struct ForwardedBatch {
     /// The room that the client's node has for the replies.
     #[n(6)]
     pub reply_bytes: usize,
-    /// Whether it has a bundle of its own, and so may wait or take long.
+    /// Always set. Without it, a node of release 0.5.0 that writes apart returns a slow batch instead of running it.
     #[n(7)]
-    pub is_alone: bool,
+    pub may_wait: bool,
     #[n(8)]
     pub trace: Option<TraceContext>,
     /// Whether the client has sent `SCRIPT DEBUG`.
@@ -121,16 +102,6 @@ pub struct ForwardedRights {
     pub prefixes: Option<Vec<String>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum BundleAnswer {
-    /// The receiver's ops afterwards, and an outcome for each batch.
-    #[n(0)]
-    Accepted(#[n(0)] VersionVector, #[n(1)] Vec<BatchOutcome>),
-    /// Nothing has run. A later attempt may succeed.
-    #[n(1)]
-    Declined,
-}
-
 /// In all but the first two, nothing of the batch has run.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum BatchOutcome {
@@ -140,14 +111,12 @@ pub enum BatchOutcome {
     InDoubt,
     #[n(2)]
     Declined,
-    /// With so much room for replies.
+    /// With the bytes that the replies need.
     #[n(3)]
-    NeedsOwnBundle(#[n(0)] usize),
+    NeedsReplyRoom(#[n(0)] usize),
     /// With the SHA-1 of each, in hexadecimal digits.
     #[n(4)]
     NeedsScripts(#[n(0)] Vec<ByteVec>),
-    #[n(5)]
-    NoMajority,
 }
 
 impl BatchOutcome {
@@ -155,10 +124,6 @@ impl BatchOutcome {
     pub fn size(&self) -> usize {
         let Self::Ran(replies) = self else { return 0 };
         replies.bytes.len() + replies.awaited.iter().flat_map(|awaited| &awaited.keys).map(String::len).sum::<usize>()
-    }
-
-    pub fn has_replies(&self) -> bool {
-        matches!(self, Self::Ran(replies) if replies.finished > 0)
     }
 }
 
@@ -198,20 +163,4 @@ pub struct AwaitedKeys {
     /// The consumer group, if the type is a stream.
     #[n(3)]
     pub group: Option<ByteVec>,
-}
-
-pub fn encode_bundle(bundle: &Bundle) -> Vec<u8> {
-    dto::seal_with_room(VERSION, dto::length(bundle), bundle)
-}
-
-pub fn decode_bundle(bytes: &[u8]) -> Result<Bundle, FormatError> {
-    dto::open(BUNDLE, VERSION, bytes)
-}
-
-pub fn encode_answer(answer: &BundleAnswer) -> Vec<u8> {
-    dto::seal_with_room(VERSION, dto::length(answer), answer)
-}
-
-pub fn decode_answer(bytes: &[u8]) -> Result<BundleAnswer, FormatError> {
-    dto::open(ANSWER, VERSION, bytes)
 }

@@ -50,9 +50,8 @@ struct StatementDto {
     number: u64,
     #[n(3)]
     vector: Vec<Dot>,
-    /// Missing in messages of protocol version 1.
     #[n(8)]
-    protocol: Option<ProtocolDto>,
+    protocol: ProtocolDto,
     #[cbor(n(9), skip_if = "std::ops::Not::not")]
     wants_state: bool,
     #[n(10)]
@@ -199,7 +198,7 @@ fn write_statement(statement: &Statement) -> StatementDto {
         boot: statement.boot,
         number: statement.number,
         vector: dto::write_vector(&statement.vector),
-        protocol: Some(ProtocolDto(statement.protocol.oldest, statement.protocol.newest)),
+        protocol: ProtocolDto(statement.protocol.oldest, statement.protocol.newest),
         wants_state: statement.wants_state,
         clock: statement.clock,
         is_full: statement.is_full,
@@ -211,8 +210,8 @@ fn write_statement(statement: &Statement) -> StatementDto {
 }
 
 fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, FormatError> {
-    let StatementDto { node, protocol, .. } = dto;
-    let protocol = protocol.map_or(Protocol::UNVERSIONED, |ProtocolDto(oldest, newest)| Protocol { oldest, newest });
+    let StatementDto { node, protocol: ProtocolDto(oldest, newest), .. } = dto;
+    let protocol = Protocol { oldest, newest };
     if protocol.oldest > protocol.newest {
         return Err(FormatError::malformed(what, "its oldest version of the protocol is newer than its newest"));
     }

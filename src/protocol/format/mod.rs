@@ -30,4 +30,4 @@ pub mod siblings;
 pub mod state_transfer;
 mod value;
 
-pub use error::{FormatError, MAX_COUNTER};
+pub use error::{FormatError, MAX_COUNTER, UPGRADE_ADVICE};

@@ -13,7 +13,7 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
 use crate::types::{
-    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Form, KeyCause, Message, Meta, MinProtocol, Name, Value,
+    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, KeyCause, Message, Meta, MinProtocol, Name, Value,
 };
 
 const WHAT: &str = "op";
@@ -327,7 +327,7 @@ fn problem(op: &Op) -> Option<&'static str> {
         return Some("it has messages and an idempotency key");
     }
     let adds = || op.entries.iter().filter(|entry| entry.is_add()).count();
-    let expected_sums = (op.idempotency_key.is_some() && op.min_protocol().has(Form::RequestRecord)).then(adds);
+    let expected_sums = (op.idempotency_key.is_some() && op.min_protocol() > MinProtocol::V1).then(adds);
     if op.request.as_ref().map(|request| request.sums.len()) != expected_sums {
         return Some("its record of the request does not match its entries");
     }

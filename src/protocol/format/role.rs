@@ -1,11 +1,12 @@
 //! Role reports, with which nodes choose the primary for Sentinel clients, and find the members of their group. Their request is a
 //! [`ReportRequest`](super::report::ReportRequest). Replication does not depend on them.
 
-use minicbor::{Decode, Encode};
+use minicbor::decode::Error as DecodeError;
+use minicbor::encode::{Error as EncodeError, Write};
+use minicbor::{Decode, Decoder, Encode, Encoder};
 
 use super::group::reports::VoterReport;
 use super::{FormatError, dto};
-use crate::causality::VersionVector;
 
 const REPORT: &str = "role report";
 const VERSION: u8 = 1;
@@ -28,27 +29,27 @@ pub struct RoleReport {
     /// The number of its claim, or else the highest number that it has seen.
     #[n(4)]
     pub term: u64,
-    /// How many peers name this node as the primary. Only peers of release 0.3.0 read it.
+    /// How many peers name this node as the primary.
     #[n(5)]
     pub followers: u32,
     #[n(6)]
     pub demand: SentinelDemand,
-    /// The peers that answer it. Release 0.3.0 has neither this field nor the following ones.
+    /// The peers that answer it.
     #[n(7)]
-    pub reached: Option<Vec<u32>>,
+    pub reached: Vec<u32>,
     /// Its primary, or the last one that it had.
     #[n(8)]
     pub last_primary: Option<u32>,
     /// Whether only its disk keeps it from serving.
     #[n(9)]
-    pub is_read_only: Option<bool>,
+    pub is_read_only: bool,
     /// The address of its Sentinel port.
     #[n(10)]
     pub sentinel: Option<ClientAddress>,
-    /// Set while it orders writes as release 0.4.0 does.
+    /// Set by release 0.4.0 if it has ordered databases, and by 0.5.0 beside such a node.
     #[n(11)]
-    pub order: Option<OrderReport>,
-    /// `None` if it has no ordered databases, or an older release than 0.5.0.
+    pub old_order: Option<OldOrder>,
+    /// `None` if it has no ordered databases.
     #[n(12)]
     pub voter: Option<VoterReport>,
 }
@@ -56,21 +57,7 @@ pub struct RoleReport {
 impl RoleReport {
     /// Whether the node takes part in the choice of the primary.
     pub fn takes_part(&self) -> bool {
-        self.address.is_some() || self.has_ordered_databases()
-    }
-
-    pub(crate) fn has_ordered_databases(&self) -> bool {
-        self.order.is_some() || self.voter.is_some()
-    }
-
-    /// Returns the tenure of its claim.
-    pub(crate) fn tenure(&self) -> Option<Tenure> {
-        let order = self.order.as_ref().filter(|_| self.claims())?;
-        Some(Tenure { node: self.node, boot: order.boot, term: self.term })
-    }
-
-    pub(crate) fn followed(&self) -> Option<Tenure> {
-        self.order.as_ref()?.followed
+        self.address.is_some() || self.voter.is_some()
     }
 
     pub fn claims(&self) -> bool {
@@ -83,30 +70,24 @@ impl RoleReport {
     }
 
     pub(crate) fn reaches(&self, node: u32) -> bool {
-        self.reached.as_ref().is_none_or(|reached| reached.contains(&node))
+        self.reached.contains(&node)
     }
 }
 
-/// What a node says about its ordered writes while it uses [tenures](Tenure).
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct OrderReport {
-    #[n(0)]
-    pub settings: OrderedSettings,
-    /// Random bits of the node's process. They also change when it loses the majority that it needs.
-    #[n(1)]
-    pub boot: u64,
-    /// It replies to no write of another tenure.
-    #[n(2)]
-    pub followed: Option<Tenure>,
-    /// The ops that it had when it began to follow.
-    #[n(3)]
-    pub had: VersionVector,
-    /// Whether it can't store new ops soon, and so is no witness.
-    #[n(4)]
-    pub is_lagging: bool,
-    /// Whether its own clients have finished their last write under a tenure. Release 0.4.0 leaves it out.
-    #[n(5)]
-    pub is_retired: Option<bool>,
+/// Shows that a node has ordered databases, although it may have no voter report. The content of the field is skipped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OldOrder;
+
+impl<C> Encode<C> for OldOrder {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), EncodeError<W::Error>> {
+        to.array(0)?.ok()
+    }
+}
+
+impl<C> Decode<'_, C> for OldOrder {
+    fn decode(from: &mut Decoder<'_>, _: &mut C) -> Result<Self, DecodeError> {
+        from.skip().map(|()| Self)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -127,17 +108,6 @@ impl OrderedSettings {
     pub fn numbers(self) -> impl Iterator<Item = u32> {
         (0..u16::BITS).filter(move |number| self.has(*number as usize))
     }
-}
-
-/// The time for which one claim to the role lasts. Terms alone can repeat, because no node stores them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Tenure {
-    #[n(0)]
-    pub node: u32,
-    #[n(1)]
-    pub boot: u64,
-    #[n(2)]
-    pub term: u64,
 }
 
 /// Where clients reach a port of a node.

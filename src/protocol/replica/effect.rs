@@ -264,10 +264,6 @@ pub enum WriteError {
     #[error("key '{key}' holds a value that is not a counter: delete it first, or add to another key")]
     NotACounter { key: Key },
     #[error(
-        "over the limit of {limit} bytes in a hash (CAUSEWAY_MAX_VALUE_BYTES), which holds while a node runs 0.2.0"
-    )]
-    LegacyHashTooLarge { limit: usize },
-    #[error(
         "with the names of all that it replaces, the write is over the limit of {limit} bytes that peers take: split it"
     )]
     OpTooLarge {
@@ -311,7 +307,6 @@ impl From<ChangeError> for WriteError {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::NotACounter(key) => Self::NotACounter { key },
-            ChangeError::LegacyHashTooLarge(limit) => Self::LegacyHashTooLarge { limit },
             ChangeError::Unreadable(error) => error.into(),
         }
     }

@@ -212,10 +212,6 @@ impl Link {
         self.progress.as_ref().is_some_and(|progress| progress.statement.wants_state)
     }
 
-    fn supports_state_transfer(&self) -> bool {
-        self.progress.as_ref().is_some_and(|progress| progress.statement.protocol.has_state_transfer())
-    }
-
     /// Returns the lacking ops that this node must send: its own, and those that it forwards.
     fn wanted(&self, lacks: &[OpRange], own: NodeId) -> Vec<OpRange> {
         let is_wanted = |range: &&OpRange| range.origin.node == own || self.forward.contains(&range.origin);
@@ -387,7 +383,7 @@ impl Links {
             return LinkAction::Send(link.unsent(wanted));
         }
         let digest_at = self.digest_at(link);
-        let state_at = if link.supports_state_transfer() && !is_damaged { link.state_at } else { NEVER };
+        let state_at = if link.progress.is_some() && !is_damaged { link.state_at } else { NEVER };
         let is_trimmed = peer_progress::is_trimmed(&wanted, log.floor(), log.ancestry());
         let needs_state = is_trimmed || link.wants_state();
         if !link.window.is_empty() {

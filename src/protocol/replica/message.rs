@@ -26,7 +26,7 @@ pub struct Statement {
     pub wants_state: bool,
     /// Whether the node's disk has no room for the ops of its peers, and so none for clients' writes either.
     pub is_full: bool,
-    /// The node's own wall clock; `None` from nodes before version 3 of the protocol.
+    /// The node's own wall clock; `None` if it is left out.
     pub clock: Option<WallMs>,
     /// The visible ops that are on the node's disk; `None` if all are.
     pub synced: Option<VersionVector>,

@@ -79,8 +79,8 @@
 //!
 //! # Versions
 //!
-//! Nodes of different versions work together. A statement names the protocol versions that its node speaks, and a node
-//! sends a peer only what the peer understands ([`Protocol`]).
+//! A node works beside the release before it. A statement names the versions of the protocol that its node speaks, and a node
+//! writes only what its peers understand ([`Protocol`]).
 //!
 //! # Incarnations
 //!
@@ -164,7 +164,7 @@ pub use two_primaries::TwoPrimaries;
 pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{Dot, Incarnation, MAX_INCARNATIONS, NodeId, WallMs};
-use crate::types::{Horizon, MinProtocol, RemovalBudgets};
+use crate::types::{Horizon, RemovalBudgets};
 pub use crate::types::{KeyStates, RecordChange, Unreadable};
 
 /// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
@@ -268,7 +268,7 @@ pub struct Replica {
     keys: StagedKeys,
     own: OwnOps,
     /// The newest protocol that all peers speak.
-    writable: MinProtocol,
+    writable: u32,
     idempotency: IdempotencyCache,
     buffer: DeliveryBuffer,
     deferred: DeferredWork,
@@ -291,7 +291,7 @@ impl Replica {
             own: OwnOps::new(options.node, options.max_incarnations, checkpoint.hlc),
             log: LogState::new(checkpoint, ancestry, floor),
             keys: StagedKeys::new(options.dot_cache_bytes, seed),
-            writable: protocol::NEWEST_FORMS,
+            writable: Protocol::OWN.newest,
             idempotency: IdempotencyCache::new(keyed),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
             deferred: DeferredWork::default(),
@@ -385,8 +385,8 @@ impl Replica {
     }
 
     /// Sets the newest protocol that all peers speak. Writes and [transactions](Self::staged_state) keep to its forms.
-    pub fn set_writable(&mut self, protocol: MinProtocol) {
-        self.writable = protocol;
+    pub fn set_writable(&mut self, version: u32) {
+        self.writable = version;
     }
 
     /// Call about once a second. Peers learn of [`DiskShortage::PeerOps`] from the next statement.

@@ -13,8 +13,8 @@ use siphasher::sip::SipHasher13;
 use super::effect::{AppliedRemoval, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
-    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, MinProtocol, Name, NameRange, OpSettings,
-    RecordChange, ResetNeed, Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
+    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings, RecordChange, ResetNeed,
+    Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -189,7 +189,7 @@ pub struct StagedState<'a> {
     /// The log position of the last staged op.
     pub position: u64,
     pub cluster_time: WallMs,
-    pub(super) writable: MinProtocol,
+    pub(super) writable: u32,
 }
 
 impl<'a> StagedState<'a> {

@@ -8,7 +8,7 @@ use super::effect::{Replaces, Write, WriteError};
 use super::log::LogState;
 use super::own_ops::OwnOps;
 use super::staged_keys::{SiblingDots, StagedKeys};
-use super::{KeyStates, Replica, Unreadable, protocol};
+use super::{KeyStates, Replica, Unreadable};
 use crate::types::{Change, ClientKnowledge, Entry, EntryWriter, Key, Message, PreparedEntry, RemovalNotes};
 
 /// The entries of an op that is not staged yet.
@@ -47,6 +47,8 @@ impl Preparation<'_> {
     ) -> Result<Option<PreparedWrite>, WriteError> {
         let prepared = self.entries(changes, &write.replaces)?;
         self.check_size(&prepared.entries, &write.messages)?;
+        let is_writable = |entry: &Entry| entry.min_protocol() as u32 <= self.replica.writable;
+        debug_assert!(prepared.entries.iter().all(is_writable), "a peer could not read this op");
         Ok(self.scan(prepared, scans, matches!(write.replaces, Replaces::Seen(_)))?)
     }
 
@@ -56,7 +58,7 @@ impl Preparation<'_> {
             return Err(WriteError::NothingExpired);
         }
         let bytes: usize = entries.iter().map(Entry::max_encoded_bytes).chain(messages.iter().map(Message::size)).sum();
-        let limit = protocol::max_op_bytes(self.replica.writable, self.replica.options.max_op_bytes);
+        let limit = self.replica.options.max_op_bytes;
         if bytes <= limit {
             return Ok(());
         }
@@ -99,7 +101,6 @@ impl Preparation<'_> {
             next: self.own.next_op(self.log, self.replica.now.wall, self.replica.cluster_time()),
             records: &self.keys.over(self.states),
             seen: ClientKnowledge { context, held: &self.log.staged().vector, ancestry: self.log.ancestry() },
-            writable: self.replica.writable,
             budgets: self.replica.options.removal_budgets,
         };
         let mut prepared = PreparedWrite {

@@ -1,24 +1,20 @@
-//! The versions of the protocol that a node speaks, and all that the replica does differently for an older one.
+//! The versions of the protocol that a node speaks, and the version that an op needs.
 //!
-//! Every [`Statement`](super::Statement) names its node's versions, and a node sends a peer only what the peer
-//! understands. So nodes of different versions work together while a cluster is upgraded node by node.
+//! Every [`Statement`](super::Statement) names its node's versions. A release speaks its own version and that of the release
+//! before it, so a cluster can be upgraded node by node. Nodes without a common version refuse each other.
 //!
 //! A new field that older nodes skip needs no new version. Anything else that an older node would not understand comes
-//! with the next version; each op [says](Op::min_protocol) which version it needs. When a version is given up, the
-//! oldest spoken version rises. Nodes without a common version refuse each other.
+//! with the next version, and no node writes it while it knows of an older peer. Ops keep their bytes for ever, so a node reads
+//! those of all versions: each op [says](Op::min_protocol) which one it needs.
 
 use std::fmt;
 
-use super::effect::{LinkView, OpRange, View, Write};
+use super::effect::Write;
 use super::op::Op;
-use super::peer_progress::is_trimmed;
 use crate::types::{Entry, MinProtocol};
 
 /// Every node takes an op of this size, in all releases and with all settings.
 pub const COMMON_OP_BYTES: usize = 63 << 20;
-
-/// The forms that a node writes unless it knows of an older peer.
-pub(super) const NEWEST_FORMS: MinProtocol = MinProtocol::V5;
 
 /// A range of protocol versions, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,20 +24,12 @@ pub struct Protocol {
 }
 
 impl Protocol {
-    /// The versions that this program speaks. Version 6 adds the calls of the consensus group, and caches.
-    pub const OWN: Self = Self { oldest: 1, newest: 6 };
-
-    /// The versions of a node whose statements name none: a build before release 0.1.0.
-    pub const UNVERSIONED: Self = Self { oldest: 1, newest: 1 };
+    /// The versions that this program speaks. The oldest is the newest of release 0.5.0.
+    pub const OWN: Self = Self { oldest: 6, newest: 6 };
 
     /// Whether the two ranges have a version in common.
     pub fn meets(self, other: Self) -> bool {
         self.oldest <= other.newest && other.oldest <= self.newest
-    }
-
-    /// Whether a node that speaks these versions can take a peer's whole state.
-    pub fn has_state_transfer(self) -> bool {
-        self.newest >= 2
     }
 }
 
@@ -69,24 +57,6 @@ impl Write {
         let of_messages = if self.messages.is_empty() { MinProtocol::V1 } else { MinProtocol::V4 };
         self.entries.iter().map(|(_, change)| change.min_protocol()).fold(of_messages, MinProtocol::max)
     }
-}
-
-impl View {
-    /// Whether the peer can get the ops `lacks` only by a state transfer, and its version has none.
-    pub fn is_too_old(&self, link: &LinkView, lacks: &[OpRange]) -> bool {
-        link.protocol.is_some_and(|protocol| !protocol.has_state_transfer())
-            && is_trimmed(lacks, &self.floor, &self.ancestry)
-    }
-}
-
-/// Returns the size of the largest op that all peers take.
-pub(super) fn max_op_bytes(writable: MinProtocol, configured: usize) -> usize {
-    if writable < MinProtocol::V5 { configured.min(COMMON_OP_BYTES) } else { configured }
-}
-
-/// The mark only serves reports. An older peer could read neither a marked op nor any later one.
-pub(super) fn may_mark_ordered(writable: MinProtocol) -> bool {
-    writable >= MinProtocol::V5
 }
 
 /// Whether an op with an idempotency key needs [`Op::request`].

@@ -46,7 +46,6 @@ impl Replica {
         }
         self.statistics.expired_keys += removals;
         let (dot, parents) = self.own.next_dot(&self.log, &mut self.random);
-        let is_ordered = is_ordered && protocol::may_mark_ordered(self.writable);
         if is_ordered {
             debug_assert!(once.is_none(), "an ordered write has no idempotency key");
             self.own.depend_on_all(&self.log);

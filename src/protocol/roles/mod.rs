@@ -10,12 +10,11 @@
 //! ring would pass the role around for ever: 0 gives up for 1, so 2 reaches no claim and makes one, for which 1 gives up.
 //!
 //! A node with ordered databases does not choose: the consensus group [appoints](RoleChoice::appoint) its primary. Such a claim is
-//! stronger than all others. Beside release 0.4.0, the rules of [`legacy`] apply instead.
+//! stronger than all others.
 //!
 //! The result is the [`Directory`], from which a node answers Sentinel clients.
 
 mod directory;
-pub mod legacy;
 #[cfg(test)]
 mod network;
 #[cfg(test)]
@@ -26,7 +25,6 @@ use std::time::Duration;
 
 use directory::Announcer;
 pub use directory::{Directory, ListedPeer, Primary};
-use legacy::Handover;
 
 use crate::causality::NodeId;
 use crate::format::group::reports::{GroupStatus, Standing, VoterReport};
@@ -46,11 +44,7 @@ pub enum Fitness {
     Serving,
     /// It answers reads, and takes deletes if only its disk is full. That is better than no node.
     ReadOnly,
-    /// It lacks older ops of a peer.
-    CatchingUp,
-    /// It lacks older ops of a peer, and has never caught up. So it may have no data at all.
-    Joining,
-    /// It drains or stops.
+    /// It catches up, drains or stops.
     Unfit,
 }
 
@@ -103,7 +97,7 @@ impl RoleView {
     fn is_available(&self, node: &RoleReport) -> bool {
         let is_better = |other: &RoleReport| other.is_serving && other.takes_part();
         let is_last_resort = || self.unasked() == 0 && !self.all_reports().any(is_better);
-        node.is_serving || (node.is_read_only == Some(true) && is_last_resort())
+        node.is_serving || (node.is_read_only && is_last_resort())
     }
 
     fn is_eligible(&self, node: &RoleReport) -> bool {
@@ -120,7 +114,7 @@ impl RoleView {
 
     fn may_follow(&self, node: &RoleReport) -> bool {
         let suits_sentinel = self.own.address.is_none() || node.address.is_some();
-        suits_sentinel && self.suits_tenures(node) && self.is_eligible(node)
+        suits_sentinel && self.is_eligible(node)
     }
 
     /// Returns how long this node leaves a vacant role to its peers.
@@ -128,14 +122,13 @@ impl RoleView {
         // A peer with a lower id comes first. A peer that still has a primary may be right.
         let goes_first =
             |peer: &&RoleReport| peer.primary.is_some() || (self.may_follow(peer) && peer.node < self.own.node);
-        let delay_ms = CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64;
-        delay_ms / self.sharers_of_delay()
+        CLAIM_DELAY_MS * self.peer_reports().filter(goes_first).count() as u64
     }
 
     /// Returns the claim that this node keeps or follows.
     fn best_claim(&self) -> Option<&RoleReport> {
         let claims = || self.all_reports().filter(|report| report.claims() && self.may_follow(report));
-        let duties = |claim: &RoleReport| (claim.address.is_some(), self.uses_tenures(claim) || is_appointed(claim));
+        let duties = |claim: &RoleReport| (claim.address.is_some(), is_appointed(claim));
         let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
         match claims().find(|claim| Some(claim.node) == self.own.primary) {
             None => claims().max_by_key(strength),
@@ -160,7 +153,6 @@ fn is_appointed(node: &RoleReport) -> bool {
 pub struct RoleChoice {
     view: RoleView,
     announcer: Announcer,
-    handover: Handover,
     decided: MonoMs,
     available_since: Option<MonoMs>,
     /// Since when this node could claim the role.
@@ -175,7 +167,6 @@ impl RoleChoice {
         let view = RoleView { own, peers: vec![PeerRole::Unasked; peers] };
         Self {
             announcer: Announcer::new(peers),
-            handover: Handover::new(peers),
             view,
             decided: MonoMs(0),
             available_since: None,
@@ -224,10 +215,9 @@ impl RoleChoice {
 
     /// Applies the rule. It must be called several times a second.
     pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
-        let is_stranded = self.handover.is_stranded(now, fitness, &self.view);
-        self.view.own.is_serving = fitness == Fitness::Serving || is_stranded;
-        self.view.own.is_read_only = Some(fitness == Fitness::ReadOnly);
-        self.view.own.reached = Some(self.view.peer_reports().map(|peer| peer.node).collect());
+        self.view.own.is_serving = fitness == Fitness::Serving;
+        self.view.own.is_read_only = fitness == Fitness::ReadOnly;
+        self.view.own.reached = self.view.peer_reports().map(|peer| peer.node).collect();
         self.view.own.followers = self.view.followers(&self.view.own) as u32;
         let was_frozen = now.since(self.decided) >= FROZEN_MS;
         let since = self.available_since.filter(|_| !was_frozen).unwrap_or(now);
@@ -248,7 +238,7 @@ impl RoleChoice {
         let own = &self.view.own;
         let primary = self.view.peer_reports().find(|peer| Some(NodeId(peer.node)) == self.appointed.0);
         let lacks_address = own.address.is_some() && primary.is_some_and(|primary| primary.address.is_none());
-        is_appointed(own) && own.order.is_none() && !lacks_address
+        is_appointed(own) && !lacks_address
     }
 
     fn choose_primary(&mut self, now: MonoMs) {

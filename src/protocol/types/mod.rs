@@ -18,7 +18,7 @@
 //!
 //! - The first three layers have a module `legacy`, with the forms that these releases wrote. Other code carries such a form, but
 //!   never looks into it: a rule that the form affects calls `legacy`. Only [`Value`] has a match arm for them.
-//! - `versions` says which version of the protocol something needs. Any layer may ask it whether a form may be written.
+//! - `versions` says which version of the protocol something needs.
 //!
 //! `docs/internals/records.md` shows worked records.
 
@@ -32,7 +32,6 @@ mod write;
 
 pub use record::*;
 pub use transaction::*;
-pub(crate) use versions::Form;
 pub use versions::MinProtocol;
 pub use view::*;
 pub use write::*;

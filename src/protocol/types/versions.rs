@@ -1,7 +1,5 @@
-//! The versions of the protocol: which one a record, an entry or a change needs, and which forms a node may write.
-//!
-//! A node knows the newest version that all its peers speak. The layers ask whether that version [has](MinProtocol::has) a
-//! [`Form`], and name no version themselves.
+//! The version of the protocol that a record, an entry or a change needs. It decides about their encoding, the format of the data
+//! directory, and whether a write must wait for the upgrade of a peer.
 
 use super::record::{
     ByteString, CollectionType, DataType, Entry, Expiry, LegacyValue, Meta, Number, Sibling, Siblings, Ttl, Value,
@@ -24,33 +22,8 @@ pub enum MinProtocol {
     V5 = 5,
 }
 
-/// Something in an op that not every release can read.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Form {
-    /// The hash and the sums of a request that has an idempotency key.
-    RequestRecord,
-    /// Heads, renewals, parts with resets, and the records of elements. They take the place of the old parts and maps.
-    Lives,
-    BulkRemoval,
-    KeyCause,
-    FloatIncrement,
-    Ordinal,
-    HyperLogLog,
-}
-
-impl MinProtocol {
-    pub(crate) fn has(self, form: Form) -> bool {
-        self >= match form {
-            Form::RequestRecord => V3,
-            Form::Lives => V4,
-            Form::BulkRemoval | Form::KeyCause | Form::FloatIncrement | Form::Ordinal | Form::HyperLogLog => V5,
-        }
-    }
-}
-
 impl Change {
-    /// Returns the oldest protocol that has a form for the change. Float increments, ordinals and causes don't count:
-    /// a transaction makes them only if its op may have them.
+    /// Returns the oldest protocol that has a form for the change. Its entry may have a newer form, if all peers can read that.
     pub(crate) fn min_protocol(&self) -> MinProtocol {
         match self {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => of_value(value),
@@ -87,7 +60,7 @@ impl Siblings {
 
     /// Whether the key has more than strings, old parts and old maps.
     pub(crate) fn has_new_forms(&self) -> bool {
-        !self.tally.is_empty() || self.min_protocol().has(Form::Lives)
+        !self.tally.is_empty() || self.min_protocol() >= V4
     }
 }
 

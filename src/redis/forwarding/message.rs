@@ -73,7 +73,7 @@ pub(super) async fn encode(
         scripts: scripts.map(|source| source.into_vec().into()).collect(),
         wants_debugger: session.wants_debugger,
         reply_bytes: 0,
-        is_alone: false,
+        may_wait: true,
         trace: None,
     }
 }

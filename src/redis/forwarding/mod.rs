@@ -19,7 +19,7 @@ use std::io;
 use std::ops::Range;
 use std::pin::pin;
 
-use causeway_node::{NodeHandle, OrderRefusal, OrderedSettings};
+use causeway_node::{NodeHandle, OrderedSettings};
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec};
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
@@ -43,8 +43,6 @@ const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
 /// So many batches at a time have this room in advance, which spares them a second round trip for a larger reply.
 const ADVANCES: usize = 128;
 const ADVANCE_BYTES: usize = 256 << 10;
-/// A larger batch would delay the others of its bundle.
-const MAX_SHARING_BYTES: usize = 256 << 10;
 
 pub(super) struct Forwarding {
     /// Has no databases if the node has no peers, because one node gives all writes an order by itself.
@@ -151,7 +149,6 @@ impl<'a> Forwarder<'a> {
             Err(end) => return Ok(end),
         };
         (batch.reply_bytes, batch.trace) = (reply_bytes, plan.trace);
-        batch.is_alone = plan.reply_bytes > 0 || batch.size() > MAX_SHARING_BYTES;
         let ran = if write.is_forwarded() { "forwarded" } else { "primary" };
         let outcome = write.run(batch, cancellation.until_given_up(socket)).await;
         *was_declined = outcome == BatchOutcome::Declined;
@@ -161,15 +158,13 @@ impl<'a> Forwarder<'a> {
                 counted(ran, Attempt::Done(BatchResult { reply_memory, ..self.result(session, replies) }))
             }
             BatchOutcome::InDoubt => counted("in-doubt", Attempt::Refused(IN_DOUBT)),
-            BatchOutcome::NoMajority => refused(OrderRefusal::NoMajority.into()),
             BatchOutcome::Declined => Attempt::Needs(Need::Primary),
             BatchOutcome::NeedsScripts(scripts) => {
                 *lacking_scripts = scripts;
                 Attempt::Needs(Need::Primary)
             }
-            BatchOutcome::NeedsOwnBundle(bytes) if bytes <= reply_bytes => Attempt::Needs(Need::Replies(reply_bytes)),
             // The replies of a transaction grow step by step. Twice the room spares many round trips.
-            BatchOutcome::NeedsOwnBundle(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
+            BatchOutcome::NeedsReplyRoom(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
         })
     }
 

@@ -21,8 +21,6 @@ impl BatchRunner for ServerState {
     fn run(self: Arc<Self>, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {
         Box::pin(async move {
             let ForwardedBatch { reply_bytes, trace, .. } = batch;
-            // The outcomes of the log come one by one, so no batch waits for another.
-            let may_wait = batch.is_alone || matches!(mode, RunMode::Proposed(_));
             let brings_scripts = !batch.scripts.is_empty();
             for source in &batch.scripts {
                 scripts::learn(&self, source, true).await;
@@ -36,7 +34,7 @@ impl BatchRunner for ServerState {
             let mut executor = Executor::new(&self, steps);
             executor.mode = Some(mode);
             executor.plan.trace = telemetry.trace().or(trace);
-            let outcome = run_first_steps(executor, session, reply_bytes, may_wait).await;
+            let outcome = run_first_steps(executor, session, reply_bytes).await;
             telemetry.end(Ok(if let BatchOutcome::Ran(replies) = &outcome { replies.dot } else { None }));
             outcome
         })
@@ -44,12 +42,7 @@ impl BatchRunner for ServerState {
 }
 
 /// Runs the steps that can be one local batch. The client's node sends the others again.
-async fn run_first_steps(
-    mut executor: Executor<'_>,
-    session: ClientSession,
-    reply_bytes: usize,
-    may_wait: bool,
-) -> BatchOutcome {
+async fn run_first_steps(mut executor: Executor<'_>, session: ClientSession, reply_bytes: usize) -> BatchOutcome {
     let (server, mut total) = (executor.server, BatchResult::empty(session));
     executor.plan.begin(executor.plan.batch_at(0, &executor.steps), false);
     loop {
@@ -65,10 +58,7 @@ async fn run_first_steps(
             }
             // Only `XREADGROUP` can need more room when it is half done. Its parts have delivered nothing, so it may begin again.
             Attempt::Needs(Need::Replies(_)) if total.finished > 0 => break,
-            Attempt::Needs(Need::Replies(bytes)) => return BatchOutcome::NeedsOwnBundle(bytes),
-            Attempt::Needs(Need::LongTurn | Need::LargeTurn) if may_give_back && !may_wait => {
-                return BatchOutcome::NeedsOwnBundle(0);
-            }
+            Attempt::Needs(Need::Replies(bytes)) => return BatchOutcome::NeedsReplyRoom(bytes),
             Attempt::Needs(need) => executor.plan.provide(need, &executor.steps, server),
             Attempt::Refused(error) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
             Attempt::Refused(error) if may_give_back && is_for_next_primary(server, &error) => {

@@ -22,7 +22,7 @@ const BOUNDARY: [&str; 9] = [
     "src/protocol/types/record/legacy",
     "src/protocol/types/record/value.rs",
     "src/protocol/types/view/legacy",
-    "src/protocol/types/write/legacy",
+    "src/protocol/types/write/legacy.rs",
     "src/protocol/types/versions.rs",
     "src/protocol/format",
     "src/protocol/replica/protocol.rs",

@@ -1,18 +1,12 @@
 //! A rolling upgrade: this version replaces the previous one on three nodes, node by node and on the same directories,
 //! while clients write to all of them.
 //!
-//! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from a commit that
-//! `tests/releases/commits` names.
+//! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from the last commit that
+//! `tests/releases/commits` names. `tests/it/releases.rs` opens the data of all releases.
 
-mod clearings;
-mod extended;
+mod databases;
 mod kinds;
-mod known_faults;
-mod old_forms;
-mod ordered;
 mod streams;
-mod tenures;
-mod unheard;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,7 +19,6 @@ use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
 use causeway_protocol::format::identity;
 use causeway_testkit::history::{Recorder, Sent, unanswered, written};
 use causeway_testkit::load::{Load, Plan, read_all};
-use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{cluster_with, with_all};
 use causeway_testkit::{Api, Cluster, Launch, Random, send, send_ok, setting, until};
 use parking_lot::Mutex;
@@ -33,9 +26,6 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 const NODES: usize = 3;
-
-/// That of a directory without ordered databases.
-const NEWEST_FORMAT: u32 = 9;
 
 /// The pause between two writes of a writer.
 const THINK: Duration = Duration::from_millis(4);
@@ -74,7 +64,7 @@ async fn nodes_are_replaced_one_by_one_while_clients_write() {
 
 struct Upgrade {
     cluster: Cluster,
-    /// The protocol versions that each node reports. Nodes of the first version report none.
+    /// The protocol versions that each node reports.
     protocols: Vec<Value>,
     /// The format of the previous version's directories.
     format: u32,
@@ -111,8 +101,7 @@ impl Upgrade {
     }
 
     async fn protocol_of(&self, node: usize) -> Value {
-        let status = self.cluster.api(node).status().await;
-        status.get("protocol").cloned().unwrap_or(json!({"oldest": 1, "newest": 1}))
+        self.cluster.api(node).status().await["protocol"].clone()
     }
 
     /// Stops a node as an operator does. From now on, its writers may fail.
@@ -137,8 +126,8 @@ impl Upgrade {
         self.start_again(node, None).await;
     }
 
-    /// Checks that ops reach all nodes, that every acknowledged write is readable everywhere, and that nodes which
-    /// report protocol versions know those of their peers.
+    /// Checks that ops reach all nodes, that every acknowledged write is readable everywhere, and that the nodes
+    /// know the protocol versions of their peers.
     async fn check(&self, step: &str) {
         self.ledger.go_on().await;
         let acknowledged = self.ledger.acknowledged();
@@ -157,28 +146,12 @@ impl Upgrade {
             let (id, api) = &self.plan.nodes[node];
             assert!(read_all(&self.plan, &self.recorder, *id, api).await, "node {node} does not answer, {step}");
             self.check_protocols(node).await;
-            self.check_refusals(node).await;
         }
         eprintln!("upgrade: {step}: {} acknowledged writes are everywhere", acknowledged.len());
     }
 
-    /// Checks that an upgraded node refuses extended values for as long as a peer can't read them.
-    async fn check_refusals(&self, node: usize) {
-        let is_older = |node: &usize| self.protocols[*node]["newest"].as_u64() < Some(extended::PROTOCOL.into());
-        if let Some(older) = (0..NODES).find(is_older)
-            && !is_older(&node)
-        {
-            for problem in extended::refusals(&self.cluster, node, older).await {
-                assert_eq!(problem["node"], older, "{problem}");
-            }
-        }
-    }
-
     async fn check_protocols(&self, node: usize) {
         let api = self.cluster.api(node);
-        if api.status().await.get("protocol").is_none() {
-            return;
-        }
         let is_known = |peer: &Value| {
             let protocol = peer["node"].as_u64().map(|id| &self.protocols[id as usize]);
             peer["version"].is_string() && protocol == Some(&peer["protocol"])
@@ -229,20 +202,6 @@ async fn switch(cluster: &mut Cluster, node: usize, program: Option<&Path>) {
     cluster.restart(node).await;
 }
 
-async fn switch_all(cluster: &mut Cluster) {
-    for node in 0..NODES {
-        switch(cluster, node, None).await;
-    }
-}
-
-/// Waits until all nodes follow the primary of a group.
-async fn until_led(cluster: &Cluster) {
-    for node in &cluster.nodes {
-        node.until_logged("the voters of the ordered databases are the nodes 0, 1, 2").await;
-    }
-    until_primary_among(cluster, &[0, 1, 2]).await;
-}
-
 /// Checks that the previous release, which reads formats up to `readable`, refuses a stopped node's directory.
 async fn expect_refused_downgrade(launch: &Launch, format: u32, readable: u32) {
     let mut older = launch.clone().of(Some(&previous())).start();
@@ -252,18 +211,8 @@ async fn expect_refused_downgrade(launch: &Launch, format: u32, readable: u32) {
 }
 
 fn format_of(launch: &Launch, node: usize) -> u32 {
-    identity_of(launch, node).format
-}
-
-/// Waits until a node has raised its directory's format, which it does once it has heard that all peers are upgraded.
-async fn until_newest_format(launch: &Launch, node: usize) {
-    let is_raised = async || (format_of(launch, node) == NEWEST_FORMAT).then_some(());
-    until(is_raised, async || format!("node {node} has format {}", format_of(launch, node))).await;
-}
-
-fn identity_of(launch: &Launch, node: usize) -> identity::StoredIdentity {
     let bytes = fs::read(launch.data_dir(node as u32).join("identity")).unwrap();
-    identity::decode(&bytes).unwrap()
+    identity::decode(&bytes).unwrap().format
 }
 
 /// The values that a node shows for these keys.

@@ -6,7 +6,7 @@ use std::mem::discriminant;
 use causeway_testkit::Random;
 use causeway_testkit::redis::RealRedis;
 use causeway_testkit::redis::histories::{Histories, RandomClients};
-use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes};
+use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes, split};
 
 /// The clients must send each command that the checker knows.
 const KINDS_OF_COMMANDS: usize = 15;
@@ -47,4 +47,24 @@ async fn ordered_database_is_linearizable_without_faults() {
     clients.stop();
     nodes.cluster.until_converged().await;
     assert_linearizable(&histories, &nodes.ports).await;
+}
+
+/// The checker must find a real fault, or its silence about the others means nothing.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn checker_finds_the_ids_of_sides_that_write_apart() {
+    let nodes = OrderedNodes::linked(&[ALL]).await;
+    let histories = Histories::default();
+    let history = histories.begin();
+    histories.client(nodes.ports[2]).take_ids(history, 10).await;
+    let primary = split(&nodes.cluster).await;
+    for node in [primary, 2] {
+        histories.client(nodes.ports[node]).take_ids(history, 1).await;
+    }
+    nodes.cluster.heal();
+    nodes.cluster.until_converged().await;
+    let violations = histories.finish(&nodes.ports).await;
+    let [violation] = &violations[..] else { panic!("{violations:?}") };
+    assert_eq!(violation.property, "linearizable");
+    assert!(violation.message.lines().next().unwrap().contains("Id(11)"), "{}", violation.message);
 }

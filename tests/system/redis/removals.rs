@@ -15,23 +15,23 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 /// More elements than one op names.
-pub(crate) const MANY: usize = 10_500;
+const MANY: usize = 10_500;
 
 /// The keys of [`fill_all_types`].
 const KEYS: [&str; 4] = ["h", "s", "z", "l"];
-pub(crate) const READ_ALL_TYPES: &str =
+const READ_ALL_TYPES: &str =
     "HGETALL h; HLEN h; SMEMBERS s; SCARD s; ZRANGE z 0 -1 WITHSCORES; ZCARD z; LRANGE l 0 -1; LLEN l";
 /// Writes one element of each collection again, and adds one.
-pub(crate) const WRITE_SURVIVORS: &str =
+const WRITE_SURVIVORS: &str =
     "HSET h e00007 2 new 3; SADD s e00007 new; ZADD z 3 e00007 2 new; LPUSH l first; RPUSH l last";
 
 /// Returns the replies to [`READ_ALL_TYPES`] if only the elements of [`WRITE_SURVIVORS`] are left.
-pub(crate) fn survivors() -> Value {
+fn survivors() -> Value {
     json!([["e00007", "2", "new", "3"], 2, ["e00007", "new"], 2, ["new", "2", "e00007", "3"], 2, ["first", "last"], 2])
 }
 
 /// Writes a large hash `h`, set `s`, sorted set `z` and list `l`.
-pub(crate) fn fill_all_types(client: &mut Client) {
+fn fill_all_types(client: &mut Client) {
     client.call_in_batches("HSET h", names(MANY).map(|name| format!("{name} 1")));
     client.call_in_batches("SADD s", names(MANY));
     client.call_in_batches("ZADD z", names(MANY).map(|name| format!("1 {name}")));
@@ -39,7 +39,7 @@ pub(crate) fn fill_all_types(client: &mut Client) {
 }
 
 /// Increments each of these fields by 100, and waits until all nodes have the increments.
-pub(crate) fn increment_fields(client: &mut Client, key: &str, fields: impl Iterator<Item = String>) {
+fn increment_fields(client: &mut Client, key: &str, fields: impl Iterator<Item = String>) {
     let commands = Vec::from_iter(fields.map(|field| format!("HINCRBY {key} {field} 100")));
     for batch in commands.chunks(500) {
         client.call(&batch.join("; "));

@@ -113,9 +113,7 @@ impl StatusAnswer {
             Standing::Searching => (WAITING, "looking for a primary; ordered writes wait"),
             Standing::CutOff => (BAD, "CUT OFF from the majority; ordered writes are refused"),
             Standing::Apart => (BAD, "writing APART from the majority; ids, locks and jobs can repeat"),
-            Standing::Unordered => {
-                (WAITING, "writes are UNORDERED until all nodes have CAUSEWAY_REDIS_ORDERED and release 0.5.0 or newer")
-            }
+            Standing::Unordered => (WAITING, "writes are UNORDERED until all nodes have CAUSEWAY_REDIS_ORDERED"),
             Standing::Upgrading => {
                 (WAITING, "upgrading; writes are ordered as in release 0.4.0 until all nodes have a newer one")
             }

@@ -25,7 +25,7 @@ pub enum Standing {
     /// No group can form yet, because a peer lacks the setting. Its writes are local.
     #[n(4)]
     Unordered,
-    /// It orders writes as release 0.4.0 does, because a peer may still run that.
+    /// Only release 0.5.0 reports this: it orders writes as 0.4.0 does, because a peer may still run that.
     #[n(5)]
     Upgrading,
     /// It has no peers, and so needs no group.

@@ -19,8 +19,8 @@ pub struct Meta {
     pub is_apart: bool,
     /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
     pub over: Hlc,
-    /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that were
-    /// added while a peer could not read such numbers have 0.
+    /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that
+    /// release 0.3.0 added have 0.
     pub ordinal: u64,
     /// Whether the sibling is a valid [HyperLogLog](super::HyperLogLog) that the Redis port wrote, or the renewal of one.
     pub is_hyperloglog: bool,

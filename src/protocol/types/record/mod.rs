@@ -31,7 +31,7 @@ pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, KeyCause};
 pub(super) use expiry::MIN_GRACE_MS;
 pub use expiry::{Expiry, Horizon, MAX_TTL_MS, Removal, Ttl};
 pub use hyperloglog::{HyperLogLog, HyperLogLogError, Registers};
-pub(crate) use legacy::{Field, MARK_TTL_MS};
+pub(crate) use legacy::Field;
 pub use legacy::{LegacyValue, Map};
 pub use message::Message;
 pub use meta::Meta;

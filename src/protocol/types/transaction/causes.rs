@@ -6,7 +6,6 @@ use super::draft::{Draft, Edit};
 use super::keyspace::Keyspace;
 use super::limits::Result;
 use crate::types::record::{Key, KeyCause};
-use crate::types::versions::Form;
 use crate::types::write::Change;
 
 /// Describes the commands that made a draft.
@@ -49,8 +48,8 @@ impl Keyspace<'_> {
             _ => None,
         };
         Ok(match of_commands.or(of_effect) {
-            Some(cause) if self.op.writable.has(Form::KeyCause) => Change::Caused(cause, change.into()),
-            _ => change,
+            Some(cause) => Change::Caused(cause, change.into()),
+            None => change,
         })
     }
 }

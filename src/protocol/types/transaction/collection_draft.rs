@@ -48,9 +48,8 @@ fn count_change(counts: &mut BlockCounts, before: Option<Element>, after: Option
 }
 
 impl CollectionDraft {
-    pub(super) fn new(kind: CollectionType, max_value_bytes: usize) -> Self {
-        let changes =
-            ElementChanges { kind, continued: None, elements: BTreeMap::new(), trim: None, bytes: 0, max_value_bytes };
+    pub(super) fn new(kind: CollectionType) -> Self {
+        let changes = ElementChanges { kind, continued: None, elements: BTreeMap::new(), trim: None, bytes: 0 };
         Self {
             changes,
             ranked: BTreeMap::new(),

@@ -5,7 +5,6 @@ use super::elements::{ElementSlot, NewElement};
 use super::keyspace::Keyspace;
 use super::limits::{Limit, Result};
 use crate::types::record::{CollectionType, Number, Precision, whole_number};
-use crate::types::versions::Form;
 use crate::types::view::ShownValue;
 use crate::types::write::{ElementEdit, ExpiryChange, Restart};
 
@@ -19,6 +18,13 @@ struct Increment {
 impl Increment {
     fn whole(before: i128, amount: i128) -> Self {
         Self { amount: Number::Whole(amount), sum: Number::Whole(before + amount) }
+    }
+
+    /// Returns `None` if either number is beyond the range of a base.
+    fn float(old: Option<&[u8]>, sum: &[u8]) -> Option<Self> {
+        let before = Precision::Decimal.parse_base(old.unwrap_or(b"0"))?;
+        let sum = Precision::Decimal.parse_base(sum)?;
+        Some(Self { amount: sum - before, sum })
     }
 }
 
@@ -43,7 +49,7 @@ impl Keyspace<'_> {
     /// Adds to `old` as much as makes it the float `sum`. Writes `sum` as a string if no part can hold the difference.
     pub fn raise_float(&mut self, key: &str, old: Option<&Item>, sum: &[u8]) -> Result<()> {
         self.check(Limit::ValueBytes, sum.len())?;
-        match self.float_increment(old.map(|old| old.value.bytes()).as_deref(), sum) {
+        match Increment::float(old.map(|old| old.value.bytes()).as_deref(), sum) {
             Some(increment) => self.increment_key(key, old, increment),
             None => self.update(key, old, sum),
         }
@@ -53,20 +59,10 @@ impl Keyspace<'_> {
     pub fn raise_float_field(&mut self, key: &str, name: &[u8], sum: &[u8]) -> Result<()> {
         self.check(Limit::ValueBytes, sum.len())?;
         let field = self.find_element(key, CollectionType::Hash, name)?;
-        match self.float_increment(field.value.as_deref(), sum) {
+        match Increment::float(field.value.as_deref(), sum) {
             Some(increment) => self.increment_field(field, increment),
             None => self.change_element(field, NewElement::written(Some(sum), None)),
         }
-    }
-
-    /// Returns `None` if a peer can't read decimal parts, or if either number is beyond the range of a base.
-    fn float_increment(&self, old: Option<&[u8]>, sum: &[u8]) -> Option<Increment> {
-        if !self.op.writable.has(Form::FloatIncrement) {
-            return None;
-        }
-        let before = Precision::Decimal.parse_base(old.unwrap_or(b"0"))?;
-        let sum = Precision::Decimal.parse_base(sum)?;
-        Some(Increment { amount: sum - before, sum })
     }
 
     fn increment_key(&mut self, key: &str, old: Option<&Item>, Increment { amount, sum }: Increment) -> Result<()> {

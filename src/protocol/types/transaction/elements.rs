@@ -7,7 +7,6 @@ use super::draft::{Draft, Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings, Unreadable};
-use crate::types::versions::Form;
 use crate::types::view::{Collection, Element, ShownValue, Walk};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
@@ -264,7 +263,7 @@ impl Keyspace<'_> {
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) && !address.is_note() {
             stored = stored.outlined(|_| true);
         }
-        if growth > 0 && kind == CollectionType::Hash && self.op.writable.has(Form::Ordinal) {
+        if growth > 0 && kind == CollectionType::Hash {
             let hash = begun(&mut item, kind);
             hash.last_ordinal = hash.last_ordinal.saturating_add(1);
             ordinal = hash.last_ordinal;
@@ -286,7 +285,7 @@ impl Keyspace<'_> {
     ) -> Box<CollectionDraft> {
         let mut draft = match self.take_edit(key) {
             Edit::Elements(draft) if draft.changes.kind == kind => draft,
-            _ => CollectionDraft::new(kind, self.limits.value_bytes).into(),
+            _ => CollectionDraft::new(kind).into(),
         };
         draft.changes.continued = continued;
         draft

@@ -2,7 +2,6 @@
 
 use crate::causality::NodeId;
 use crate::types::record::Unreadable;
-use crate::types::versions::MinProtocol;
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 
@@ -63,8 +62,8 @@ pub struct OpSettings {
     pub node: NodeId,
     /// A number that only this run of the node has.
     pub process: u64,
-    /// The newest protocol whose forms the op may have.
-    pub writable: MinProtocol,
+    /// The newest version of the protocol whose forms the op may have.
+    pub writable: u32,
     /// The most elements that a trim names.
     pub max_trimmed: u64,
 }

@@ -13,7 +13,6 @@ use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::types::record::CollectionType::{self, List};
 use crate::types::record::{Cause, End, Name, NameRange, NoteKind};
-use crate::types::versions::Form;
 use crate::types::view::Element;
 
 /// Positions are never shortened by a hash, because that would lose their order.
@@ -117,13 +116,13 @@ impl Keyspace<'_> {
     }
 
     /// Removes all elements but those with these ranks, without reading the others. Returns `false` and does nothing if the
-    /// caller must remove them one by one: they are few, a peer is older, or a clearing hides some. A stream must keep all its notes.
+    /// caller must remove them one by one: they are few, or a clearing hides some. A stream must keep all its notes.
     ///
     /// The hidden elements that lie beyond a removed one go, too.
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
         let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
-        if !self.op.writable.has(Form::BulkRemoval) || stored.count.is_none() {
+        if stored.count.is_none() {
             return Ok(false);
         }
         let count = kept.end.saturating_sub(kept.start);

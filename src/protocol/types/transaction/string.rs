@@ -7,7 +7,6 @@ use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::causality::Dot;
 use crate::types::record::{ByteString, HyperLogLog, Siblings, StringDigest, StringPart, Value};
-use crate::types::versions::Form;
 use crate::types::view::{ShownValue, values};
 use crate::types::write::{Change, ExpiryChange, HyperLogLogWrite};
 
@@ -117,10 +116,9 @@ impl Keyspace<'_> {
         self.draft(key, Some(Item { value: ShownValue::String(bytes.into()), expiry: ExpiryChange::kept(old) }), edit)
     }
 
-    /// While a peer is older, the commands that its release has write a HyperLogLog as a plain string.
+    /// A string that is a valid HyperLogLog merges as one, whichever command has written it.
     pub(super) fn string_change(&self, edit: &Edit, string: ByteString, expiry: ExpiryChange) -> Change {
-        let may_unite = self.op.writable.has(Form::HyperLogLog) || matches!(edit, Edit::HyperLogLog { .. });
-        if may_unite && HyperLogLog::is_valid(string.as_bytes()) {
+        if HyperLogLog::is_valid(string.as_bytes()) {
             let is_continued = matches!(edit, Edit::HyperLogLog { is_continued: true, .. });
             return Change::HyperLogLog(HyperLogLogWrite { string, expiry, is_continued });
         }

@@ -15,7 +15,6 @@ use crate::types::record::{
     BulkRemoval, ElementEntry, Entry, Expiry, Key, KeyStates, Meta, Name, Sibling, Siblings, Tally, Ttl, Unreadable,
     Value,
 };
-use crate::types::versions::MinProtocol;
 use crate::types::view::{KeyValue, Port, values};
 
 /// What only the writer knows of an entry's bulk removals.
@@ -59,7 +58,6 @@ pub(super) struct EntryBuilder<'a> {
     pub(super) next: NextOp,
     pub(super) records: &'a dyn KeyStates,
     pub(super) seen: ClientKnowledge<'a>,
-    pub(super) writable: MinProtocol,
     pub(super) budgets: &'a mut RemovalBudgets,
     pub(super) key: Key,
     /// The present record of the key.

@@ -173,8 +173,6 @@ pub struct ElementChanges {
     pub(crate) trim: Option<ListTrim>,
     /// About their size in an op.
     pub(crate) bytes: usize,
-    /// The limit of a value, which holds for a whole hash in its [legacy form](super::legacy).
-    pub(crate) max_value_bytes: usize,
 }
 
 impl ElementChanges {
@@ -224,8 +222,6 @@ pub(crate) enum ElementEdit {
 pub(crate) enum ChangeError {
     /// An add met a live value of another type under this key.
     NotACounter(Key),
-    /// With the limit.
-    LegacyHashTooLarge(usize),
     Unreadable(Unreadable),
 }
 

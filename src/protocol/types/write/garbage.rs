@@ -3,7 +3,6 @@
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::{legacy, removal};
 use crate::types::record::{CollectionType, Horizon, Name, Sibling, Unreadable, Value};
-use crate::types::versions::Form;
 use crate::types::view::DueGarbage;
 
 /// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
@@ -16,7 +15,7 @@ pub(super) fn remove(
     let key = entry.siblings;
     let garbage = key.garbage(horizon);
     for kind in CollectionType::ALL.into_iter().filter(|kind| garbage.takes_all(*kind)) {
-        if entry.writable.has(Form::BulkRemoval) && key.tally.values(kind) > names.len() as u64 {
+        if key.tally.values(kind) > names.len() as u64 {
             removal::remove_expired(&mut entry, kind)?;
             names.retain(|name| name.kind() != kind);
         }

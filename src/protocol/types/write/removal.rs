@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use super::builder::EntryBuilder;
 use super::change::{ElementChanges, ListTrim};
-use super::legacy;
 use crate::types::record::{BulkRemoval, CollectionType, ElementEntry, Name, NameRange, ResetNeed, Unreadable};
-use crate::types::versions::Form;
 use crate::types::view::Collection;
 
 /// Reading a value to remove it costs about as much as this fraction of its size in the op.
@@ -72,7 +70,7 @@ pub(super) fn remove_expired(entry: &mut EntryBuilder<'_>, kind: CollectionType)
 }
 
 fn write_trim(entry: &mut EntryBuilder<'_>, stored: &Collection, ListTrim { spared, count }: &ListTrim) {
-    debug_assert!(entry.writable.has(Form::BulkRemoval) && entry.seen.context.is_none());
+    debug_assert!(entry.seen.context.is_none());
     let is_total = spared.is_empty();
     let spared = (!is_total).then(|| spared.clone());
     entry.removals.push(BulkRemoval { kind: stored.kind, seen: entry.seen.seen_ops(), spared, is_total });
@@ -114,9 +112,6 @@ impl CollectionRemoval {
     fn write(mut self, entry: &mut EntryBuilder<'_>) -> Result<(), Unreadable> {
         if self.rest(entry) == 0 {
             return Ok(());
-        }
-        if !entry.writable.max(self.kind.min_protocol()).has(Form::BulkRemoval) {
-            return legacy::clear(entry, self.kind, |entry| self.name_all(entry));
         }
         let is_small = self.rest(entry) <= entry.budgets.small.elements;
         if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }

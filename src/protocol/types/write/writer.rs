@@ -5,9 +5,8 @@ use super::change::{Change, ChangeError};
 use super::next_op::NextOp;
 use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
-use super::{collection, counter, garbage, key, legacy};
+use super::{collection, counter, garbage, key};
 use crate::types::record::{Horizon, Key, KeyStates, Siblings};
-use crate::types::versions::MinProtocol;
 
 /// What all entries of an op are made with.
 pub(crate) struct EntryWriter<'a> {
@@ -15,8 +14,6 @@ pub(crate) struct EntryWriter<'a> {
     /// As of the last staged op.
     pub(crate) records: &'a dyn KeyStates,
     pub(crate) seen: ClientKnowledge<'a>,
-    /// The newest protocol that all peers speak.
-    pub(crate) writable: MinProtocol,
     pub(crate) budgets: RemovalBudgets,
 }
 
@@ -29,13 +26,11 @@ impl EntryWriter<'_> {
         siblings: &Siblings,
         horizon: impl FnOnce() -> Option<Horizon>,
     ) -> Result<Option<PreparedEntry>, ChangeError> {
-        let Self { next, records, seen, writable, ref mut budgets } = *self;
-        let is_legacy = legacy::is_needed(writable, &change, siblings);
+        let Self { next, records, seen, ref mut budgets } = *self;
         let entry = EntryBuilder {
             next,
             records,
             seen,
-            writable,
             budgets,
             key,
             siblings,
@@ -49,11 +44,8 @@ impl EntryWriter<'_> {
             Change::HyperLogLog(write) => key::set_hyperloglog(entry, write)?,
             Change::Delete => key::delete(entry)?,
             Change::Touch(ttl) => key::touch(entry, ttl)?,
-            Change::Add(add) if is_legacy => legacy::add(entry, add)?,
             Change::Add(add) => counter::add(entry, add)?,
-            Change::Restart(restart, expiry) if is_legacy => legacy::restart(entry, restart, expiry),
             Change::Restart(restart, expiry) => counter::restart(entry, restart, expiry)?,
-            Change::Elements(changes, expiry) if is_legacy => legacy::write_hash(entry, *changes, expiry)?,
             Change::Elements(changes, Some(expiry)) => collection::write(entry, *changes, expiry)?,
             Change::Elements(changes, None) => collection::empty(entry, *changes)?,
             Change::Caused(..) => unreachable!("the caller has taken the cause"),

@@ -43,8 +43,6 @@ pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_6_FORMAT;
 pub struct StoredVersions {
     /// The newest version that an op or sibling in the store has ever needed.
     pub held: MinProtocol,
-    /// False for a store that release 0.1.0 made, or that 0.2.0 restored from a backup.
-    pub began_empty: bool,
     /// For the address of each peer that was heard, the newest version of the protocol that it last spoke.
     pub peers: BTreeMap<String, u32>,
 }
@@ -53,7 +51,7 @@ impl DiskStorage {
     pub fn versions(&self) -> StoredVersions {
         let identity = self.generations.directory.identity.lock();
         let peers = identity.peer_versions.clone();
-        StoredVersions { held: held_protocol(&identity), began_empty: identity.began_empty, peers }
+        StoredVersions { held: held_protocol(&identity), peers }
     }
 
     /// Replaces [`StoredVersions::peers`], durably.

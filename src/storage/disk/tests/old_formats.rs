@@ -76,7 +76,7 @@ fn a_directory_keeps_format_4_until_its_first_extended_op() {
         store.reopen();
         assert_eq!(conflict(&store), expected);
         assert_eq!(stored_format(&store.directory), 6);
-        assert_eq!(store.versions(), StoredVersions { held: MinProtocol::V3, began_empty: false, peers });
+        assert_eq!(store.versions(), StoredVersions { held: MinProtocol::V3, peers });
     }
 }
 

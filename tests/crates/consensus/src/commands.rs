@@ -51,7 +51,7 @@ pub(crate) fn batch(request: &Request) -> ForwardedBatch {
         watched: Vec::new(),
         scripts: Vec::new(),
         reply_bytes: 2 * LARGE_REPLY_BYTES,
-        is_alone: false,
+        may_wait: true,
         trace: None,
         wants_debugger: false,
     }

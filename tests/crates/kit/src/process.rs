@@ -164,11 +164,6 @@ pub fn causeway() -> Command {
     node(under_test(), &[])
 }
 
-/// Prepares to run another version's program, without settings in the environment.
-pub fn causeway_at(program: &Path) -> Command {
-    node(program.into(), &[])
-}
-
 fn under_test() -> OsString {
     std::env::var_os("CAUSEWAY_TEST_BINARY").unwrap_or_else(|| built_binary().into())
 }

@@ -120,22 +120,16 @@ pub const EXTENDED: &[&str] = &[
     "removal while a state is coming in",
     "removal no longer due",
     // Counters.
-    "counter beside a plain value",
-    "part inherits an expiry",
-    "counter partly expired",
     "sum beyond 64 bits",
     "add beside a part of another incarnation",
-    "add replaced expired values",
     "add on a wiped or restored volume",
     "add on a copied volume",
     "state has a part of a counter",
-    "add refused: not a counter",
     "add known by its name",
     // Transactions.
     "transaction added",
     "transaction renewed",
     "transaction kept an expiry",
-    "transaction began a counter anew",
     // Bytes and expiries.
     "bytes that are not text",
     "expired value hidden",

@@ -30,6 +30,7 @@ pub mod world;
 use std::any::Any;
 
 use causeway_checker::{Report, Violation, check, values};
+use causeway_protocol::types::Change;
 use data_types::hyperloglogs;
 
 /// Microseconds of simulated time.
@@ -101,4 +102,8 @@ fn no_panic(message: &str) -> Violation {
 fn message_of(panic: &dyn Any) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
     text.unwrap_or("it has no message").to_owned()
+}
+
+fn without_cause(change: &Change) -> &Change {
+    if let Change::Caused(_, change) = change { change } else { change }
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::replica::{Append, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
-use causeway_protocol::types::MinProtocol;
 use fastrand::Rng;
 
 use crate::Micros;
@@ -147,9 +146,6 @@ impl Machine {
             options.max_in_flight = 3;
         }
         let mut replica = Replica::new(options, seed, self.volume.recover());
-        if settings.is_extended {
-            replica.set_writable(MinProtocol::V3);
-        }
         replica.set_time(Now { mono: MonoMs(0), ..self.now(now) });
         self.process = Some(Process {
             boot,

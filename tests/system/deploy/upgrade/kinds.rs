@@ -1,4 +1,4 @@
-//! Values of every kind pass between this version and a release since 0.2.0: in its directories and in its ops.
+//! Values of every kind pass between this version and the release before it: in its directories and in its ops.
 
 use causeway_testkit::redis::Client;
 use serde_json::json;

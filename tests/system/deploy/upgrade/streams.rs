@@ -1,4 +1,4 @@
-//! Streams, HyperLogLogs and ordered writes pass between this version and a release since 0.4.0.
+//! Streams, HyperLogLogs and ordered writes pass between this version and the release before it.
 
 use causeway_testkit::Cluster;
 use causeway_testkit::redis::Client;
@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{NODES, old_cluster, switch};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the binary of release 0.4.0 or later"]
+#[ignore = "needs the binary of a release"]
 async fn groups_counts_and_ids_go_on_through_an_upgrade() {
     let (mut cluster, ports) = old_cluster(&[("CAUSEWAY_REDIS_ORDERED", "1")]).await;
     Client::connect(ports[0]).call("XGROUP CREATE jobs workers 0 MKSTREAM");

@@ -6,13 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::causality::{Hlc, WallMs};
+use crate::causality::Hlc;
 use crate::types::record::address::{Name, NameRange};
 use crate::types::record::data_type::CollectionType;
 use crate::types::record::string::write_msgpack;
-
-/// How long marks are kept.
-pub(crate) const MARK_TTL_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// What a field takes besides its name and value: in a record, and how much more in memory.
 const FIELD_BYTES: usize = 16;
@@ -85,15 +82,6 @@ impl Map {
     pub fn set(&mut self, name: &[u8], value: Option<&[u8]>, clock: Hlc) {
         let stamp = self.fields.get(name).map_or(clock, |old| clock.max(Hlc(old.stamp.0.saturating_add(1))));
         self.insert(name.into(), Field { stamp, value: value.map(Into::into) });
-    }
-
-    /// Drops the marks that are older than [`MARK_TTL_MS`].
-    pub(crate) fn drop_old_marks(&mut self, now: WallMs) {
-        let is_old = |field: &Field| field.value.is_none() && field.stamp.wall().0 + MARK_TTL_MS <= now.0;
-        for (name, _) in self.fields.extract_if(.., |_, field| is_old(field)) {
-            self.marks -= 1;
-            self.bytes -= FIELD_BYTES + name.len();
-        }
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {

@@ -1,4 +1,4 @@
-//! The values that a node writes only while a peer runs an earlier release.
+//! The values that only earlier releases wrote. Stores, logs and backups still have them.
 //!
 //! They are never converted: if two nodes did that at once, increments would count twice and deleted fields would return.
 
@@ -6,8 +6,8 @@ mod map;
 
 use std::sync::Arc;
 
+pub(crate) use map::Field;
 pub use map::Map;
-pub(crate) use map::{Field, MARK_TTL_MS};
 
 use super::address::Name;
 use super::data_type::{CollectionType, DataType};
@@ -27,7 +27,7 @@ pub enum LegacyValue {
 
 impl LegacyValue {
     /// Each clearing has a record of its own, so that the removal of one can't end another.
-    pub(crate) fn clearing_address(kind: CollectionType, through: WallMs, op: Hlc) -> Name {
+    pub fn clearing_address(kind: CollectionType, through: WallMs, op: Hlc) -> Name {
         Name::legacy(kind, [through.0, op.0].map(u64::to_be_bytes).as_flattened())
     }
 

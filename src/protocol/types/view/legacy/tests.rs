@@ -1,4 +1,4 @@
-//! Old maps, alone and as siblings.
+//! Old maps and old parts, alone and as siblings.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,8 +6,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
-use crate::types::{Expiry, LegacyValue, MARK_TTL_MS, Map, ShownValue, Sibling, Siblings, Ttl, Value};
+use crate::types::{Expiry, LegacyValue, Map, ShownValue, Sibling, Siblings, Ttl, Value};
 
+/// The time to live that release 0.2.0 gave a map without fields.
+const MARK_TTL_MS: u64 = 24 * 60 * 60 * 1_000;
 const DAY: Ttl = Ttl::Millis(MARK_TTL_MS);
 const MUCH_LATER: WallMs = WallMs(100 * MARK_TTL_MS);
 
@@ -94,13 +96,6 @@ fn the_newer_stamp_wins_and_then_the_greater_bytes() {
 }
 
 #[test]
-fn marks_are_dropped_after_a_day() {
-    let mut marked = map(&[("field", Some("1"), 1), ("old", None, 5), ("young", None, 6)]);
-    marked.drop_old_marks(WallMs(5 + MARK_TTL_MS));
-    assert_eq!(marked, map(&[("field", Some("1"), 1), ("young", None, 6)]));
-}
-
-#[test]
 fn a_map_of_only_marks_is_absent_and_is_removed() {
     let marks = map_sibling(1, &[("a", None, 2)], DAY);
     assert!(Siblings::new(vec![marks.clone()]).show(WallMs(3)).is_empty());
@@ -125,6 +120,26 @@ fn marks_last_as_long_as_sibling_maps() {
     let due = limited.summary().removal.unwrap().at;
     assert_eq!(removable(&limited, WallMs(due.0 - 1)), []);
     assert_eq!(removable(&limited, due).len(), 2);
+}
+
+fn part_sibling(node: u32, total: i128, ttl: Ttl) -> Sibling {
+    sibling(node, Value::Legacy(LegacyValue::Part(total.into())), ttl)
+}
+
+#[test]
+fn expired_part_is_left_out_of_the_sum() {
+    let siblings = Siblings::new(vec![part_sibling(0, 3, Ttl::Millis(10)), part_sibling(1, 4, DAY)]);
+    assert_eq!(shown(&siblings, WallMs(9)), [b"7"]);
+    assert_eq!(shown(&siblings, WallMs(10)), [b"4"]);
+}
+
+#[test]
+fn part_without_an_expiry_ends_and_goes_with_the_other_parts() {
+    let without_expiry = Sibling { expiry: Expiry::UNSET, ..part_sibling(1, 4, DAY) };
+    let siblings = Siblings::new(vec![part_sibling(0, 3, Ttl::Millis(10)), without_expiry]);
+    assert_eq!(shown(&siblings, WallMs(9)), [b"7"]);
+    assert!(siblings.show(WallMs(10)).is_empty());
+    assert_eq!(removable(&siblings, MUCH_LATER).len(), 2);
 }
 
 #[test]

@@ -30,11 +30,6 @@ pub enum Fact {
         clock: Clock,
         write: Write,
     },
-    /// The node refused to add to a key.
-    NotACounter {
-        clock: Clock,
-        key: Key,
-    },
     /// The node answered the request of an op, or a repetition of it.
     Answered {
         dot: Dot,
@@ -95,12 +90,8 @@ pub enum Change {
     Set(Content, Life),
     Delete,
     Touch(Millis),
-    /// Without `replaces_others`, live bytes refuse it.
-    Add {
-        amount: i128,
-        ttl: Option<Millis>,
-        replaces_others: bool,
-    },
+    /// Its key gets no other change.
+    Add(i128),
     /// The node itself removes these siblings as expired.
     Remove(Vec<Dot>),
 }

@@ -1,4 +1,4 @@
-//! Checks bytes, expiries, messages, and counters in the forms of release 0.2.0. Clients see neither removals nor hidden values, so
+//! Checks bytes, expiries, messages, and counters that get only adds. Clients see neither removals nor hidden values, so
 //! the input is a [`journal`] of the nodes. An oracle derives from the requests what each node must store, show and answer.
 //!
 //! | property | what must hold |
@@ -6,9 +6,9 @@
 //! | `stored-values` | A node stores exactly the values that none of its ops replaced. A touch adds or replaces none. |
 //! | `newest-expiry` | Each stored value has the expiry with the highest stamp. |
 //! | `totals` | The counts of keys, conflicts and values are right. A counter is one value. |
-//! | `live-reads` | A read shows exactly the values that have not ended, and a counter as the sum of its live parts. |
-//! | `exact-sums` | A counter that got only adds shows the sum of their amounts. |
-//! | `write-results` | Sums, missing keys, ends and refusals in answers are right, also for repeated requests. |
+//! | `live-reads` | A read shows exactly the values that have not ended, and a counter as the sum of its parts. |
+//! | `exact-sums` | A counter shows the sum of all amounts. |
+//! | `write-results` | Sums, missing keys and ends in answers are right, also for repeated requests. |
 //! | `idempotency` | A repeated request makes no second op on a node that has the first. |
 //! | `cluster-time` | Cluster time stays near the true time, so no value is hidden or removed early. |
 //! | `grace-period` | A removal names only values whose grace period is over, and changes nothing that clients see. |
@@ -98,7 +98,6 @@ impl<'a> Checker<'a> {
                 self.clock(*clock, *at);
                 self.write(observation, write, &held, *clock);
             }
-            Fact::NotACounter { clock, key } => self.add(key, &held, clock.now, true),
             Fact::Answered { dot, results } => {
                 let expected = self.oracle.numbers.get(dot).map(|op| &self.oracle.ops[*op].results);
                 self.findings.compare("write-results", "an answer", Some(results), expected);
@@ -126,8 +125,7 @@ impl<'a> Checker<'a> {
                 self.clock(*clock, *at);
                 for key in self.oracle.keys() {
                     let values = self.oracle.survivors(key, &held);
-                    let newest =
-                        values.iter().max_by_key(|value| self.oracle.age(value)).filter(|it| it.part().is_none());
+                    let newest = values.iter().max_by_key(|value| self.oracle.age(value));
                     let hides_another =
                         |value: &Survivor| values.len() > 1 && newest.is_some_and(|it| it.op == value.op);
                     let is_clean = values.iter().all(|value| *at < value.end() || hides_another(value));
@@ -161,24 +159,12 @@ impl<'a> Checker<'a> {
             .published(&write.messages, &Published { op, machine: observation.machine, clock, past: after.clone() });
         self.oracle.accept(write, &observation.vector, now);
         for (key, change) in &write.changes {
-            match change {
-                Change::Add { replaces_others: false, .. } => self.add(key, held, now, false),
-                Change::Remove(dots) => {
-                    self.removal(key, dots, held, now, observation.at);
-                    let [before, after] = [held, &after].map(|ops| self.oracle.visible(key, ops, now));
-                    self.findings.compare("grace-period", key, after, before);
-                }
-                Change::Add { .. } | Change::Set(..) | Change::Delete | Change::Touch(_) => {}
+            if let Change::Remove(dots) = change {
+                self.removal(key, dots, held, now, observation.at);
+                let [before, after] = [held, &after].map(|ops| self.oracle.visible(key, ops, now));
+                self.findings.compare("grace-period", key, after, before);
             }
         }
-    }
-
-    fn add(&mut self, key: &Key, held: &OpSet, now: Millis, is_refused: bool) {
-        let visible = self.oracle.visible(key, held, now);
-        let has_bytes = visible.iter().any(|value| matches!(value.content, Content::Bytes(_)));
-        let outcome = if is_refused { "refused" } else { "accepted" };
-        let message = || format!("an add to {key} was {outcome}, which shows {visible:?}");
-        self.findings.require("write-results", is_refused == has_bytes, message);
     }
 
     fn removal(&mut self, key: &Key, dots: &[Dot], held: &OpSet, now: Millis, at: Millis) {
@@ -221,7 +207,7 @@ impl<'a> Checker<'a> {
         let message = || format!("{key}: found {found:?}, expected {expected:?}");
         let is_exact = found.len() == expected.len() && expected.iter().all(|value| find(value).is_some());
         self.findings.require("stored-values", is_exact, message);
-        let is_newest = expected.iter().all(|value| find(value).is_none_or(|it| it.expiry == value.given));
+        let is_newest = expected.iter().all(|value| find(value).is_none_or(|it| it.expiry == value.expiry));
         self.findings.require("newest-expiry", is_newest, message);
 
         let plain = expected.iter().filter(|value| value.part().is_none()).count();

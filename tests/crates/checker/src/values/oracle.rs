@@ -38,8 +38,6 @@ pub(super) struct Survivor<'a> {
     pub(super) dot: Dot,
     pub(super) content: &'a Content,
     /// The newest expiry that any op gave it.
-    pub(super) given: Option<Expiry>,
-    /// For a part that was given none, the newest of the other parts. Otherwise `given`.
     pub(super) expiry: Option<Expiry>,
 }
 
@@ -80,12 +78,8 @@ impl<'a> Oracle<'a> {
         for Effect { op, content, expiry, .. } in effects().filter(|effect| !replaced.has(effect.op)) {
             let Some(content) = content else { continue };
             let renewals = effects().filter(|other| other.renews.has(*op)).map(|other| other.expiry);
-            let given = renewals.fold(*expiry, Option::max);
-            survivors.push(Survivor { op: *op, dot: self.ops[*op].write.dot, content, given, expiry: given });
-        }
-        let of_counter = survivors.iter().filter_map(|value| value.part().and(value.given)).max();
-        for part in survivors.iter_mut().filter(|value| value.part().is_some()) {
-            part.expiry = part.given.or(of_counter);
+            let expiry = renewals.fold(*expiry, Option::max);
+            survivors.push(Survivor { op: *op, dot: self.ops[*op].write.dot, content, expiry });
         }
         survivors
     }
@@ -102,10 +96,10 @@ impl<'a> Oracle<'a> {
         visible
     }
 
-    /// Returns the sum of all amounts, if a key got only adds without a time to live. This needs no notion of parts.
+    /// Returns the sum of all amounts, if a key is a counter. This needs no notion of parts.
     pub(super) fn sum_of_adds(&self, key: &Key, held: &OpSet) -> Option<i128> {
         let amounts = self.effects(key).iter().filter(|effect| held.has(effect.op)).map(|effect| match effect.change {
-            Change::Add { amount, ttl: None, .. } => Some(*amount),
+            Change::Add(amount) => Some(*amount),
             _ => None,
         });
         amounts.reduce(|sum, amount| Some(sum? + amount?))?
@@ -119,13 +113,9 @@ impl<'a> Oracle<'a> {
             let values = self.survivors(key, &held);
             let live = || values.iter().filter(|value| now < value.end());
             let effect = self.effect(write, change, &values, now);
-            let sum = match change {
-                Change::Add { amount, .. } if self.begins_anew(change, &values, now) => Some(*amount),
-                Change::Add { amount, .. } => Some(live().filter_map(Survivor::part).sum::<i128>() + amount),
-                Change::Set(Content::Counter(sum), _) => Some(*sum),
-                _ => None,
-            };
-            results.sums.extend(sum.map(|sum| (key.clone(), sum)));
+            if let Change::Add(amount) = change {
+                results.sums.push((key.clone(), values.iter().filter_map(Survivor::part).sum::<i128>() + amount));
+            }
             if matches!(change, Change::Touch(_)) && live().next().is_none() {
                 results.missing.push(key.clone());
             } else if let Some(Expiry { end, .. }) = effect.expiry.filter(|expiry| expiry.end != FOREVER) {
@@ -139,13 +129,6 @@ impl<'a> Oracle<'a> {
         self.ops.push(Op { write, results, lineage });
     }
 
-    /// Whether an add of a transaction finds no counter, because there is none or because a newer string has expired.
-    fn begins_anew(&self, change: &Change, values: &[Survivor], now: Millis) -> bool {
-        let candidates = values.iter().filter(|value| value.part().is_none() || now < value.end());
-        let newest = candidates.max_by_key(|value| self.age(value));
-        matches!(change, Change::Add { replaces_others: true, .. }) && newest.is_none_or(|value| value.part().is_none())
-    }
-
     /// The greater is the newer.
     pub(super) fn age(&self, value: &Survivor) -> (u64, Dot) {
         (self.ops[value.op].write.hlc, value.dot)
@@ -155,16 +138,13 @@ impl<'a> Oracle<'a> {
         let select = |is_meant: &dyn Fn(&Survivor) -> bool| -> OpSet {
             values.iter().filter(|value| is_meant(value)).map(|value| value.op).collect()
         };
-        // An add that replaces other values treats them as if they had ended.
-        let only_parts = matches!(change, Change::Add { replaces_others: true, .. });
-        let is_live = |value: &Survivor| now < value.end() && !(only_parts && value.part().is_none());
+        let is_live = |value: &Survivor| now < value.end();
         let is_own = |value: &Survivor| value.dot.origin == write.dot.origin;
         let is_seen = |value: &Survivor| {
             let context = write.context.as_ref();
             context.is_none_or(|context| context.dots.contains(&value.dot) || self.covered(&context.seen).has(value.op))
         };
-        let live = || values.iter().filter(|value| is_live(value));
-        let newest = live().filter_map(|value| value.expiry).max();
+        let newest = values.iter().filter(|value| is_live(value)).filter_map(|value| value.expiry).max();
         let fresh = |ttl: Millis| Expiry { stamp: write.hlc, end: now.saturating_add(ttl), ttl };
         let renewed = |ttl| Expiry { stamp: write.hlc.max(newest.map_or(0, |old| old.stamp + 1)), ..fresh(ttl) };
         let (replaces, renews) = Default::default();
@@ -182,23 +162,9 @@ impl<'a> Oracle<'a> {
             Change::Delete => Effect { replaces: select(&is_seen), ..nothing },
             Change::Remove(dots) => Effect { replaces: select(&|value| dots.contains(&value.dot)), ..nothing },
             Change::Touch(ttl) => Effect { renews: select(&is_live), expiry: Some(renewed(*ttl)), ..nothing },
-            Change::Add { amount, ttl, .. } if self.begins_anew(change, values, now) => Effect {
-                content: Some(Content::Counter(*amount)),
-                replaces: select(&|_| true),
-                expiry: ttl.filter(|ttl| *ttl != FOREVER).map(fresh),
-                ..nothing
-            },
-            Change::Add { amount, ttl, .. } => {
-                let own: i128 = live().filter(|value| is_own(value)).filter_map(Survivor::part).sum();
-                // While the counter lives, a part that ended by its own expiry waits for a late renewal.
-                let waits = |value: &Survivor| value.part().and(value.given).is_some() && live().next().is_some();
-                Effect {
-                    content: Some(Content::Counter(own + amount)),
-                    replaces: select(&|value| is_own(value) || !(is_live(value) || waits(value))),
-                    renews: select(&|value| ttl.is_some() && is_live(value)),
-                    expiry: ttl.map(renewed).or(newest),
-                    ..nothing
-                }
+            Change::Add(amount) => {
+                let own: i128 = values.iter().filter(|value| is_own(value)).filter_map(Survivor::part).sum();
+                Effect { content: Some(Content::Counter(own + amount)), replaces: select(&is_own), ..nothing }
             }
         }
     }

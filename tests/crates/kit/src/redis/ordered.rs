@@ -1,10 +1,6 @@
 //! Nodes with ordered databases, and their primary.
 
-use std::collections::BTreeMap;
-
-use crate::api::Api;
 use crate::cluster::Cluster;
-use crate::group::Group;
 use crate::process::Process;
 use crate::redis::client::{Client, encode};
 use crate::redis::{cluster, with_all, with_port};
@@ -97,23 +93,14 @@ pub async fn first_reply(nodes: &OrderedNodes, node: usize, command: &str) -> se
 
 /// Waits until these nodes name the same one of them as the primary.
 pub async fn until_primary_among(cluster: &Cluster, nodes: &[usize]) -> usize {
-    until_agreed(nodes.iter().map(|node| (*node as u64, cluster.api(*node))).collect()).await as usize
-}
-
-/// Does the same for nodes of a group.
-pub async fn until_primary_in(group: &Group, ids: &[u32]) -> u32 {
-    until_agreed(ids.iter().map(|id| (u64::from(*id), group.api(*id))).collect()).await as u32
-}
-
-async fn until_agreed(nodes: BTreeMap<u64, &Api>) -> u64 {
     let agreed = async || {
         let mut named = Vec::new();
-        for api in nodes.values() {
-            named.push(api.status().await["primary"].as_u64()?);
+        for node in nodes {
+            named.push(cluster.api(*node).status().await["primary"].as_u64()? as usize);
         }
-        nodes.keys().copied().find(|node| named.iter().all(|primary| primary == node))
+        nodes.iter().copied().find(|node| named.iter().all(|primary| primary == node))
     };
-    until(agreed, async || format!("no primary among {:?}", nodes.keys())).await
+    until(agreed, async || format!("no primary among {nodes:?}")).await
 }
 
 /// Cuts node 2 off, and waits until each side has a primary. Returns that of the other side.

@@ -126,7 +126,7 @@ pub(super) fn new_identity() -> StoredIdentity {
 }
 
 fn statement(node: u32) -> Statement {
-    let protocol = Protocol { oldest: 1, newest: 2 };
+    let protocol = Protocol { oldest: 1, newest: 6 };
     Statement { protocol, ..Statement::new(NodeId(node), 0xb007_b007_b007_b007, 300, vector()) }
 }
 
@@ -339,8 +339,7 @@ pub(super) fn identity_with_versions() -> StoredIdentity {
 }
 
 pub(super) fn answer_with_clock() -> PushAnswer {
-    let (protocol, clock) = (Protocol { oldest: 1, newest: 3 }, Some(WallMs(1_000)));
-    PushAnswer { receiver: Statement { protocol, clock, ..answer().receiver }, ..answer() }
+    PushAnswer { receiver: Statement { clock: Some(WallMs(1_000)), ..answer().receiver }, ..answer() }
 }
 
 pub(super) fn answer_with_caches() -> PushAnswer {

@@ -1,21 +1,17 @@
-//! The examples of what protocol 5 adds: to metas, entries and role reports, and decimal parts, bulk removals and bundles.
+//! The examples of what protocol 5 adds: to metas, entries and role reports, and decimal parts and bulk removals.
 
 use causeway_protocol::causality::{Hlc, MAX_SEEN_DOTS, SeenOps, WallMs};
-use causeway_protocol::format::forwarding::{
-    AwaitedKeys, BatchOutcome, BatchReplies, Bundle, BundleAnswer, ForwardedBatch, ForwardedRights, ForwardedStep,
-    WatchedKey,
-};
 use causeway_protocol::format::removal::Sweep;
-use causeway_protocol::format::role::{ClientAddress, OrderReport, OrderedSettings, RoleReport, Tenure};
+use causeway_protocol::format::role::{ClientAddress, RoleReport};
 use causeway_protocol::format::{FormatError, op};
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::CollectionType::{Hash, List};
 use causeway_protocol::types::{
-    BulkRemoval, DataType, Decimal, Entry, Expiry, HyperLogLog, KeyCause, Meta, Name, Number, Part, Reset, Sibling,
+    BulkRemoval, DataType, Decimal, Entry, HyperLogLog, KeyCause, Meta, Name, Number, Part, Reset, Sibling,
     Siblings, Value,
 };
 
-use super::examples::{self, dot};
+use super::examples::dot;
 use super::examples_of_protocol_4::{role_report, times};
 
 fn sibling(counter: u64, value: Value, meta: Meta) -> Sibling {
@@ -44,24 +40,11 @@ pub(super) fn op_with_causes() -> Op {
 
 pub(super) fn role_report_with_peers() -> RoleReport {
     RoleReport {
-        reached: Some(vec![0, 2]),
+        reached: vec![0, 2],
         last_primary: Some(1),
-        is_read_only: Some(false),
         sentinel: Some(ClientAddress { host: "node1".to_owned(), port: 26379 }),
         ..role_report()
     }
-}
-
-pub(super) fn role_report_with_order() -> RoleReport {
-    let order = OrderReport {
-        settings: OrderedSettings { databases: 0b101, needs_majority: true },
-        boot: 9,
-        followed: Some(Tenure { node: 1, boot: 9, term: 7 }),
-        had: [dot(4, 5, 7)].into_iter().collect(),
-        is_lagging: false,
-        is_retired: None,
-    };
-    RoleReport { order: Some(order), ..role_report_with_peers() }
 }
 
 fn decimal(text: &str) -> Number {
@@ -126,44 +109,4 @@ fn ill_formed_removals_are_refused() {
         let decoded = op::decode(&op::encode(&op_with(removals)));
         assert!(matches!(decoded, Err(FormatError::IllFormedOp { .. })), "{decoded:?}");
     }
-}
-
-pub(super) fn bundle() -> Bundle {
-    let command = || b"\x04\0\0\0INCR\x01\0\0\0n".to_vec().into();
-    let prefixes = Some(vec!["n".to_owned()]);
-    let batch = ForwardedBatch {
-        steps: vec![ForwardedStep::Command(command()), ForwardedStep::Queued, ForwardedStep::Exec(vec![command()])],
-        database: 2,
-        speaks_resp3: true,
-        rights: Some(ForwardedRights { name: "shop".to_owned(), scopes: vec!["write".to_owned()], prefixes }),
-        watched: vec![WatchedKey::new("n", &vec![(dot(4, 5, 7), Expiry::UNSET)])],
-        scripts: vec![b"return 1".to_vec().into()],
-        reply_bytes: 32_768,
-        is_alone: false,
-        trace: examples::op().trace,
-        wants_debugger: false,
-    };
-    let tenure = Tenure { node: 1, boot: 2, term: 3 };
-    Bundle { tenure, vector: [dot(4, 5, 7)].into_iter().collect(), batches: vec![batch] }
-}
-
-pub(super) fn bundle_answer() -> BundleAnswer {
-    let replies = BatchReplies {
-        finished: 2,
-        bytes: b":1\r\n-ERR no\r\n".to_vec().into(),
-        errors: vec!["ERR".to_owned()],
-        dot: Some(dot(1, 2, 3)),
-        database: 2,
-        watches: true,
-        awaited: Some(AwaitedKeys { keys: vec!["q".to_owned()], kind: 4, timeout_ms: 1_000, group: None }),
-    };
-    let outcomes = vec![
-        BatchOutcome::Ran(replies),
-        BatchOutcome::InDoubt,
-        BatchOutcome::Declined,
-        BatchOutcome::NeedsOwnBundle(65_536),
-        BatchOutcome::NeedsScripts(vec![vec![b'a'; 40].into()]),
-        BatchOutcome::NoMajority,
-    ];
-    BundleAnswer::Accepted([dot(1, 2, 3)].into_iter().collect(), outcomes)
 }

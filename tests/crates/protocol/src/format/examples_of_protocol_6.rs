@@ -1,7 +1,9 @@
 //! The examples of what protocol 6 and directory format 10 add: the calls, the reports and the journal of the consensus group.
 
 use causeway_protocol::causality::{NodeId, VersionVector};
-use causeway_protocol::format::forwarding::BatchOutcome;
+use causeway_protocol::format::forwarding::{
+    AwaitedKeys, BatchOutcome, BatchReplies, ForwardedBatch, ForwardedRights, ForwardedStep, WatchedKey,
+};
 use causeway_protocol::format::group::calls::{
     AppendCall, GroupAnswer, GroupCall, GroupRequest, HandOverCall, Padding, ProposalBundle, VoteCall,
 };
@@ -13,10 +15,11 @@ use causeway_protocol::format::group::{
 };
 use causeway_protocol::format::op;
 use causeway_protocol::format::report::{NodeReport, TwoPrimariesReport, UsageReport};
-use causeway_protocol::format::role::{OrderReport, RoleReport};
+use causeway_protocol::format::role::RoleReport;
+use causeway_protocol::types::Expiry;
 
 use super::examples::{self, dot};
-use super::examples_of_protocol_5::{bundle, role_report_with_order};
+use super::examples_of_protocol_5::role_report_with_peers;
 
 const BALLOT: Ballot = Ballot { term: 3, candidate: voter(1), is_elected: true };
 const BATCH: BatchId = BatchId { sender: 77, number: 5 };
@@ -57,11 +60,47 @@ fn entries() -> Vec<GroupEntry> {
     (10..).zip(payloads).map(|(index, payload)| GroupEntry { id: id(index), payload }).collect()
 }
 
+fn batch() -> ForwardedBatch {
+    let command = || b"\x04\0\0\0INCR\x01\0\0\0n".to_vec().into();
+    let prefixes = Some(vec!["n".to_owned()]);
+    ForwardedBatch {
+        steps: vec![ForwardedStep::Command(command()), ForwardedStep::Queued, ForwardedStep::Exec(vec![command()])],
+        database: 2,
+        speaks_resp3: true,
+        rights: Some(ForwardedRights { name: "shop".to_owned(), scopes: vec!["write".to_owned()], prefixes }),
+        watched: vec![WatchedKey::new("n", &vec![(dot(4, 5, 7), Expiry::UNSET)])],
+        scripts: vec![b"return 1".to_vec().into()],
+        reply_bytes: 32_768,
+        may_wait: false,
+        trace: examples::op().trace,
+        wants_debugger: false,
+    }
+}
+
+pub(super) fn batch_outcomes() -> Vec<BatchOutcome> {
+    let replies = BatchReplies {
+        finished: 2,
+        bytes: b":1\r\n-ERR no\r\n".to_vec().into(),
+        errors: vec!["ERR".to_owned()],
+        dot: Some(dot(1, 2, 3)),
+        database: 2,
+        watches: true,
+        awaited: Some(AwaitedKeys { keys: vec!["q".to_owned()], kind: 4, timeout_ms: 1_000, group: None }),
+    };
+    vec![
+        BatchOutcome::Ran(replies),
+        BatchOutcome::InDoubt,
+        BatchOutcome::Declined,
+        BatchOutcome::NeedsReplyRoom(65_536),
+        BatchOutcome::NeedsScripts(vec![vec![b'a'; 40].into()]),
+    ]
+}
+
 pub(super) fn group_requests() -> Vec<GroupRequest> {
     let (previous, committed) = (Some(id(9)), Some(id(8)));
     let ballot = Ballot { is_elected: false, ..BALLOT };
     let vote = VoteCall { ballot, last: previous, predecessor: Some(BALLOT), padding: Padding(3) };
-    let batches = bundle().batches;
+    let batches = vec![batch()];
     let calls = [
         GroupCall::Append(AppendCall { ballot: BALLOT, previous, entries: entries(), committed, may_overtake: true }),
         GroupCall::Vote(vote),
@@ -96,8 +135,6 @@ pub(super) fn journal_record() -> JournalRecord {
 
 /// One for each standing.
 pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
-    let report = role_report_with_order();
-    let order = report.order.clone().map(|order| OrderReport { is_retired: Some(true), ..order });
     let voter = |standing| VoterReport {
         voter: voter(1),
         address: "http://node1:8000".to_owned(),
@@ -111,7 +148,7 @@ pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
         vector: Some(vector()),
         largest_write: 100 << 20,
     };
-    Standing::ALL.map(|it| RoleReport { voter: Some(voter(it)), order: order.clone(), ..report.clone() }).into()
+    Standing::ALL.map(|it| RoleReport { voter: Some(voter(it)), ..role_report_with_peers() }).into()
 }
 
 pub(super) fn report_with_group() -> NodeReport {

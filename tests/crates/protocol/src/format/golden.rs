@@ -1,21 +1,21 @@
-//! Golden bytes, in `src/protocol/format`. `fixtures/v1` has each format as version 1 writes it (messages: version 1 of the
-//! protocol), `fixtures/protocol2` the messages that version 2 extends, `fixtures/directory5` the records that are new in
-//! directory format 5, `fixtures/protocol3` to `protocol6` what these versions add. Released fixtures never change. A new
-//! version gets its own directory, and the old ones must still be readable.
+//! Golden bytes, in `src/protocol/format/fixtures`. Each directory has what one version of the protocol or of the data directory
+//! adds. The fixtures of what is stored never change. Messages with a statement are those of release 0.5.0, the oldest peer.
 
 use std::fmt::Debug;
 
 use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::forwarding::BatchOutcome;
+use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::format::group::{calls, journal};
 use causeway_protocol::format::message::{decode_answer, encode_answer};
 use causeway_protocol::format::removal::Sweep;
 use causeway_protocol::format::report::{decode_report, decode_request, encode_report, encode_request};
+use causeway_protocol::format::role::{OldOrder, RoleReport};
 use causeway_protocol::format::siblings::KeyRecord;
 use causeway_protocol::format::{
-    FormatError, ancestry, base, checkpoint, context, file_usage, forwarding, identity, message, op, role, siblings,
-    state_transfer,
+    FormatError, ancestry, base, checkpoint, context, file_usage, identity, message, op, role, siblings, state_transfer,
 };
-use causeway_protocol::replica::{Protocol, Push, PushAnswer, Statement};
+use causeway_protocol::replica::Protocol;
 use causeway_protocol::types::{Siblings, Value};
 
 use super::backup::{parts as write_backup, read as read_backup};
@@ -62,9 +62,7 @@ golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings:
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(new_identity, examples::new_identity(), identity::encode, identity::decode);
-golden!(answer_with_clock, "protocol3", examples::answer_with_clock(), encode_answer, decode_answer);
-golden!(bundle, "protocol5", fifth::bundle(), forwarding::encode_bundle, forwarding::decode_bundle);
-golden!(bundle_answer, "protocol5", fifth::bundle_answer(), forwarding::encode_answer, forwarding::decode_answer);
+golden!(answer_with_clock, "protocol6", examples::answer_with_clock(), encode_answer, decode_answer);
 golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
 golden!(report_with_two_primaries, "protocol5", examples::report_with_two_primaries(), encode_report, decode_report);
 golden!(op_with_float_part, "protocol5", fifth::op_with_float_part(), op::encode, op::decode);
@@ -81,7 +79,6 @@ golden!(renewed_hyperloglog, "protocol5", fifth::renewed_hyperloglog(), siblings
 golden!(op_with_causes, "protocol5", fifth::op_with_causes(), op::encode, op::decode);
 golden!(sweep, "protocol5", fifth::sweep(), Sweep::encode, Sweep::decode);
 golden!(role_report_with_peers, "protocol5", fifth::role_report_with_peers(), role::encode, role::decode);
-golden!(role_report_with_order, "protocol5", fifth::role_report_with_order(), role::encode, role::decode);
 golden!(report_with_group, "protocol6", sixth::report_with_group(), encode_report, decode_report);
 golden!(report_with_usage, "protocol6", sixth::report_with_usage(), encode_report, decode_report);
 golden!(report_with_concurrent_keys, "protocol6", sixth::report_with_concurrent_keys(), encode_report, decode_report);
@@ -90,19 +87,18 @@ golden!(answer_with_caches, "protocol6", examples::answer_with_caches(), encode_
 golden!(report_with_caches, "protocol6", examples::report_with_caches(), encode_report, decode_report);
 golden!(identity_with_caches, "directory10", examples::identity_with_caches(), identity::encode, identity::decode);
 golden!(journal_record, "directory10", sixth::journal_record(), journal::encode, journal::decode);
-golden!(role_report, "protocol4", new::role_report(), role::encode, role::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
 golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);
 golden!(head_with_tally, "protocol4", new::head_with_tally(), siblings::encode, siblings::decode);
-golden!(chunk_with_elements, "protocol4", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);
+golden!(chunk_with_elements, "protocol6", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
 golden!(base, examples::base(), base::encode, base::decode);
 golden!(identity, examples::identity(), identity::encode, identity::decode);
 golden!(report_request, examples::report_request(), encode_request, decode_request);
 golden!(node_report, examples::node_report(), encode_report, decode_report);
 golden!(report_with_transfers, "protocol2", examples::report_with_transfers(), encode_report, decode_report);
-golden!(state_chunk, "protocol2", examples::chunk(), write_chunk, state_transfer::decode_chunk);
+golden!(state_chunk, "protocol6", examples::chunk(), write_chunk, state_transfer::decode_chunk);
 golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
     read_backup(bytes, 64)
 });
@@ -116,28 +112,35 @@ golden!(
 golden!(report_with_members, "protocol2", examples::report_with_members(), encode_report, decode_report);
 golden!(report_with_duplicate_ids, "protocol2", examples::report_with_duplicate_ids(), encode_report, decode_report);
 golden!(report_with_damage, "protocol2", examples::report_with_damage(), encode_report, decode_report);
-golden!(answer_with_duplicate_id, "protocol2", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
-golden!(push_with_echo, "protocol2", examples::push_with_echo(), write_push, message::decode_push);
-golden!(answer, "protocol2", examples::answer(), encode_answer, decode_answer);
+golden!(answer_with_duplicate_id, "protocol6", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
+golden!(push_with_echo, "protocol6", examples::push_with_echo(), write_push, message::decode_push);
+golden!(answer, "protocol6", examples::answer(), encode_answer, decode_answer);
 golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
     examples::op().dot.origin,
     bytes
 ));
-golden!(push, "protocol2", examples::push_with_ops(), write_push, message::decode_push);
+golden!(push, "protocol6", examples::push_with_ops(), write_push, message::decode_push);
 
-/// A statement of protocol version 1, which does not name its versions.
-fn of_version_1(statement: Statement) -> Statement {
-    Statement { protocol: Protocol::UNVERSIONED, ..statement }
+#[test]
+fn statement_of_an_old_release_is_refused() {
+    let error = decode_answer(&unhex(fixture!("protocol2/answer.hex").trim())).unwrap_err();
+    assert!(matches!(error, FormatError::Protocol { found: Protocol { oldest: 1, newest: 2 }, .. }), "{error}");
 }
 
 #[test]
-fn messages_of_version_1_are_read() {
-    let answer = decode_answer(&unhex(fixture!("v1/answer.hex").trim())).unwrap();
-    let expected = examples::answer();
-    assert_eq!(answer, PushAnswer { receiver: of_version_1(expected.receiver.clone()), ..expected });
-    let push = message::decode_push(&unhex(fixture!("v1/push.hex").trim())).unwrap();
-    let expected = examples::push_with_ops();
-    assert_eq!(push, Push { sender: of_version_1(expected.sender.clone()), ..expected });
+fn role_reports_show_the_order_of_release_0_4() {
+    let read = |stored: &str| role::decode(&unhex(stored.trim())).unwrap();
+    let expected = RoleReport { old_order: Some(OldOrder), ..fifth::role_report_with_peers() };
+    assert_eq!(read(fixture!("protocol5/role_report_with_order.hex")), expected);
+    let RoleReport { old_order, voter, .. } = read(fixture!("protocol6/role_report_while_upgrading.hex"));
+    assert_eq!((old_order, voter.unwrap().standing), (Some(OldOrder), Standing::Upgrading));
+}
+
+#[test]
+fn batch_outcomes_match_golden_bytes() {
+    let stored = fixture!("protocol6/batch_outcomes.hex");
+    let encode = |outcome: &BatchOutcome| minicbor::to_vec(outcome).unwrap();
+    check_lines(stored, &sixth::batch_outcomes(), encode, |bytes| Ok(minicbor::decode(bytes).unwrap()));
 }
 
 #[test]
@@ -162,7 +165,7 @@ fn check_lines<T: Debug + PartialEq>(
 
 #[test]
 fn state_answers_match_golden_bytes() {
-    let stored = fixture!("protocol2/state_answers.hex");
+    let stored = fixture!("protocol6/state_answers.hex");
     check_lines(stored, &examples::state_answers(), state_transfer::encode_answer, state_transfer::decode_answer);
 }
 

@@ -18,8 +18,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::{
-    self, FormatError, MAX_COUNTER, ancestry, base, checkpoint, forwarding, frame, identity, message, op, report, role,
-    siblings,
+    self, FormatError, MAX_COUNTER, ancestry, base, checkpoint, frame, identity, message, op, report, role, siblings,
 };
 use causeway_protocol::replica::{Op, Push};
 use proptest::prelude::*;
@@ -30,7 +29,7 @@ use crate::builders::origin;
 type Decode = fn(&[u8]) -> Result<(), FormatError>;
 
 /// Every decoder of frames.
-const DECODERS: [(&str, Decode); 19] = [
+const DECODERS: [(&str, Decode); 17] = [
     ("op", |bytes| op::decode(bytes).map(drop)),
     ("siblings", |bytes| siblings::decode(bytes).map(drop)),
     ("checkpoint", |bytes| checkpoint::decode(bytes).map(drop)),
@@ -43,8 +42,6 @@ const DECODERS: [(&str, Decode); 19] = [
     ("report request", |bytes| report::decode_request(bytes).map(drop)),
     ("node report", |bytes| report::decode_report(bytes).map(drop)),
     ("role report", |bytes| role::decode(bytes).map(drop)),
-    ("bundle of commands", |bytes| forwarding::decode_bundle(bytes).map(drop)),
-    ("answer to a bundle of commands", |bytes| forwarding::decode_answer(bytes).map(drop)),
     ("call to a member of the group", |bytes| format::group::calls::decode_request(bytes).map(drop)),
     ("answer of a member of the group", |bytes| format::group::calls::decode_answer(bytes).map(drop)),
     ("chunk of a state", |bytes| format::state_transfer::decode_chunk(bytes).map(drop)),

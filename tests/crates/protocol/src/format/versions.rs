@@ -12,7 +12,7 @@ fn sealed(version: u8, write: impl FnOnce(&mut Encoder<&mut Vec<u8>>)) -> Vec<u8
 }
 
 /// A push with unknown fields, whose sender speaks these versions of the protocol.
-fn push_of_a_newer_version(oldest: u32, newest: u32) -> Vec<u8> {
+fn push_speaking(oldest: u32, newest: u32) -> Vec<u8> {
     let later = |to: &mut Encoder<&mut Vec<u8>>| {
         to.map(5).unwrap().u32(0).unwrap().str("causeway").unwrap().u32(1).unwrap().u32(1).unwrap();
         to.u32(2).unwrap().map(6).unwrap();
@@ -28,7 +28,7 @@ fn push_of_a_newer_version(oldest: u32, newest: u32) -> Vec<u8> {
 
 #[test]
 fn fields_that_are_not_known_are_skipped() {
-    let read = message::decode_push(&push_of_a_newer_version(2, 9)).unwrap();
+    let read = message::decode_push(&push_speaking(2, 9)).unwrap();
     let Push { cluster, to, sender, ops, echo: _ } = read;
     assert_eq!((&*cluster, to, ops.len()), ("causeway", push().to, 0));
     assert_eq!((sender.boot, sender.number, sender.protocol), (5, 300, Protocol { oldest: 2, newest: 9 }));
@@ -46,11 +46,20 @@ fn unknown_rejection_kind_is_reported() {
 }
 
 #[test]
-fn version_mismatch_names_both_ranges() {
-    let error = message::decode_push(&push_of_a_newer_version(7, 9)).unwrap_err();
-    assert!(error.is_of_another_version());
-    let expected =
-        "node 0 speaks versions 7 to 9 of the protocol, this node versions 1 to 6: upgrade the older of them";
+fn only_the_release_before_and_later_ones_have_a_common_version() {
+    let Protocol { oldest, newest } = Protocol::OWN;
+    for (from, to, is_common) in [(1, oldest - 1, false), (1, oldest, true), (newest, 9, true), (newest + 1, 9, false)]
+    {
+        assert_eq!(message::decode_push(&push_speaking(from, to)).is_ok(), is_common, "{from} to {to}");
+    }
+}
+
+#[test]
+fn version_mismatch_names_both_ranges_and_the_ways_to_upgrade() {
+    let error = message::decode_push(&push_speaking(1, 5)).unwrap_err();
+    assert!(error.is_of_another_version() && FormatError::is_text_of_protocol_error(&error.to_string()));
+    let expected = "node 0 speaks versions 1 to 5 of the protocol, this node version 6. \
+        Nothing is lost: upgrade through each release, or upgrade all nodes at once";
     assert_eq!(error.to_string(), expected);
     let mut later = answer();
     later.receiver.protocol = Protocol { oldest: 9, newest: 9 };
@@ -60,7 +69,7 @@ fn version_mismatch_names_both_ranges() {
 
 #[test]
 fn inverted_version_range_is_refused() {
-    let error = message::decode_push(&push_of_a_newer_version(2, 1)).unwrap_err();
+    let error = message::decode_push(&push_speaking(2, 1)).unwrap_err();
     assert!(matches!(error, FormatError::Malformed { what: "push", .. }), "{error}");
 }
 

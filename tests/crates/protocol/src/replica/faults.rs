@@ -7,7 +7,7 @@ use causeway_protocol::types::Entry;
 use super::single::{LINK, PEER, pushed, sent};
 use super::world::World;
 use crate::builders::{answer, op, options, origin, statement};
-use crate::node::{DiskImage, TestNode};
+use crate::node::TestNode;
 
 fn sends_ops(effects: &[Effect]) -> bool {
     effects.iter().any(|effect| matches!(effect, Effect::Send(send) if !send.probe))
@@ -289,36 +289,4 @@ fn forwarding_delay_grows_with_node_rank() {
         let effects = single.answered(statement(NodeId(1), 7, 2, &[]));
         assert_eq!(sends_ops(&effects), forwards, "after {ms} ms");
     }
-}
-
-/// The log of the node was trimmed, and the peer has nothing.
-#[test]
-fn peer_without_a_needed_feature_is_detected() {
-    let own = origin(0, 7);
-    let recovered = Recovered {
-        checkpoint: Checkpoint { vector: [own.dot(9)].into_iter().collect(), position: 9, ..Checkpoint::default() },
-        floor: [own.dot(4)].into_iter().collect(),
-        ..Recovered::default()
-    };
-    let mut single = TestNode::on(DiskImage { recovered, ..DiskImage::default() }, options(0, 2), 1);
-    single.feed(Input::Tick);
-    let is_too_old = |single: &TestNode| {
-        let view = single.replica.view();
-        view.is_too_old(&view.links[0], &view.lacks(&view.links[0]))
-    };
-    assert!(!is_too_old(&single), "nothing is known of it yet");
-    let mut number = 0;
-    let mut says = |single: &mut TestNode, protocol, has: u64| {
-        number += 1;
-        let last = (has > 0).then(|| own.dot(has));
-        single.answered(Statement { protocol, ..statement(PEER, 2, number, last.as_slice()) });
-    };
-    says(&mut single, Protocol::OWN, 0);
-    assert!(!is_too_old(&single));
-    assert_eq!(single.replica.view().links[0].protocol, Some(Protocol::OWN));
-    says(&mut single, Protocol::UNVERSIONED, 3);
-    assert!(is_too_old(&single));
-    assert_eq!(single.replica.view().links[0].protocol, Some(Protocol::UNVERSIONED));
-    says(&mut single, Protocol::UNVERSIONED, 4);
-    assert!(!is_too_old(&single), "the log has all that it lacks");
 }

@@ -2,7 +2,7 @@
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
 use causeway_protocol::replica::*;
-use causeway_protocol::types::{Change, MinProtocol};
+use causeway_protocol::types::Change;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -54,15 +54,6 @@ fn incident_names_its_first_five_keys_of_at_most_1_kib() {
     }
     here.receive(&other);
     assert_eq!(here.replica.view().two_primaries.unwrap().keys, [&longest, "a", "b", "c", "d"]);
-}
-
-#[test]
-fn older_peer_can_read_an_ordered_write() {
-    let mut site = site(0);
-    site.replica.set_writable(MinProtocol::V4);
-    assert_eq!(write(&mut site, true).op.min_protocol(), MinProtocol::V1);
-    site.replica.set_writable(MinProtocol::V5);
-    assert_eq!(write(&mut site, true).op.min_protocol(), MinProtocol::V5);
 }
 
 proptest! {

@@ -1,9 +1,7 @@
 //! The keyspace notifications that follow from an op.
 
 use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
-use causeway_protocol::types::{
-    End, EventFlags, ExpiryChange, KeyTransition, Keyspace, KeyspaceError, MinProtocol, Score, Ttl,
-};
+use causeway_protocol::types::{End, EventFlags, ExpiryChange, KeyTransition, Keyspace, KeyspaceError, Score, Ttl};
 
 use super::node::{KEY, TestNode, pair};
 
@@ -36,15 +34,12 @@ fn strings_and_counters_have_the_events_of_redis() {
 }
 
 #[test]
-fn heartbeat_stays_a_touch_and_has_a_cause_only_in_protocol_5() {
-    for (protocol, expected) in [(MinProtocol::V4, &["expire"][..]), (MinProtocol::V5, &["set", "expire"])] {
-        let [node, _] = &mut pair();
-        node.replica.set_writable(protocol);
-        let heartbeat = |keys: &mut Keyspace<'_>| keys.set(KEY, b"up", ExpiryChange::Set(Ttl::Millis(50)));
-        node.run(heartbeat);
-        assert_eq!(events(node, heartbeat), expected);
-        assert!(node.log[1].entries[0].is_touch() && node.log[1].min_protocol() <= protocol);
-    }
+fn heartbeat_stays_a_touch_and_has_the_events_of_a_write() {
+    let [node, _] = &mut pair();
+    let heartbeat = |keys: &mut Keyspace<'_>| keys.set(KEY, b"up", ExpiryChange::Set(Ttl::Millis(50)));
+    node.run(heartbeat);
+    assert_eq!(events(node, heartbeat), ["set", "expire"]);
+    assert!(node.log[1].entries[0].is_touch());
 }
 
 #[test]

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use causeway_protocol::replica::Write;
 use causeway_protocol::types::CollectionType::Hash;
-use causeway_protocol::types::{Change, Decimal, ExpiryChange, Keyspace, MinProtocol, Ttl, whole_number};
+use causeway_protocol::types::{Change, Decimal, ExpiryChange, Keyspace, Ttl, whole_number};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use self::NumberCommand::{Delete, Expire, Float, Set, Whole};
+use super::legacy::{old_map, old_part};
 use super::node::{KEY, TestNode};
 use crate::builders::options;
 
@@ -75,13 +76,12 @@ struct NumberCluster {
     place: NumberPlace,
     /// They have no configured peers, so each has its own time as its horizon.
     nodes: [TestNode; 3],
-    writable: MinProtocol,
 }
 
 impl NumberCluster {
     fn new(place: NumberPlace) -> Self {
         let nodes = [0, 1, 2].map(|id| TestNode::new(options(id, 0), id.into()));
-        Self { place, nodes, writable: MinProtocol::V5 }
+        Self { place, nodes }
     }
 
     fn pass(&mut self, ms: u64) {
@@ -96,7 +96,6 @@ impl NumberCluster {
     fn run(&mut self, node: usize, commands: &[NumberCommand]) {
         self.pass(1);
         let writer = &mut self.nodes[node];
-        writer.replica.set_writable(self.writable);
         let op = writer.replica.staged_state(writer.now).op();
         let mut keys = writer.keys().for_op(op);
         for command in commands {
@@ -105,7 +104,7 @@ impl NumberCluster {
         let drafted = self.place.read(&keys);
         let write = Write::new(keys.into_changes().unwrap());
         if !write.is_empty() {
-            assert!(writer.write(write).min_protocol() <= self.writable);
+            writer.write(write);
         }
         assert_eq!(self.read(node), drafted, "{:?} after {commands:?}", self.place);
     }
@@ -158,21 +157,13 @@ fn increments_add_up_within_the_range_of_a_base() {
 }
 
 #[test]
-fn older_peers_get_whole_values() {
-    for place in PLACES {
-        for writable in [MinProtocol::V3, MinProtocol::V4] {
-            assert_eq!(NumberCluster { writable, ..NumberCluster::new(place) }.add_twice("1", "0.5"), "1.5");
-        }
-    }
-}
-
-#[test]
 fn increments_count_on_top_of_legacy_forms() {
-    for (place, first, sum) in [(NumberPlace::Key, Whole(10), "10.5"), (NumberPlace::Field, Set("10.25"), "10.75")] {
-        let mut cluster = NumberCluster { writable: MinProtocol::V3, ..NumberCluster::new(place) };
-        cluster.run(0, &[first]);
+    let cases =
+        [(NumberPlace::Key, old_part(10), "10.5"), (NumberPlace::Field, old_map(&[(FIELD, b"10.25")]), "10.75")];
+    for (place, first, sum) in cases {
+        let mut cluster = NumberCluster::new(place);
+        cluster.nodes[0].store(first);
         cluster.converge();
-        cluster.writable = MinProtocol::V5;
         cluster.run(0, &[Float("0.25")]);
         cluster.run(1, &[Float("0.25")]);
         assert_eq!(cluster.converge(), sum);

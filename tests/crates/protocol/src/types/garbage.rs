@@ -3,9 +3,7 @@
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Input, Replaces, RequestId, Write};
 use causeway_protocol::types::CollectionType::{Hash, Set, SortedSet, Stream};
-use causeway_protocol::types::{
-    Change, Entry, ExpiryChange, Horizon, Keyspace, MinProtocol, Name, NewId, Score, StreamId, Ttl,
-};
+use causeway_protocol::types::{Change, Entry, ExpiryChange, Horizon, Keyspace, Name, NewId, Score, StreamId, Ttl};
 
 use super::node::{KEY, TestNode, exchange, pair};
 use crate::builders::{at, options};
@@ -50,12 +48,11 @@ fn expired_value_stays_while_it_hides_an_older_one() {
 #[test]
 fn expired_string_stays_beneath_a_renewed_set_that_a_clearing_emptied() {
     let [a, b] = &mut pair();
-    a.replica.set_writable(MinProtocol::V4);
     for member in [b"x", b"y", b"z"] {
         a.run(|keys| keys.put_element(KEY, Set, member, b""));
     }
     b.receive(a);
-    a.run(|keys| keys.set(KEY, b"older", ExpiryChange::UNLIMITED));
+    a.run_with_clearing(|keys| keys.set(KEY, b"older", ExpiryChange::UNLIMITED));
     let newer = Change::Set("newer".into(), ExpiryChange::Set(SHORT));
     let replaces = Replaces::Seen(Default::default());
     let newer = a.write(Write { replaces, ..Write::new(vec![(KEY.into(), newer)]) }).dot;

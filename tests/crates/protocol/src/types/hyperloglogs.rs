@@ -1,7 +1,7 @@
 //! HyperLogLogs beside other values, in stores that don't load them, and in mixed releases.
 
 use causeway_protocol::causality::WallMs;
-use causeway_protocol::types::{ExpiryChange, HyperLogLog, Keyspace, KeyspaceError, MinProtocol, Ttl, Value};
+use causeway_protocol::types::{ExpiryChange, HyperLogLog, Keyspace, KeyspaceError, Ttl, Value};
 
 use super::node::{KEY, exchange, pair};
 
@@ -42,12 +42,9 @@ fn of_a_hyperloglog_and_a_damaged_one_the_newer_is_shown() {
 }
 
 #[test]
-fn hyperloglog_that_was_set_beside_an_older_peer_is_continued() {
+fn hyperloglog_that_was_stored_as_a_plain_string_is_continued() {
     let [a, b] = &mut pair();
-    a.replica.set_writable(MinProtocol::V4);
-    let set = a.run(|keys| keys.set(KEY, HyperLogLog::default().as_bytes(), ExpiryChange::UNLIMITED));
-    assert_eq!(set.min_protocol(), MinProtocol::V3);
-    a.replica.set_writable(MinProtocol::V5);
+    a.store(Value::from_bytes(HyperLogLog::default().as_bytes()));
     b.receive(a);
     a.run(|keys| pfadd(keys, b"a"));
     b.run(|keys| pfadd(keys, b"b"));

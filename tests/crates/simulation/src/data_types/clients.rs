@@ -10,6 +10,7 @@ use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Wri
 use causeway_protocol::types::{Add, Change, ExpiryChange, Key, Value};
 
 use super::member::SimulatedMember;
+use super::old_forms::OldWrite;
 use super::ports;
 use super::scenario::{KeyCall, KeyCommand};
 use super::transaction::RecordedTransaction;
@@ -24,7 +25,7 @@ pub(super) struct Submission {
     pub(super) requests: Vec<(usize, KeyRequest)>,
 }
 
-/// Whether clients send a command while a peer runs 0.2.0. The Redis port then writes no collections but hashes.
+/// Whether release 0.2.0 has a command. Its only collections are hashes.
 fn has_old_form(command: &KeyCommand) -> bool {
     let KeyCommand::Single(command) = command else { return false };
     match *command {
@@ -38,6 +39,10 @@ fn has_old_form(command: &KeyCommand) -> bool {
 
 impl SmallCluster {
     pub(super) fn request(&mut self, node: usize, call: &KeyCall) -> Judgement {
+        if self.nodes[node].release != Release::Current {
+            self.finish_deferred(node)?;
+            self.commit(node)?;
+        }
         // Such a write may be deferred, too. No other op must overtake it, because the oracle needs to know its past.
         if let KeyCall::Put { has_context: true, .. } | KeyCall::Delete { has_context: true, .. } = call {
             self.finish_deferred(node)?;
@@ -116,12 +121,21 @@ impl SmallCluster {
         let before: Vec<_> = requests.iter().map(|(key, _)| self.read(node, *key)).collect();
         let now = self.nodes[node].with_staged(self.time, |_, now| now.0);
         let SimulatedMember { held: past, release, .. } = self.nodes[node];
+        let is_removal = requests.iter().any(|(_, request)| matches!(request, KeyRequest::Removal));
+        let is_old = release != Release::Current && !is_removal;
+        let old_write = is_old.then(|| OldWrite::begin(&self.nodes[node], &entries, &replaces, now));
         let release = if self.layout.forms.is_secret() { Release::Current } else { release };
         let clocks = ClockBounds::of(&self.oracles, past);
         let append = self.write(node, entries, replaces);
+        if append.is_some() && !is_old {
+            rare_paths::count_last_op(&mut self.record.coverage, &self.nodes[node].staged);
+        }
         // A client of HTTP gets its results with the commit.
         let has_results = matches!(requests[..], [(_, KeyRequest::Touch { .. } | KeyRequest::Add { .. })]);
-        let answers = if has_results { self.make_durable(node) } else { Vec::new() };
+        let answers = if has_results || is_old { self.make_durable(node) } else { Vec::new() };
+        if let Some(old_write) = old_write.filter(|_| append.is_some()) {
+            self.give_last_op_old_forms(node, old_write)?;
+        }
         let results = answers.into_iter().rev().find_map(|answer| match answer {
             Effect::Written { outcome: Ok(accepted), .. } => Some(accepted.results),
             _ => None,
@@ -179,7 +193,6 @@ impl SmallCluster {
         self.ops.push((op.into(), member.held));
         member.held |= 1 << (self.ops.len() - 1);
         member.own |= 1 << (self.ops.len() - 1);
-        rare_paths::count_last_op(&mut self.record.coverage, &member.staged);
         Some(append)
     }
 }

@@ -35,7 +35,7 @@ impl SmallCluster {
         self.observe_staged(to)
     }
 
-    fn push(&mut self, from: usize, to: usize, ops: OpMask) -> Judgement {
+    pub(super) fn push(&mut self, from: usize, to: usize, ops: OpMask) -> Judgement {
         let sender = &self.nodes[from];
         let (SendOrder { push: digest, .. }, _) =
             sender.pushes[sender.link_to(to).0].clone().expect("a replica sends digests at its start");

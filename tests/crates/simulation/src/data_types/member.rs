@@ -5,15 +5,12 @@ use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
     Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, Seed, SendOrder,
 };
-use causeway_protocol::types::{KeyStates, Keyspace, MinProtocol, NamingBudget};
+use causeway_protocol::types::{KeyStates, Keyspace, NamingBudget};
 
 use super::ports::LIMITS;
 use super::scenario::Layout;
 use crate::machine::replica_options;
 use crate::volume::{Commit, StateBuilder, Volume};
-
-/// The protocol of the forms that upgraded nodes write.
-const CURRENT_PROTOCOL: MinProtocol = MinProtocol::V5;
 
 pub(super) struct SimulatedMember {
     pub(super) replica: Replica,
@@ -56,7 +53,7 @@ impl SimulatedMember {
             id,
             started: time,
         };
-        node.start(time);
+        node.feed(Input::Tick, time);
         node
     }
 
@@ -66,21 +63,7 @@ impl SimulatedMember {
         (self.held, self.incoming, self.started) = (self.durable, None, time);
         (self.own, self.running) = (0, None);
         self.staged.clear();
-        self.start(time);
-    }
-
-    fn start(&mut self, time: Millis) {
-        self.set_release(self.release);
         self.feed(Input::Tick, time);
-    }
-
-    pub(super) fn set_release(&mut self, release: Release) {
-        self.release = release;
-        self.replica.set_writable(match release {
-            Release::V0_2 => MinProtocol::V3,
-            Release::V0_3 => MinProtocol::V4,
-            Release::Current => CURRENT_PROTOCOL,
-        });
     }
 
     /// Returns what its clocks show at the true time.

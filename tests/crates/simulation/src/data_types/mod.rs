@@ -8,6 +8,7 @@ mod clients;
 mod exchange;
 pub mod hyperloglogs;
 mod member;
+mod old_forms;
 pub(crate) mod ports;
 mod ranked;
 mod rare_paths;
@@ -143,7 +144,7 @@ impl SmallCluster {
                 self.durable.clear();
                 self.nodes[node].skew_ms = skew_ms;
             }
-            Move::Upgrade(node) => self.nodes[node].set_release(Release::Current),
+            Move::Upgrade(node) => self.nodes[node].release = Release::Current,
         }
         Ok(())
     }
@@ -224,7 +225,7 @@ impl SmallCluster {
         for node in &mut self.nodes {
             node.skew_ms = 0;
             if !self.layout.forms.is_secret() {
-                node.set_release(Release::Current);
+                node.release = Release::Current;
             }
         }
         self.deliver_everywhere()?;

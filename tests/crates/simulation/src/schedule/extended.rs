@@ -20,9 +20,8 @@ const SKEWS_MS: [i64; 6] = [0, 700, 45_000, 90_000, 7_200_000, 86_400_000];
 enum Usage {
     /// Only adds, without a time to live.
     Tally,
+    /// Bytes that clients write, renew and delete. The schedules for data types do all that to counters.
     Session,
-    RateLimit,
-    Mixed,
 }
 
 /// Returns the plain schedule of the seed with other writes and more faults.
@@ -67,7 +66,7 @@ pub fn generate_with_messages(seed: u64) -> Schedule {
 }
 
 fn replace_writes(rng: &mut Rng, scale_ms: u64, schedule: &mut Schedule) {
-    let all = [Usage::Tally, Usage::Session, Usage::Session, Usage::RateLimit, Usage::RateLimit, Usage::Mixed];
+    let all = [Usage::Tally, Usage::Session, Usage::Session];
     let usages: Vec<Usage> = (0..schedule.settings.keys).map(|_| *pick(rng, &all)).collect();
     for Step { action, .. } in &mut schedule.steps {
         if let Action::Client(step) = action
@@ -98,7 +97,7 @@ fn command(rng: &mut Rng, usage: Usage, scale_ms: u64) -> Command {
     // Few values, so that a write often has the bytes that the key holds.
     let (ttl, bytes) = (ttl(rng, scale_ms), pick(rng, &[&b"7"[..], b"\xff"]).to_vec());
     match (usage, rng.u8(0..8)) {
-        (Usage::Tally, _) | (Usage::RateLimit, 3..) | (Usage::Mixed, 5..) => Command::Increment(rng.i64(-100..1_000)),
+        (Usage::Tally, _) => Command::Increment(rng.i64(-100..1_000)),
         (_, 0) => Command::Delete,
         (_, 1 | 2) => Command::Expire(ttl),
         (_, 3) => Command::SetKeepingTtl(bytes),
@@ -112,15 +111,14 @@ fn change(rng: &mut Rng, usage: Usage, scale_ms: u64) -> Change {
     match (usage, rng.u8(0..12)) {
         (Usage::Tally, _) => Change::Add(Add::new(amount, None)),
         (_, 0) => Change::Delete,
-        (_, 1 | 2) | (Usage::Session, 3..7) => Change::Touch(ttl),
-        (Usage::Session, _) | (Usage::Mixed, 3..6) => {
+        (_, 1..7) => Change::Touch(ttl),
+        (_, _) => {
             let prefix: &[u8] = if rng.bool() { b"\xff\0" } else { b"" };
             Change::Set(
                 Value::from_bytes(&[prefix, rng.u32(..).to_string().as_bytes()].concat()),
                 ExpiryChange::Set(ttl),
             )
         }
-        (Usage::RateLimit | Usage::Mixed, _) => Change::Add(Add::new(amount, (rng.u8(0..3) == 0).then_some(ttl))),
     }
 }
 

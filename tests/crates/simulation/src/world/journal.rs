@@ -3,15 +3,14 @@
 use causeway_checker::values::journal::{self, Clock, Content, FOREVER, Fact, Observation, Results, Visible};
 use causeway_protocol::causality::{VersionVector, WallMs};
 use causeway_protocol::replica::{AcceptedWrite, Checkpoint, Effect, KeyStates, Op, Replaces, Write, WriteError};
-use causeway_protocol::types::{
-    Add, Change, Entry, Expiry, ExpiryChange, LegacyValue, ShownValue, Sibling, Ttl, Value,
-};
+use causeway_protocol::types::{Add, Change, Entry, Expiry, ExpiryChange, ShownValue, Sibling, Ttl, Value};
 
 use super::World;
 use super::expiry::SETTLED_ERROR_MS;
 use super::messages::id_of;
 use crate::session::{ClientContext, dot};
 use crate::volume::Commit;
+use crate::without_cause;
 
 impl World {
     pub(super) fn observe(&mut self, machine: usize, vector: &VersionVector, fact: Fact) {
@@ -33,15 +32,14 @@ impl World {
                     }
                     self.observe(machine, before, Fact::Accepted { clock, write: accepted(write, &append.op) });
                 }
-                Effect::Written { outcome: Err(WriteError::NotACounter { key }), .. } => {
-                    self.record.coverage.count("add refused: not a counter");
-                    self.observe(machine, before, Fact::NotACounter { clock, key: key.clone() });
-                }
                 Effect::Written { outcome: Err(WriteError::NothingExpired), .. } => {
                     self.record.coverage.count("removal no longer due");
                 }
-                Effect::Written { outcome: Err(error @ WriteError::KeyReused { .. }), .. } => {
-                    panic!("clients repeat requests unchanged, but {error}")
+                Effect::Written {
+                    outcome: Err(error @ (WriteError::KeyReused { .. } | WriteError::NotACounter { .. })),
+                    ..
+                } => {
+                    panic!("clients repeat requests unchanged, and add only to counters, but {error}")
                 }
                 _ => {}
             }
@@ -103,20 +101,13 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
         ExpiryChange::Keep(kept) => journal::Life::Until(expiry(kept)),
     };
     let changes = write.entries.iter().map(|(key, change)| {
-        let change = match change {
+        let change = match without_cause(change) {
             Change::Set(value, given) => journal::Change::Set(content(value), life(*given)),
-            Change::Restart(restart, given) => {
-                journal::Change::Set(Content::Counter(restart.amount.truncated()), life(*given))
-            }
             Change::Delete => journal::Change::Delete,
             Change::Touch(ttl) => journal::Change::Touch(millis(*ttl)),
-            Change::Add(Add { amount, ttl, replaces_others }) => journal::Change::Add {
-                amount: amount.truncated(),
-                ttl: ttl.map(millis),
-                replaces_others: *replaces_others,
-            },
-            Change::Elements(..) | Change::HyperLogLog(_) | Change::Caused(..) => {
-                unreachable!("extended schedules have the forms of protocol 3")
+            Change::Add(Add { amount, .. }) => journal::Change::Add(amount.truncated()),
+            Change::Restart(..) | Change::Elements(..) | Change::HyperLogLog(_) | Change::Caused(..) => {
+                unreachable!("extended schedules have only strings, and counters that get only adds")
             }
             Change::RemoveExpired(_) => {
                 let entries = op.entries.iter().filter(|entry| entry.key == *key);
@@ -144,8 +135,8 @@ fn expiry(expiry: Expiry) -> Option<journal::Expiry> {
 }
 
 fn content(value: &Value) -> Content {
-    if let Value::Legacy(LegacyValue::Part(part)) = value {
-        Content::Counter(**part)
+    if let Value::Part(part) = value {
+        Content::Counter(part.total.truncated())
     } else {
         Content::Bytes(value.bytes().into_owned())
     }

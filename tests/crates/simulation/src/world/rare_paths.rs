@@ -3,7 +3,7 @@
 use causeway_checker::values::journal::Clock;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Append, CLOCK_AGREEMENT_MS, KeyStates, Op};
-use causeway_protocol::types::{LegacyValue, Sibling, Siblings, Value};
+use causeway_protocol::types::{Sibling, Siblings, Value};
 
 use super::World;
 use crate::machine::Machine;
@@ -22,17 +22,12 @@ impl World {
 
     pub(super) fn count_read(&mut self, stored: &Siblings, now: WallMs) {
         let coverage = &mut self.record.coverage;
-        let parts = || stored.parts();
-        let only_some = |test: &dyn Fn(&Sibling) -> bool| parts().any(test) && !parts().all(test);
-        let sum: i128 = parts().filter_map(old_part).sum();
+        let sum: i128 = stored.iter().filter_map(part_total).sum();
         coverage.count_if(
             stored.iter().any(|it| it.value.string().is_some() && it.value.text().is_none()),
             "bytes that are not text",
         );
         coverage.count_if(stored.iter().any(|sibling| sibling.expiry.at <= now), "expired value hidden");
-        coverage.count_if(parts().next().is_some() && stored.value_count() > 1, "counter beside a plain value");
-        coverage.count_if(only_some(&|part| part.expiry.is_set()), "part inherits an expiry");
-        coverage.count_if(only_some(&|part| part.expiry.at <= now), "counter partly expired");
         coverage.count_if(i64::try_from(sum).is_err(), "sum beyond 64 bits");
     }
 
@@ -58,9 +53,7 @@ impl World {
             coverage.count_if(entry.is_touch() && entry.expiry.stamp > op.hlc, "stamp raised above the clock");
             if entry.is_add() {
                 let own_parts = after.siblings.dots().filter(|dot| dot.origin.node == *node).count();
-                let replaces_others = entry.replaces.iter().any(|dot| dot.origin != op.dot.origin);
                 coverage.count_if(own_parts > 1, "add beside a part of another incarnation");
-                coverage.count_if(replaces_others, "add replaced expired values");
                 coverage.count_if(replaced.is_some(), "add on a wiped or restored volume");
                 coverage.count_if(machine >= self.settings.nodes, "add on a copied volume");
             }
@@ -87,13 +80,13 @@ impl World {
         let coverage = &mut self.record.coverage;
         for theirs in theirs.iter() {
             let own = own.iter().find(|own| own.dot == theirs.dot).map(|own| own.expiry);
-            coverage.count_if(own.is_none() && old_part(theirs).is_some(), "state has a part of a counter");
+            coverage.count_if(own.is_none() && part_total(theirs).is_some(), "state has a part of a counter");
             coverage.count_if(own.is_some_and(|own| own < theirs.expiry), "state has a newer expiry");
             coverage.count_if(own.is_some_and(|own| own > theirs.expiry), "state has an older expiry");
         }
     }
 }
 
-fn old_part(sibling: &Sibling) -> Option<i128> {
-    if let Value::Legacy(LegacyValue::Part(part)) = &sibling.value { Some(**part) } else { None }
+fn part_total(sibling: &Sibling) -> Option<i128> {
+    if let Value::Part(part) = &sibling.value { Some(part.total.truncated()) } else { None }
 }

@@ -2,13 +2,14 @@
 
 use causeway_checker::values::journal::MessageId;
 use causeway_protocol::replica::Write;
-use causeway_protocol::types::{Change, ExpiryChange, Keyspace, KeyspaceError, ShownValue};
+use causeway_protocol::types::{Change, ExpiryChange, Keyspace, KeyspaceError};
 
 use super::World;
 use super::messages::message;
 use crate::data_types::ports::LIMITS;
 use crate::machine::Machine;
 use crate::schedule::Command;
+use crate::without_cause;
 
 impl World {
     /// Runs commands on the staged state of a machine, and returns their net effect.
@@ -25,8 +26,7 @@ impl World {
         let changes = outcome.and_then(|()| keys.into_changes()).expect("the commands are valid and small");
         let coverage = &mut self.record.coverage;
         for (_, change) in &changes {
-            match change {
-                Change::Restart(..) => coverage.count("transaction began a counter anew"),
+            match without_cause(change) {
                 Change::Set(_, ExpiryChange::Keep(kept)) => {
                     coverage.count_if(kept.is_set(), "transaction kept an expiry")
                 }
@@ -55,12 +55,6 @@ fn execute(
             *last_message += 1;
             keys.publish(message(key, *last_message))
         }
-        Command::Increment(amount) => match old.as_ref().map(|old| &old.value) {
-            None | Some(ShownValue::Counter(_)) => keys.add(key, old, (*amount).into()),
-            Some(plain) => match plain.text().and_then(|text| text.parse::<i64>().ok()?.checked_add(*amount)) {
-                Some(sum) => keys.update(key, old.as_ref(), sum.to_string().as_bytes()),
-                None => Ok(()),
-            },
-        },
+        Command::Increment(amount) => keys.add(key, old, (*amount).into()),
     }
 }

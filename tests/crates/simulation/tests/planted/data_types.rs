@@ -4,7 +4,7 @@ use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STATE_MERGE, bug};
 use crate::extended::{BUILDER, KEY_WRITE, NEXT_OP};
 
 const APPLY: &str = "src/protocol/replica/apply.rs";
-const CLEARING_WRITE: &str = "src/protocol/types/write/legacy/clearing.rs";
+const LEGACY_WRITE: &str = "src/protocol/types/write/legacy.rs";
 const COLLECTION: &str = "src/protocol/types/view/collection.rs";
 const COLLECTION_WRITE: &str = "src/protocol/types/write/collection.rs";
 const COUNTER: &str = "src/protocol/types/view/counter.rs";
@@ -31,8 +31,13 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     // The rules of release 0.2.0.
     bug("delete-undoes-no-increments", NEXT_OP).replace("&& «!self.is_own(sibling.dot)»", "false"),
     bug("increment-of-a-plain-number-overwrites-it", WRITER).replace(
-        "Change::Add(add) if «is_legacy» =>",
-        "is_legacy || (siblings.only_string().is_some() && !siblings.has_new_forms())",
+        "«counter::add(entry, add)?»",
+        "match siblings.only_string().and_then(|_| siblings.latest()?.value.base(add.amount.precision())) {
+            Some(base) if add.replaces_others => {
+                key::set(entry, (base + add.amount).to_string().into(), super::change::ExpiryChange::UNLIMITED)?
+            }
+            _ => counter::add(entry, add)?,
+        }",
     ),
     bug("increment-of-a-field-overwrites-it", COLLECTION_WRITE).replace(
         "«element_entry(entry.next, changes.continued.as_ref(), address, &change, times)»",
@@ -42,10 +47,6 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         }",
     ),
     bug("renewal-is-lost-to-a-write", KEY_WRITE).replace("if «has_heads» =>", "false"),
-    bug("hash-is-written-whole", WRITER).replace(
-        "Change::Elements(changes, expiry) if «is_legacy» =>",
-        "changes.kind == crate::types::CollectionType::Hash && !siblings.has_new_forms()",
-    ),
     bug("older-value-outlives-the-newest", VALUES).replace(
         "«values.into_iter().max_by_key(|value| value.newest.age())».filter",
         "values.into_iter().filter(|value| value.is_live(now)).max_by_key(|value| value.newest.age())",
@@ -67,7 +68,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("elements-of-earlier-lives-shown", COLLECTION).replace("«sibling.meta().since >= self.since»", "true"),
     bug("length-counts-earlier-lives", COLLECTION).replace("tally.values_since(kind, «since»)", "WallMs(0)"),
     bug("clearing-hides-nothing", COLLECTION).replace("«!self.legacy.hides(sibling)»", "true"),
-    bug("clearing-hides-the-next-life", CLEARING_WRITE).replace("now.max(«cleared.plus(1)»)", "cleared"),
+    bug("clearing-hides-the-next-life", LEGACY_WRITE).replace("now.max(«cleared.plus(1)»)", "cleared"),
     bug("empty-collection-hides-other-values", VALUES).replace("«collection.is_empty(key, records)?»", "false"),
     // Sorted sets.
     bug("reset-leaves-a-carried-score", SCORES)
@@ -134,8 +135,6 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("collection-removed-at-once", GARBAGE).replace("value.life.expiry.at.plus(«MIN_GRACE_MS»)", "0"),
     bug("tombstones-of-elements-stay", GARBAGE).replace("&& «!legacy::needs_tombstones(key)»", "false"),
     // Writing bulk removals.
-    bug("clearing-by-time", REMOVAL_WRITE)
-        .replace("if «!entry.writable.max(self.kind.min_protocol()).has(Form::BulkRemoval)»", "true"),
     bug("bulk-removal-records-no-resets", REMOVAL_WRITE).replace("«self.remover == Remover::Client»", "false"),
     bug("bulk-removal-carries-no-resets", REMOVAL_WRITE)
         .replace("«self.name_with(ResetNeed::Carried, entry)?»", "false"),

@@ -7,8 +7,6 @@ const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
 const EXPIRY: &str = "src/protocol/types/record/expiry.rs";
 pub(crate) const KEY_WRITE: &str = "src/protocol/types/write/key.rs";
 pub(crate) const NEXT_OP: &str = "src/protocol/types/write/next_op.rs";
-const OLD_KEYS: &str = "src/protocol/types/view/legacy/old_keys.rs";
-const OLD_KEYS_WRITE: &str = "src/protocol/types/write/legacy/old_keys.rs";
 const REMOVAL: &str = "src/protocol/replica/removal.rs";
 
 pub(crate) const EXTENDED_BUGS: &[Bug] = &[
@@ -27,8 +25,6 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
         .replace("if «has_all(statement)» {", "self.reached.is_none() || has_all(statement)"),
     bug("removal-before-awaited-ops-came", REMOVAL).replace("«has_all(awaited)»", "true"),
     bug("values-of-one-writer-only-removed", REMOVAL).replace("«writers.dedup()»", "writers.truncate(1)"),
-    bug("removal-leaves-a-part-that-inherits", OLD_KEYS)
-        .replace("«expiry_of(key, sibling)».removable_at()", "expiry_of(key, sibling).min(sibling.expiry)"),
     // Renewals.
     bug("renewal-writes-the-value-again", KEY_WRITE).replace(
         "..«Entry::new(entry.key, None, Vec::new())»",
@@ -43,32 +39,10 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     bug("stamp-not-raised", NEXT_OP).replace("«self.hlc.max(Hlc(replaced.stamp.0.saturating_add(1)))»", "self.hlc"),
     bug("merge-keeps-the-own-expiry", STATE_MERGE).replace("«sibling.expiry.max(other.expiry)»", "sibling.expiry"),
     bug("merge-takes-the-other-expiry", STATE_MERGE).replace("«sibling.expiry.max(other.expiry)»", "other.expiry"),
-    // Counters in the old form.
+    // Counters.
     bug("sum-taken-over-after-a-restart", OWN_OPS).replace(
         "origin: «last.map(|last| last.origin)»,",
         "last.or(log.staged().vector.entries_of(self.node).next()).map(|last| last.origin)",
-    ),
-    bug("sum-taken-over-from-an-earlier-incarnation", OLD_KEYS_WRITE)
-        .replace("«next.is_own(sibling.dot)»", "next.origin.is_some_and(|own| own.node == sibling.dot.origin.node)"),
-    bug("add-to-a-plain-number", OLD_KEYS_WRITE).replace(
-        "false => «Err(ChangeError::NotACounter(entry.key))»",
-        "match entry.siblings.iter().find_map(|sibling| sibling.value.base(Precision::Whole)) {
-            Some(number) => Ok(add_to_part(entry, Add { amount: add.amount + number, ..add })),
-            None => Err(ChangeError::NotACounter(entry.key)),
-        }",
-    ),
-    bug("add-forgets-the-expiry", OLD_KEYS_WRITE).replace("ttl.map_or(«newest»,", "Expiry::UNSET"),
-    bug("add-revives-a-part-that-inherits", OLD_KEYS_WRITE)
-        .replace("has_live_part && «sibling.expiry.is_set()»", "true"),
-    bug("part-inherits-no-expiry", OLD_KEYS).replace("«key.parts().map(|part| part.expiry).max()»", "None"),
-    bug("expired-parts-are-summed", OLD_KEYS_WRITE)
-        .replace("let live = unexpired(siblings, «next.now»)", "crate::causality::WallMs(0)"),
-    bug("expired-parts-are-shown", OLD_KEYS).replace("let parts: Vec<_> = unexpired(key, «now»)", "WallMs(0)"),
-    bug("add-of-a-transaction-leaves-other-values", OLD_KEYS_WRITE).replace(
-        "(None, _) | (_, false) => «entry.replaces.push(sibling.dot)»",
-        "if sibling.value.is_part() || !expiry_of(siblings, sibling).is_live(next.now) {
-            entry.replaces.push(sibling.dot)
-        }",
     ),
     bug("merge-counts-parts-as-values", INCOMING_STATE).replace(
         "self.open.take() else { return Ok(()) };\n        self.totals.add(«siblings.value_count()»)",

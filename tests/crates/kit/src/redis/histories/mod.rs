@@ -10,7 +10,7 @@ mod busy_script;
 mod random_clients;
 mod wire;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
 use std::sync::Arc;
@@ -42,8 +42,6 @@ struct Recording {
     /// For each port, when its last disturbance has ended; `Tick::MAX` while that lasts.
     calm_since: BTreeMap<u16, Tick>,
     side_effects: SideEffects,
-    /// The ports at which random clients send no blocking pop.
-    without_blocking_pops: BTreeSet<u16>,
 }
 
 /// What the clients of undisturbed nodes have noticed.
@@ -96,11 +94,6 @@ impl Histories {
         let mut recording = self.0.lock();
         let now = recording.tick();
         recording.calm_since.values_mut().for_each(|since| *since = now.min(*since));
-    }
-
-    /// Names all ports at which [`RandomClients`] send no blocking pop.
-    pub fn avoid_blocking_pops(&self, ports: &[u16]) {
-        self.0.lock().without_blocking_pops = ports.iter().copied().collect();
     }
 
     /// Returns the side effects since the last call.

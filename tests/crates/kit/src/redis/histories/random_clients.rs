@@ -126,9 +126,8 @@ impl Worker {
     /// More pops than pushes keep the queue short, and let some blocking pops wait.
     fn queue(&mut self, history: usize) {
         let job = self.new_value();
-        let may_block = !self.shared.histories.0.lock().without_blocking_pops.contains(&self.client.port);
-        let last = if may_block { Command::BlockingPop } else { Command::Pop };
-        let commands = [Command::Push { job }, Command::PushWithId { job }, Command::Pop, Command::Pop, last];
+        let commands =
+            [Command::Push { job }, Command::PushWithId { job }, Command::Pop, Command::Pop, Command::BlockingPop];
         self.write_one_of(history, &commands);
     }
 

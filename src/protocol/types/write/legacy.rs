@@ -1,0 +1,47 @@
+//! Continues the values that have the [forms of earlier releases](crate::types::LegacyValue). No node writes these forms.
+
+use super::builder::EntryBuilder;
+use super::change::{ElementChange, ElementEdit};
+use super::next_op::NextOp;
+use crate::causality::{Hlc, WallMs};
+use crate::types::record::{CollectionType, Expiry, Sibling, Siblings};
+use crate::types::view::legacy::clearing::{cleared_through, is_cleared};
+use crate::types::view::legacy::forms::old_map;
+use crate::types::view::{Collection, KeyValue};
+
+/// Returns when a collection can begin anew: now, but after its clearings.
+pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> WallMs {
+    match cleared_through(&entry.siblings.tally, kind) {
+        Some(cleared) => entry.next.now.max(cleared.plus(1)),
+        None => entry.next.now,
+    }
+}
+
+/// Whether a clearing hides a sibling of an element. It was a client's delete, so its garbage has increments to undo.
+pub(super) fn has_deleted(entry: &EntryBuilder<'_>, kind: CollectionType, sibling: &Sibling) -> bool {
+    is_cleared(&entry.siblings.tally, kind, sibling)
+}
+
+/// Returns the [stamp](crate::types::Meta::over) up to which a change replaces its field in old maps.
+pub(super) fn stamp_over(next: NextOp, continued: Option<&Collection>, change: &ElementChange) -> Hlc {
+    let Some(collection) = continued else { return Hlc(0) };
+    let overwritten = if let ElementEdit::Add(_) = change.edit { None } else { Some(next.hlc) };
+    collection.legacy.stamp_over(&change.name, &change.stored, overwritten)
+}
+
+/// Whether an old map stays beside a head that continues `value`. It does if it is a part of the value, because it has elements
+/// in itself. Returns `None` for any other head.
+pub(super) fn outlasts_write(head: &Sibling, value: &KeyValue<'_>) -> Option<bool> {
+    old_map(&head.value).map(|_| value.has(head))
+}
+
+/// Returns the expiry of the first head over old forms. It must win against theirs, so that the end stays as it was shown.
+/// Returns `None` if the key has new forms already.
+pub(super) fn kept_expiry(key: &Siblings, value: &KeyValue<'_>) -> Option<Expiry> {
+    if key.has_new_forms() {
+        return None;
+    }
+    let shown = value.life.expiry;
+    let newest = value.members.iter().map(|member| member.expiry).fold(shown, Expiry::max);
+    Some(if newest == shown { shown } else { Expiry { stamp: Hlc(newest.stamp.0.saturating_add(1)), ..shown } })
+}
