@@ -137,7 +137,7 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
     /// Returns whether the client has sent something, or has ended, in time.
     async fn until_input(&mut self) -> io::Result<bool> {
         let watches_little = self.session.watched.as_ref().is_none_or(|it| it.memory_bytes <= ALLOWANCE_BYTES);
-        let may_idle = self.session.is_authenticated && self.memory.lease.is_within_allowance() && watches_little;
+        let may_idle = self.session.is_authenticated && self.memory.is_within_allowance() && watches_little;
         self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + STALL_TIMEOUT));
         let arrival = async {
             match &self.subscriber {

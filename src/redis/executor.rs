@@ -49,7 +49,7 @@ enum Place {
 
 /// Runs the steps that a connection has parsed together.
 pub(super) struct Executor<'a> {
-    pub(super) server: &'a Arc<ServerState>,
+    server: &'a Arc<ServerState>,
     pub(super) steps: Arc<Vec<Step>>,
     pub(super) plan: Plan,
     /// Set at the primary, which runs the steps for a client of any node.

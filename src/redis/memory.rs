@@ -33,7 +33,7 @@ pub(super) fn compact(bytes: Vec<u8>) -> Vec<u8> {
 
 /// The memory of a connection's commands, from their first byte until they have run.
 pub(super) struct CommandMemory {
-    pub(super) lease: Lease,
+    lease: Lease,
     /// The size for which the budget had room. The commands may have grown since, because they are counted afterwards.
     admitted_bytes: usize,
 }
@@ -41,6 +41,10 @@ pub(super) struct CommandMemory {
 impl CommandMemory {
     pub(super) fn new(bodies: &Arc<Budget>) -> Self {
         Self { lease: bodies.lease(ALLOWANCE_BYTES), admitted_bytes: 0 }
+    }
+
+    pub(super) fn is_within_allowance(&self) -> bool {
+        self.lease.is_within_allowance()
     }
 
     /// Counts what the commands take now.

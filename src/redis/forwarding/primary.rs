@@ -19,31 +19,38 @@ use crate::{ServerState, scripts};
 
 impl BatchRunner for ServerState {
     fn run(self: Arc<Self>, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {
-        Box::pin(async move {
-            let ForwardedBatch { reply_bytes, trace, .. } = batch;
-            let brings_scripts = !batch.scripts.is_empty();
-            for source in &batch.scripts {
-                scripts::learn(&self, source, true).await;
-            }
-            let Some((steps, session)) = message::decode(batch) else { return BatchOutcome::InDoubt };
-            let lacking = message::lacking_scripts(&self, &steps);
-            if !lacking.is_empty() && !brings_scripts {
-                return BatchOutcome::NeedsScripts(lacking);
-            }
-            let telemetry = BatchTelemetry::begin_at_primary(&self.options, &steps, session.database, trace);
-            let mut executor = Executor::new(&self, steps);
-            executor.mode = Some(mode);
-            executor.plan.trace = telemetry.trace().or(trace);
-            let outcome = run_first_steps(executor, session, reply_bytes).await;
-            telemetry.end(Ok(if let BatchOutcome::Ran(replies) = &outcome { replies.dot } else { None }));
-            outcome
-        })
+        Box::pin(async move { run(&self, batch, mode).await })
     }
 }
 
+async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) -> BatchOutcome {
+    let ForwardedBatch { reply_bytes, trace, .. } = batch;
+    let brings_scripts = !batch.scripts.is_empty();
+    for source in &batch.scripts {
+        scripts::learn(server, source, true).await;
+    }
+    let Some((steps, session)) = message::decode(batch) else { return BatchOutcome::InDoubt };
+    let lacking = message::lacking_scripts(server, &steps);
+    if !lacking.is_empty() && !brings_scripts {
+        return BatchOutcome::NeedsScripts(lacking);
+    }
+    let telemetry = BatchTelemetry::begin_at_primary(&server.options, &steps, session.database, trace);
+    let mut executor = Executor::new(server, steps);
+    executor.mode = Some(mode);
+    executor.plan.trace = telemetry.trace().or(trace);
+    let outcome = run_first_steps(server, executor, session, reply_bytes).await;
+    telemetry.end(Ok(if let BatchOutcome::Ran(replies) = &outcome { replies.dot } else { None }));
+    outcome
+}
+
 /// Runs the steps that can be one local batch. The client's node sends the others again.
-async fn run_first_steps(mut executor: Executor<'_>, session: ClientSession, reply_bytes: usize) -> BatchOutcome {
-    let (server, mut total) = (executor.server, BatchResult::empty(session));
+async fn run_first_steps(
+    server: &ServerState,
+    mut executor: Executor<'_>,
+    session: ClientSession,
+    reply_bytes: usize,
+) -> BatchOutcome {
+    let mut total = BatchResult::empty(session);
     executor.plan.begin(executor.plan.batch_at(0, &executor.steps), false);
     loop {
         // The client's node can't take up half a step, so nothing may keep this one from its end.
