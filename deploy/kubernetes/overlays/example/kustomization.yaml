@@ -18,7 +18,7 @@ components:
 images:
   - name: causeway
     newName: registry.example.org/causeway
-    newTag: 0.5.0
+    newTag: 0.6.0
 
 configMapGenerator:
   - name: causeway
