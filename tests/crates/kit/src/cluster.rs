@@ -1,6 +1,7 @@
 //! A cluster of processes on this machine.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -56,6 +57,11 @@ impl Cluster {
 
     /// Does the same, with changes to how each node is started.
     pub async fn linked_with(change: impl Fn(u32, Launch) -> Launch) -> Self {
+        Self::distant_with(Duration::ZERO, change).await
+    }
+
+    /// Does the same, with links that delay all bytes each way.
+    pub async fn distant_with(delay: Duration, change: impl Fn(u32, Launch) -> Launch) -> Self {
         let directory = TempDir::new().unwrap();
         let ports = free_ports::<3>();
         let mut links = BTreeMap::new();
@@ -66,7 +72,7 @@ impl Cluster {
                 if from == to {
                     peers.push((to as u32, port));
                 } else {
-                    let link = Link::to(port).await;
+                    let link = Link::distant(port, delay).await;
                     peers.push((to as u32, link.port));
                     links.insert((from, to), link);
                 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`init`], [`usage`] |
 //! | clients | [`Api`], [`Events`], [`raw`], [`redis`] |
-//! | faults | [`Link`], [`Clocks`], [`Disk`], [`namespace`] |
+//! | faults | [`Link`], [`Clocks`], [`Disk`], [`namespace`], [`network`] |
 //! | inputs | [`Random`], [`corpus`], [`pages`] |
 //! | credentials | [`Authority`], [`tokens`] |
 //! | judges of what nodes answer and export | [`Document`], [`load`], [`history`], [`redis::histories`], [`otlp`] |
@@ -27,6 +27,7 @@ pub mod init;
 mod link;
 pub mod load;
 pub mod namespace;
+pub mod network;
 pub mod otlp;
 pub mod pages;
 mod process;

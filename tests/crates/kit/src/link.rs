@@ -6,12 +6,13 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
 
 /// One direction: it carries the requests of one node or client, and their answers.
 pub struct Link {
@@ -19,6 +20,7 @@ pub struct Link {
     pub port: u16,
     state: watch::Sender<State>,
     requests: Arc<Traffic>,
+    answers: Arc<Traffic>,
 }
 
 #[derive(Default)]
@@ -43,12 +45,18 @@ struct State {
 impl Link {
     /// Creates an open link to the port `target`. It lives as long as the runtime.
     pub async fn to(target: u16) -> Self {
+        Self::distant(target, Duration::ZERO).await
+    }
+
+    /// Does the same, and delays all bytes each way. A connect takes no time, and TCP's windows don't limit the link.
+    pub async fn distant(target: u16, delay: Duration) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let (state, gate) = watch::channel(State { target, ..State::default() });
         let requests = Arc::<Traffic>::default();
-        tokio::spawn(accept(listener, gate, requests.clone()));
-        Self { port, state, requests }
+        let answers = Arc::<Traffic>::default();
+        tokio::spawn(accept(listener, gate, delay, requests.clone(), answers.clone()));
+        Self { port, state, requests, answers }
     }
 
     pub fn url(&self) -> String {
@@ -86,6 +94,10 @@ impl Link {
         self.requests.bytes.load(Ordering::Relaxed)
     }
 
+    pub fn answer_bytes(&self) -> usize {
+        self.answers.bytes.load(Ordering::Relaxed)
+    }
+
     /// Lets each connection carry at most 10 MB/s.
     pub fn slow_down(&self) {
         self.state.send_modify(|state| state.byte_time = Duration::from_nanos(100));
@@ -109,7 +121,7 @@ async fn opened(gate: &mut Gate) -> Option<()> {
     gate.wait_for(|state| !state.is_cut).await.ok().map(drop)
 }
 
-async fn accept(listener: TcpListener, mut gate: Gate, requests: Arc<Traffic>) {
+async fn accept(listener: TcpListener, mut gate: Gate, delay: Duration, requests: Arc<Traffic>, answers: Arc<Traffic>) {
     while let Ok((near, _)) = listener.accept().await {
         if opened(&mut gate).await.is_none() {
             return;
@@ -120,15 +132,56 @@ async fn accept(listener: TcpListener, mut gate: Gate, requests: Arc<Traffic>) {
         let (near_read, near_write) = near.into_split();
         let (far_read, far_write) = far.into_split();
         let is_write = Arc::<AtomicBool>::default();
-        tokio::spawn(carry(near_read, far_write, gate.clone(), requests.clone(), is_write.clone()));
-        tokio::spawn(carry(far_read, near_write, gate.clone(), Arc::default(), is_write));
+        tokio::spawn(carry(near_read, Outlet::new(far_write, delay), gate.clone(), requests.clone(), is_write.clone()));
+        tokio::spawn(carry(far_read, Outlet::new(near_write, delay), gate.clone(), answers.clone(), is_write));
+    }
+}
+
+/// The sending end of one direction. Dropping it shuts the direction down, after the bytes that are under way.
+enum Outlet {
+    Direct(OwnedWriteHalf),
+    /// Each chunk has the time when it is due, so it does not wait for the delay of an earlier one.
+    Delayed {
+        delay: Duration,
+        chunks: mpsc::Sender<(Instant, Vec<u8>)>,
+    },
+}
+
+impl Outlet {
+    fn new(mut socket: OwnedWriteHalf, delay: Duration) -> Self {
+        const MAX_CHUNKS: usize = 4_096;
+        if delay.is_zero() {
+            return Self::Direct(socket);
+        }
+        // Nagle's algorithm would add a delay of its own. If this fails, the connection is gone, and a write says so.
+        let _ = socket.as_ref().set_nodelay(true);
+        let (chunks, mut under_way) = mpsc::channel::<(Instant, Vec<u8>)>(MAX_CHUNKS);
+        let runtime = Handle::current();
+        // This is a thread, because tokio rounds a sleep up to a millisecond.
+        std::thread::spawn(move || {
+            while let Some((due, chunk)) = under_way.blocking_recv() {
+                std::thread::sleep(due.saturating_duration_since(Instant::now()));
+                if runtime.block_on(socket.write_all(&chunk)).is_err() {
+                    return;
+                }
+            }
+        });
+        Self::Delayed { delay, chunks }
+    }
+
+    /// Returns whether the connection has taken the bytes.
+    async fn send(&mut self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Direct(socket) => socket.write_all(bytes).await.is_ok(),
+            Self::Delayed { delay, chunks } => chunks.send((Instant::now() + *delay, bytes.to_vec())).await.is_ok(),
+        }
     }
 }
 
 /// Forwards one direction of a connection. `is_write` says whether the connection's last request was a write.
 async fn carry(
     mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
+    mut to: Outlet,
     mut gate: Gate,
     traffic: Arc<Traffic>,
     is_write: Arc<AtomicBool>,
@@ -164,8 +217,8 @@ async fn carry(
         let is_lost = gate.borrow().loses_answers && is_write.load(Ordering::Relaxed) && bytes.starts_with(b"HTTP/");
         match read {
             _ if gate.borrow().target != target => return,
-            Ok(1..) if !is_lost && to.write_all(bytes).await.is_ok() => {}
-            _ => return drop(to.shutdown().await),
+            Ok(1..) if !is_lost && to.send(bytes).await => {}
+            _ => return,
         }
     }
 }

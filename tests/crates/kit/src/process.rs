@@ -25,6 +25,8 @@ pub struct Launch {
     wrapper: Vec<String>,
     /// The program, if it is not the binary under test.
     program: Option<PathBuf>,
+    /// Whether the node does without the variables that tests set by default.
+    is_untuned: bool,
     /// If the node uses TLS: the authorities that its clients trust.
     authorities: Vec<String>,
     /// The node's working directory, with `causeway-data/ID` and the node's log.
@@ -91,6 +93,12 @@ impl Launch {
         self
     }
 
+    /// Leaves the allocator and the memory at their defaults, so that the node runs as it does for users.
+    pub fn untuned(mut self) -> Self {
+        self.is_untuned = true;
+        self
+    }
+
     /// Loads a library into the node. A static binary would ignore it, so cargo's binary replaces `CAUSEWAY_TEST_BINARY`.
     pub fn preloading(mut self, library: &Path) -> Self {
         self.program.get_or_insert_with(built_binary);
@@ -128,9 +136,9 @@ impl Launch {
         let without_huge_pages = (!crate::is_full_size()).then_some(("MIMALLOC_ALLOW_THP", "0"));
         // The tests may run in a container with any limit. Earlier releases don't know the setting.
         let usual_memory = self.program.is_none().then_some(("CAUSEWAY_MEMORY_BYTES", "1Gi"));
-        let child = node(program, &self.wrapper)
-            .envs(without_huge_pages)
-            .envs(usual_memory)
+        let tuning = without_huge_pages.into_iter().chain(usual_memory).filter(|_| !self.is_untuned);
+        let child = command_under(program, &self.wrapper)
+            .envs(tuning)
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .current_dir(&self.directory)
@@ -161,7 +169,7 @@ impl Launch {
 
 /// Prepares to run the binary under test, or `CAUSEWAY_TEST_BINARY`, without settings in the environment.
 pub fn causeway() -> Command {
-    node(under_test(), &[])
+    command_under(under_test(), &[])
 }
 
 fn under_test() -> OsString {
@@ -174,7 +182,8 @@ fn built_binary() -> PathBuf {
     binary
 }
 
-fn node(program: OsString, wrapper: &[String]) -> Command {
+/// Prepares to run a program under a wrapper, which may be empty, without settings of a node in the environment.
+pub(crate) fn command_under(program: OsString, wrapper: &[String]) -> Command {
     let mut command = match wrapper {
         [] => Command::new(program),
         [first, options @ ..] => {

@@ -1,5 +1,7 @@
 //! The CPU time and the memory of any process, from `/proc`. The readers fail if the process has ended.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -13,6 +15,15 @@ pub fn cpu_time(process: u32) -> io::Result<Duration> {
     // after it. The next two are those of the children.
     let (_, fields) = stat.rsplit_once(')').unwrap();
     Ok(fields.split_whitespace().skip(11).take(4).map(|ticks| TICK * ticks.parse().unwrap()).sum())
+}
+
+/// Returns the exact CPU time of each running thread, by its id. The kernel updates it when the thread goes to sleep.
+pub fn thread_cpu_times(process: u32) -> io::Result<BTreeMap<OsString, Duration>> {
+    let time_of = |thread: fs::DirEntry| {
+        let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        Some((thread.file_name(), Duration::from_nanos(statistics.split(' ').next()?.parse().ok()?)))
+    };
+    Ok(fs::read_dir(format!("/proc/{process}/task"))?.flatten().filter_map(time_of).collect())
 }
 
 /// The memory of a process, in bytes.

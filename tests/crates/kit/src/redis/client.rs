@@ -3,8 +3,9 @@
 //! Commands are text, with blanks between words and `; ` between commands. Replies are JSON. A status begins with `+`,
 //! an error with `-`, a double with `,`, and verbatim text with `=`. The null of RESP3 is `"_"`, and a null array is `"*-1"`.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use redis_protocol::resp2::types::{OwnedFrame as Frame2, Resp2Frame};
 use redis_protocol::resp3::types::OwnedFrame as Frame3;
@@ -27,10 +28,15 @@ impl Client {
         Self::try_connect(port).unwrap()
     }
 
-    pub fn try_connect(port: u16) -> std::io::Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", port))?;
-        stream.set_read_timeout(Some(HANG_TIMEOUT))?;
-        stream.set_write_timeout(Some(HANG_TIMEOUT))?;
+    pub fn try_connect(port: u16) -> io::Result<Self> {
+        Self::try_connect_to(([127, 0, 0, 1], port).into(), HANG_TIMEOUT)
+    }
+
+    /// `timeout` limits the connect, and each read and write.
+    pub fn try_connect_to(address: SocketAddr, timeout: Duration) -> io::Result<Self> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         Ok(Self::over(stream))
     }
@@ -60,6 +66,13 @@ impl<S: Read + Write> Client<S> {
         let mut replies = self.pipeline(commands);
         assert!(!replies.iter().any(is_error), "{commands:.200}: {replies:?}");
         replies.pop().unwrap()
+    }
+
+    /// Sends one command to a server that may fail. An error reply is an error, too.
+    pub fn try_call(&mut self, command: &str) -> io::Result<Value> {
+        self.stream.write_all(&encode(command))?;
+        let reply = self.read_reply()?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        if is_error(&reply) { Err(io::Error::other(reply.to_string())) } else { Ok(reply) }
     }
 
     #[track_caller]
@@ -121,16 +134,20 @@ impl<S: Read + Write> Client<S> {
 
     /// Returns `None` if the server has closed the connection.
     pub fn next_reply(&mut self) -> Option<Value> {
+        self.read_reply().unwrap()
+    }
+
+    fn read_reply(&mut self) -> io::Result<Option<Value>> {
         let mut chunk = [0; 16 << 10];
         loop {
             if let Some((reply, length)) = decode(&self.received) {
                 self.received.drain(..length);
-                return Some(reply);
+                return Ok(Some(reply));
             }
             match self.stream.read(&mut chunk) {
-                Ok(0) => return None,
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
-                read => self.received.extend(&chunk[..read.unwrap()]),
+                Ok(0) => return Ok(None),
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Ok(None),
+                read => self.received.extend(&chunk[..read?]),
             }
         }
     }

@@ -6,13 +6,14 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 use crate::command::KillOnDrop;
+use crate::process::command_under;
 use crate::redis::client::Client;
 use crate::{free_ports, until};
 
 /// An empty `redis-server` 7.0 or `valkey-server`, which ends when this is dropped.
 pub struct RealRedis {
     pub port: u16,
-    _process: KillOnDrop,
+    process: KillOnDrop,
     _directory: TempDir,
 }
 
@@ -25,15 +26,24 @@ impl RealRedis {
     }
 
     pub async fn start_program(program: &str, options: &[&str]) -> Self {
+        Self::start_under(&[], program, options).await
+    }
+
+    /// Runs the server under a command that must `exec` it, so that the process id is the server's.
+    pub async fn start_under(wrapper: &[String], program: &str, options: &[&str]) -> Self {
         let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
-        let mut command = Command::new(program);
+        let mut command = command_under(program.into(), wrapper);
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]).args(options);
         // `SORT … ALPHA` follows the locale.
         command.env("LC_ALL", "C");
         let process = command.current_dir(&directory).stdout(Stdio::null()).spawn().expect(program);
-        let redis = Self { port, _process: KillOnDrop(process), _directory: directory };
+        let redis = Self { port, process: KillOnDrop(process), _directory: directory };
         until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
         redis
+    }
+
+    pub fn id(&self) -> u32 {
+        self.process.0.id()
     }
 
     pub fn client(&self) -> Client {
