@@ -3,31 +3,30 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::Result;
-use hdrhistogram::Histogram;
 use serde::Serialize;
 use serde_json::json;
 
 /// The metrics for which other systems are compared with the first.
-const COMPARED: [&str; 2] = ["ops/s", "CPU µs/op"];
+const COMPARED: [&str; 4] = ["ops/s", "reads/s", "writes/s", "CPU µs/op"];
 
 /// The measurements of one system in one case.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Row {
+pub(crate) struct Row {
     /// The name of the system, or the circumstances of the measurement.
-    pub system: String,
+    system: String,
     /// The metrics in the order of the table, each with its value in each round.
-    pub metrics: Vec<(String, Vec<f64>)>,
+    metrics: Vec<(String, Vec<f64>)>,
 }
 
 impl Row {
-    pub fn new(system: &str) -> Self {
+    pub(crate) fn new(system: &str) -> Self {
         Self { system: system.to_owned(), metrics: Vec::new() }
     }
 
     /// Adds the value of one round.
-    pub fn add(&mut self, metric: &str, value: f64) {
+    pub(crate) fn add(&mut self, metric: &str, value: f64) {
         match self.metrics.iter_mut().find(|(name, _)| name == metric) {
             Some((_, values)) => values.push(value),
             None => self.metrics.push((metric.to_owned(), vec![value])),
@@ -35,13 +34,20 @@ impl Row {
     }
 
     /// Adds the median and the 99th percentile of a latency. The names of both begin with `prefix`.
-    pub fn add_quantiles(&mut self, prefix: &str, latency: &Histogram<u64>) {
-        self.add(&format!("{prefix}p50 ms"), quantile_ms(latency, 0.5));
-        self.add(&format!("{prefix}p99 ms"), quantile_ms(latency, 0.99));
+    pub(crate) fn add_quantiles(&mut self, prefix: &str, latencies_ms: &[f64]) {
+        let sorted = sorted(latencies_ms);
+        for percent in [50, 99] {
+            self.add(&format!("{prefix}p{percent} ms"), sorted[(sorted.len() * percent).div_ceil(100) - 1]);
+        }
+    }
+
+    /// Adds the CPU time that the servers have used for each request.
+    pub(crate) fn add_cpu_time(&mut self, total: Duration, requests: u64) {
+        self.add("CPU µs/op", total.as_secs_f64() * 1e6 / requests as f64);
     }
 
     /// Like `add`, for rows that are built in one expression.
-    pub fn with(mut self, metric: &str, value: f64) -> Self {
+    pub(crate) fn with(mut self, metric: &str, value: f64) -> Self {
         self.add(metric, value);
         self
     }
@@ -51,17 +57,8 @@ impl Row {
     }
 }
 
-/// Returns a quantile of nanoseconds, in milliseconds.
-pub fn quantile_ms(latency: &Histogram<u64>, quantile: f64) -> f64 {
-    latency.value_at_quantile(quantile) as f64 / 1e6
-}
-
-pub fn mib(bytes: u64) -> f64 {
-    bytes as f64 / f64::from(1 << 20)
-}
-
-pub fn mb(bytes: u64) -> f64 {
-    bytes as f64 / 1e6
+pub(crate) fn ms(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e3
 }
 
 /// Metric → system → the first system's value divided by that system's, for each round.
@@ -76,19 +73,19 @@ struct Case {
 }
 
 #[derive(Debug, Default)]
-pub struct Report {
-    pub scenario: String,
+pub(crate) struct Report {
+    pub(crate) scenario: String,
     cases: RefCell<Vec<Case>>,
 }
 
 impl Report {
     /// Prints and keeps the rows of a case.
-    pub fn add(&self, case: &str, rows: Vec<Row>) {
+    pub(crate) fn add(&self, case: &str, rows: Vec<Row>) {
         self.keep(case, rows, BTreeMap::new());
     }
 
     /// Like `add`, for systems that were measured in turn. Also prints the ratio of the first to each of the others.
-    pub fn compare(&self, case: &str, rows: Vec<Row>) {
+    pub(crate) fn compare(&self, case: &str, rows: Vec<Row>) {
         let mut ratios = Ratios::new();
         for metric in COMPARED {
             let Some(ours) = rows.first().and_then(|row| row.values(metric)) else { continue };
@@ -108,13 +105,13 @@ impl Report {
     }
 
     /// Writes all results, with a description of the machine.
-    pub fn write(&self, file: &Path, options: &impl Serialize) -> Result<()> {
+    pub(crate) fn write(&self, file: &Path, options: &impl Serialize) {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let model = read("/proc/cpuinfo");
         let model = model.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or_default();
         let document = json!({
             "machine": {
-                "processors": std::thread::available_parallelism()?.get(),
+                "processors": std::thread::available_parallelism().unwrap().get(),
                 "model": model.trim_start_matches(['\t', ':', ' ']),
                 "kernel": read("/proc/sys/kernel/osrelease").trim(),
                 "memory": read("/proc/meminfo").lines().next(),
@@ -122,7 +119,7 @@ impl Report {
             "options": options,
             "cases": self.cases,
         });
-        Ok(std::fs::write(file, serde_json::to_vec_pretty(&document)?)?)
+        std::fs::write(file, format!("{document:#}")).expect("--json must name a writable file");
     }
 }
 
@@ -155,35 +152,40 @@ fn line(first: &str, cells: impl Iterator<Item = String>) -> String {
     format!("| {first} |{cells}")
 }
 
-/// Returns `None` if there are no values.
-pub fn median(values: &[f64]) -> Option<f64> {
+fn sorted(values: &[f64]) -> Vec<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
+    sorted
+}
+
+/// Returns `None` if there are no values.
+pub(crate) fn median(values: &[f64]) -> Option<f64> {
+    let sorted = sorted(values);
     let upper = sorted.get(sorted.len() / 2)?;
     Some(sorted[(sorted.len() - 1) / 2].midpoint(*upper))
 }
 
 /// Formats the median, and the range if there are several values.
 fn show(values: &[f64]) -> String {
-    let (least, most) = (values.iter().copied().reduce(f64::min), values.iter().copied().reduce(f64::max));
+    let least = values.iter().copied().reduce(f64::min);
+    let most = values.iter().copied().reduce(f64::max);
     let [median, least, most] = [median(values), least, most].map(|value| value.map_or(String::new(), figure));
     if values.len() > 1 { format!("{median} ({least}–{most})") } else { median }
 }
 
 /// Formats a number with about three significant digits.
 fn figure(value: f64) -> String {
-    let magnitude = value.abs();
-    if magnitude >= 1000.0 {
-        let mut grouped = format!("{magnitude:.0}");
+    if value >= 1000.0 {
+        let mut grouped = format!("{value:.0}");
         for at in (1..grouped.len() - 2).rev().step_by(3) {
             grouped.insert(at, ',');
         }
-        if value < 0.0 { format!("-{grouped}") } else { grouped }
-    } else if magnitude >= 100.0 {
+        grouped
+    } else if value >= 100.0 {
         format!("{value:.0}")
-    } else if magnitude >= 10.0 {
+    } else if value >= 10.0 {
         format!("{value:.1}")
-    } else if magnitude >= 0.1 || magnitude == 0.0 {
+    } else if value >= 0.1 || value == 0.0 {
         format!("{value:.2}")
     } else {
         format!("{value:.4}")

@@ -1,54 +1,59 @@
-//! Waits for conditions, and runs a second thread for as long as some work takes.
+//! Waits for the kit's futures, and for servers. The scenarios are blocking code.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::LazyLock;
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use causeway_testkit::usage::cpu_time;
+use causeway_testkit::{Api, Process, send, until_within};
+use reqwest::Method;
+use tokio::runtime::Runtime;
 
-/// How long a system may take to start, to answer, to recover or to stop.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a system with much data may take to answer, to recover or to come to rest.
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Repeats a check, with pauses, until it passes. If it doesn't in time, returns its last error.
-pub fn until<T>(what: &str, pause: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
-    loop {
-        match check() {
-            Err(_) if began.elapsed() < WAIT_TIMEOUT => thread::sleep(pause),
-            result => return result.with_context(|| format!("waited in vain until {what}")),
-        }
-    }
+/// Runs a future on this thread. The tasks that it spawns, such as links, go on in the background.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
+    RUNTIME.block_on(future)
 }
 
-/// Runs `background` on another thread while this one works. Then sets its flag, unparks it, and waits for its end.
-pub fn beside<B: Send, T>(
-    background: impl FnOnce(&Arc<AtomicBool>) -> Result<B> + Send,
-    work: impl FnOnce() -> Result<T>,
-) -> Result<(B, T)> {
-    let is_done = Arc::default();
-    thread::scope(|scope| {
-        let running = scope.spawn(|| background(&is_done));
-        let worked = work();
-        is_done.store(true, Ordering::Relaxed);
-        running.thread().unpark();
-        Ok((running.join().expect("it ends with an error, not with a panic")?, worked?))
-    })
+/// Waits until `condition` returns a value. After [`WAIT_TIMEOUT`], panics with the text of `describe`.
+pub(crate) fn until<T>(condition: impl AsyncFnMut() -> Option<T>, describe: impl FnOnce() -> String) -> T {
+    block_on(until_within(WAIT_TIMEOUT, condition, async || describe()))
 }
 
-/// Takes a sample in each interval of some work, and one after it.
-pub fn sampling<S: Send, T>(
-    interval: Duration,
-    sample: impl Fn() -> Result<S> + Sync,
-    work: impl FnOnce() -> Result<T>,
-) -> Result<(Vec<S>, T)> {
-    let take_all = |is_done: &Arc<AtomicBool>| {
-        let mut samples = vec![sample()?];
-        while !is_done.load(Ordering::Relaxed) {
-            thread::park_timeout(interval);
-            samples.push(sample()?);
-        }
-        Ok(samples)
+/// Returns the CPU time that these processes have used so far.
+pub(crate) fn total_cpu_time(processes: &[u32]) -> Duration {
+    processes.iter().map(|process| cpu_time(*process).unwrap()).sum()
+}
+
+/// Waits until processes are idle, for example until a node has finished its compactions.
+pub(crate) fn until_idle(processes: &[u32]) {
+    const PERIOD: Duration = Duration::from_millis(150);
+    let is_idle = async || {
+        let before = total_cpu_time(processes);
+        tokio::time::sleep(PERIOD).await;
+        (total_cpu_time(processes) - before < PERIOD / 10).then_some(())
     };
-    beside(take_all, work)
+    until(is_idle, || format!("the processes {processes:?} don't come to rest"));
+}
+
+/// Waits until a node includes a causal context. The node answers at that moment, so no polling adds to the time.
+pub(crate) fn until_included(node: &Api, context: &str) {
+    let includes = async || {
+        let read = node.request(Method::GET, "/read?key=nothing").header("causal-context", context);
+        let answer = send(read.header("prefer", "wait=10")).await.unwrap();
+        assert!(matches!(answer.status, 404 | 503), "{answer:?}");
+        (answer.status == 404).then_some(())
+    };
+    until(includes, || format!("{} lacks the context {context}", node.url("")));
+}
+
+/// Waits until each node has everything that any node has now.
+pub(crate) fn until_replicated(nodes: &[Process]) {
+    let context = |node: &Process| block_on(node.api.get("/read?key=nothing")).context();
+    let (first, others) = nodes.split_first().unwrap();
+    others.iter().for_each(|node| until_included(&first.api, &context(node)));
+    let everything = context(first);
+    others.iter().for_each(|node| until_included(&node.api, &everything));
 }

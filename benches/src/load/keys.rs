@@ -9,8 +9,8 @@ use fastrand::Rng;
 const DRAWN: usize = 1 << 20;
 
 /// How keys are chosen.
-#[derive(Clone, Debug)]
-pub enum Keys {
+#[derive(Clone)]
+pub(crate) enum Keys {
     /// Always this one.
     One(u64),
     /// Each of this many keys with the same probability.
@@ -22,13 +22,12 @@ pub enum Keys {
 }
 
 impl Keys {
-    /// New keys, beginning with this number.
-    pub fn fresh(first: u64) -> Self {
-        Self::Fresh(Arc::new(AtomicU64::new(first)))
+    pub(crate) fn fresh() -> Self {
+        Self::Fresh(Arc::default())
     }
 
     /// Zipf's law: of `count` keys, the k-th most popular is chosen in proportion to `1 / k^exponent`.
-    pub fn zipf(count: u64, exponent: f64) -> Self {
+    pub(crate) fn zipf(count: u64, exponent: f64) -> Self {
         let mut total = 0.0;
         let sums: Vec<f64> = (1..=count)
             .map(|rank| {
@@ -47,7 +46,7 @@ impl Keys {
     }
 
     /// Chooses the keys of one request, all different.
-    pub fn choose(&self, keys: usize, random: &mut Rng) -> impl Iterator<Item = u64> + use<> {
+    pub(super) fn choose(&self, keys: usize, random: &mut Rng) -> impl Iterator<Item = u64> + use<> {
         let keys = keys as u64;
         // Several keys of a request are evenly spaced over all keys.
         let (first, step, count) = match self {
@@ -62,8 +61,6 @@ impl Keys {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
@@ -71,7 +68,7 @@ mod tests {
     #[test]
     fn no_key_twice_in_a_request() {
         let mut random = Rng::with_seed(3);
-        for keys in [Keys::Uniform(1000), Keys::fresh(7)] {
+        for keys in [Keys::Uniform(1000), Keys::fresh()] {
             let chosen: BTreeSet<u64> = keys.choose(100, &mut random).collect();
             assert_eq!(chosen.len(), 100);
         }

@@ -1,17 +1,16 @@
-//! Ordered databases: their round trips beside Valkey at one of three sites, and their throughput beside local databases and etcd.
+//! Ordered databases: their round trips beside Valkey at one of three sites, and their throughput beside local databases.
 
-use std::time::Duration;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use causeway_testkit::Link;
 
-use super::replicas::{self, ReplicatedSystem};
 use crate::bench::Bench;
-use crate::delay::{DelayedPort, round_trip_ms};
-use crate::load::{Amount, Pace, Protocol, Request, Workload};
-use crate::report::Row;
-use crate::resp_client::encode;
-use crate::systems::cluster::{Cluster, NODES};
-use crate::systems::{Shape, etcd, redis};
+use crate::load::{Pace, Request, Shape, Target};
+use crate::report::{Row, median, ms};
+use crate::servers::{NODES, RespCluster, durable_valkey, valkey_target};
+use crate::waiting::block_on;
 
 const DELAY: Duration = Duration::from_millis(20);
 const PIPELINE: usize = 16;
@@ -19,121 +18,94 @@ const KEYS: u64 = 1_000;
 /// All clients use database 0.
 const ORDERED: &str = "CAUSEWAY_REDIS_ORDERED";
 
-#[derive(Clone, Copy)]
-enum SiteLoad {
-    Writes,
-    Pipelines,
-    Reads,
-    Mix,
+pub(super) fn run(bench: &Bench) {
+    with_delay(bench, Shape::of(KEYS));
+    without_delay(bench, Shape::of(KEYS));
 }
 
-impl SiteLoad {
-    /// Returns its name, and what the clients send.
-    fn describe(self) -> (&'static str, Protocol, Vec<Request>) {
-        let shape = Shape::of(KEYS);
-        let write = redis::write(shape, 1, shape.uniform());
-        let read = redis::read(shape, shape.uniform());
-        let pipeline = Request::new(&encode(&redis::write_command(shape, 1)).repeat(PIPELINE), shape.uniform());
-        match self {
-            Self::Writes => ("SET", Protocol::Resp, vec![write]),
-            Self::Pipelines => ("pipelines of 16", Protocol::RespPipeline(PIPELINE), vec![pipeline]),
-            Self::Reads => ("GET", Protocol::Resp, vec![read]),
-            Self::Mix => ("90 % reads", Protocol::Resp, vec![write, read.with_share(9)]),
+fn with_delay(bench: &Bench, shape: Shape) {
+    let round_trip_ms = round_trip_ms();
+    bench.report.add("the link", vec![Row::new("idle").with("round trip ms", round_trip_ms)]);
+    let ordered = RespCluster::start(&bench.build(), DELAY, &[(ORDERED, "0")]);
+    let primary = ordered.primary();
+    let valkey = durable_valkey();
+    let link = block_on(Link::distant(valkey.port, DELAY));
+    let mut targets = Vec::from(ordered_targets(&ordered, primary));
+    targets.push(Target { ports: vec![link.port], ..valkey_target(&valkey).named("valkey, elsewhere") });
+    targets.push(valkey_target(&valkey).named("valkey, at its site"));
+    let comparison = Comparison { bench, targets, time: bench.round_time() / 5, round_trip_ms: Some(round_trip_ms) };
+    for (name, request) in [("SET", shape.set()), ("pipelines of 16", shape.pipeline_of_sets(PIPELINE))] {
+        for clients in [1, 64] {
+            comparison.run(name, std::slice::from_ref(&request), clients);
         }
     }
+    comparison.run("GET", &[shape.get()], 1);
+    comparison.run("90 % reads", &[vec![shape.get(); 9], vec![shape.set()]].concat(), 64);
+    assert_eq!(ordered.primary(), primary, "the primary has changed");
 }
 
-struct SiteComparison {
-    /// Each system as the clients of one site reach it, without requests.
-    entrances: Vec<Workload>,
+fn without_delay(bench: &Bench, shape: Shape) {
+    let local = RespCluster::start(&bench.build().named("local"), Duration::ZERO, &[(ORDERED, "1")]);
+    let plain_build = bench.baseline().unwrap_or(bench.build().named("without the setting"));
+    let plain = RespCluster::start(&plain_build, Duration::ZERO, &[]);
+    let ordered = RespCluster::start(&bench.build(), Duration::ZERO, &[(ORDERED, "0")]);
+    let primary = ordered.primary();
+    let targets = [[local.at(0), plain.at(0)], ordered_targets(&ordered, primary)].concat();
+    let comparison = Comparison { bench, targets, time: bench.round_time() / 3, round_trip_ms: None };
+    comparison.run("SET", &[shape.set()], 64);
+    comparison.run("pipelines of 16", &[shape.pipeline_of_sets(PIPELINE)], 64);
+    comparison.run("GET", &[shape.get()], 64);
+    assert_eq!(ordered.primary(), primary, "the primary has changed");
+}
+
+fn ordered_targets(nodes: &RespCluster, primary: usize) -> [Target; 2] {
+    [nodes.at((primary + 1) % NODES).named("ordered, elsewhere"), nodes.at(primary).named("ordered, at the primary")]
+}
+
+/// Measures the median round trip of one byte through an idle link.
+fn round_trip_ms() -> f64 {
+    let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
+    let link = block_on(Link::distant(listener.local_addr().unwrap().port(), DELAY));
+    let near = TcpStream::connect(("127.0.0.1", link.port)).unwrap();
+    let (far, _) = listener.accept().unwrap();
+    let round_trip = |_| {
+        let began = Instant::now();
+        for (mut sender, mut receiver) in [(&near, &far), (&far, &near)] {
+            sender.write_all(&[0]).unwrap();
+            receiver.read_exact(&mut [0]).unwrap();
+        }
+        ms(began.elapsed())
+    };
+    median(&Vec::from_iter((0..15).map(round_trip))).unwrap()
+}
+
+struct Comparison<'a> {
+    bench: &'a Bench,
+    /// Each system as the clients of one site reach it.
+    targets: Vec<Target>,
     /// The length of one measurement.
     time: Duration,
+    /// `None` if the sites have no delay between them.
     round_trip_ms: Option<f64>,
 }
 
-fn entrance(cluster: &Cluster, node: usize) -> Workload {
-    Workload { processes: cluster.ids(), ..cluster.nodes[node].resp([]) }
-}
-
-fn ordered_entrances(cluster: &Cluster, primary: usize) -> [Workload; 2] {
-    let elsewhere = entrance(cluster, (primary + 1) % NODES);
-    [elsewhere.named("ordered, elsewhere"), entrance(cluster, primary).named("ordered, at the primary")]
-}
-
-pub(super) fn run_all(bench: &Bench) -> Result<()> {
-    with_delay(bench)?;
-    without_delay(bench)
-}
-
-fn with_delay(bench: &Bench) -> Result<()> {
-    let round_trip_ms = round_trip_ms(DELAY)?;
-    bench.report.add("the link", vec![Row::new("relay").with("round trip ms", round_trip_ms)]);
-    let cluster = Cluster::start_sites(bench.launch()?.with(ORDERED, 0), DELAY)?;
-    let primary = cluster.primary()?;
-    let mut entrances = Vec::from(ordered_entrances(&cluster, primary));
-    let valkey = redis::start("valkey", &bench.directory()?)?;
-    let link;
-    if let Some(valkey) = &valkey {
-        link = DelayedPort::to(valkey.ports[0], DELAY)?;
-        entrances.push(Workload { ports: vec![link.port], ..valkey.load([]).named("valkey, elsewhere") });
-        entrances.push(valkey.load([]).named("valkey, at its site"));
-    }
-    let comparison = SiteComparison { entrances, time: bench.slice() / 5, round_trip_ms: Some(round_trip_ms) };
-    for load in [SiteLoad::Writes, SiteLoad::Pipelines] {
-        comparison.run(bench, load, 1)?;
-        comparison.run(bench, load, 64)?;
-    }
-    comparison.run(bench, SiteLoad::Reads, 1)?;
-    comparison.run(bench, SiteLoad::Mix, 64)?;
-    ensure!(cluster.primary()? == primary, "the primary has changed");
-    Ok(())
-}
-
-fn without_delay(bench: &Bench) -> Result<()> {
-    let local = Cluster::start_sites(bench.launch()?.named("local").with(ORDERED, 1), Duration::ZERO)?;
-    let plain = bench.baseline()?.unwrap_or(bench.launch()?.named("without the setting"));
-    let plain = Cluster::start_sites(plain, Duration::ZERO)?;
-    let ordered = Cluster::start_sites(bench.launch()?.with(ORDERED, 0), Duration::ZERO)?;
-    let primary = ordered.primary()?;
-    let mut entrances = vec![entrance(&local, 0), entrance(&plain, 0)];
-    entrances.extend(ordered_entrances(&ordered, primary));
-    let comparison = SiteComparison { entrances, time: bench.slice() / 3, round_trip_ms: None };
-    for load in [SiteLoad::Writes, SiteLoad::Pipelines, SiteLoad::Reads] {
-        comparison.run(bench, load, 64)?;
-    }
-    beside_etcd(bench, &ordered)?;
-    ensure!(ordered.primary()? == primary, "the primary has changed");
-    Ok(())
-}
-
-/// The clients are spread over all three servers, so it does not matter which one leads.
-fn beside_etcd(bench: &Bench, ordered: &Cluster) -> Result<()> {
-    let Some(etcd) = etcd::start(&bench.directory()?, NODES)? else { return Ok(()) };
-    let shape = Shape::of(KEYS);
-    let loads = [
-        (ReplicatedSystem::Nodes(ordered), ordered.resp(NODES, redis::write(shape, 1, shape.uniform()))),
-        (ReplicatedSystem::Etcd(&etcd), etcd.load([etcd::write(shape, 1, shape.uniform())])),
-    ];
-    replicas::compare(bench, "SET by 64 clients beside etcd", 64, &loads)
-}
-
-impl SiteComparison {
-    fn run(&self, bench: &Bench, load: SiteLoad, clients: usize) -> Result<()> {
-        let (name, protocol, requests) = load.describe();
+impl Comparison<'_> {
+    fn run(&self, name: &str, requests: &[Request], clients: usize) {
         let link = if self.round_trip_ms.is_some() { "with delay" } else { "without delay" };
         let noun = if clients == 1 { "client" } else { "clients" };
         let case = format!("{name} by {clients} {noun} {link}");
-        if bench.wants(&case) {
-            self.entrances.iter().try_for_each(|entrance| redis::fill_strings(entrance.ports[0], Shape::of(KEYS)))?;
+        if self.bench.wants(&case) {
+            self.targets.iter().for_each(|target| target.fill_strings(Shape::of(KEYS)));
         }
-        bench.compare(&case, self.entrances.iter().map(|entrance| (&entrance.name, entrance)), |entrance, row| {
-            let load = Workload { protocol, requests: requests.clone(), ..entrance.clone() };
-            load.run_for(clients, self.time / 10)?;
-            let outcome = load.measure(clients, Pace::Closed, Amount::Time(self.time), row)?;
+        let loads = self.targets.iter().map(|target| (target.name, target.load(requests)));
+        self.bench.compare(&case, loads, |load, row| {
+            load.run(clients, Pace::For(self.time / 10));
+            let outcome = load.measure(clients, self.time, row);
             if let Some(round_trip_ms) = self.round_trip_ms {
-                row.add("round trips", outcome.latency.mean() / 1e6 / round_trip_ms);
+                let mean_ms = outcome.latencies_ms.iter().sum::<f64>() / outcome.requests() as f64;
+                row.add("round trips", mean_ms / round_trip_ms);
             }
-            bench.settle(&load.processes)
-        })
+            self.bench.settle(&load.target);
+        });
     }
 }

@@ -1,79 +1,83 @@
-//! The scenarios.
+//! The scenarios. Each answers a question of `docs/operating/performance.md`.
 
-mod attacks;
-mod catch_up;
-mod collections;
+mod cloud_disk;
 mod commands;
-mod copy;
-mod expiry;
+mod distance;
 mod failover;
-mod fan_out;
-mod features;
 mod forwarding;
 mod keys;
-mod latency;
-mod messages;
-mod overload;
-mod ranked;
 mod reads;
+mod redis;
 mod replicas;
-mod resp;
-mod streams;
+mod restarts;
 mod writes;
 
-use anyhow::Result;
+use clap::ValueEnum;
 
+use self::redis::GENERATOR;
 use crate::bench::Bench;
+use crate::servers::VALKEY;
 
-pub struct Scenario {
-    /// The name on the command line.
-    pub name: &'static str,
-    pub about: &'static str,
-    pub run: fn(&Bench) -> Result<()>,
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Scenario {
+    /// Strings, collections and scripts at one node, beside Valkey
+    Redis,
+    /// SET in a cache database, beside Valkey without a log
+    Caches,
+    /// 48 readers and 16 writers on a disk whose syncs take 2 ms longer, beside Valkey
+    CloudDisk,
+    /// 64 clients read over HTTP, beside a server without a lookup
+    Reads,
+    /// 1 to 256 clients write over HTTP, beside Valkey
+    Writes,
+    /// Three nodes, beside Valkey with two replicas
+    Replicas,
+    /// Three nodes that are 20 or 80 ms apart, with clients at each
+    Distance,
+    /// Ordered databases: 20 ms apart beside Valkey, and without delay beside local ones
+    Forwarding,
+    /// A killed server and a partition, beside Valkey with Sentinel
+    Failover,
+    /// Ten thousand to ten million keys: reads, memory, disk, and the time for a start
+    Keys,
+    /// A leaderboard and a counter after 300 restarts
+    Restarts,
+    /// Each Redis command on a thousand and on a million elements, beside Valkey
+    Commands,
 }
 
-const fn scenario(name: &'static str, about: &'static str, run: fn(&Bench) -> Result<()>) -> Scenario {
-    Scenario { name, about, run }
-}
+impl Scenario {
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().unwrap().get_name().to_owned()
+    }
 
-/// All scenarios, in the order in which they run.
-pub const SCENARIOS: &[Scenario] = &[
-    scenario("reads", "64 clients read: one key, all keys, popular keys, no key", reads::run_all),
-    scenario("writes", "1 to 256 clients write one key a request", writes::single),
-    scenario("many", "100 keys a request, new ones and existing ones", writes::many),
-    scenario("mixed", "64 clients read 95 times and write 5 times in 100", writes::mixed),
-    scenario("redis", "redis-benchmark: all data types, and scripts", resp::run_all),
-    scenario("caches", "SET in a cache database, beside Valkey without a log; with a slow disk", resp::caches),
-    scenario("messages", "deliveries to 1,000 subscribers; the delay between nodes", messages::run_all),
-    scenario("collections", "a hash and a set of a million elements: writes, DEL, expiry", collections::run_all),
-    scenario("ranked", "a sorted set of a million members; a queue after ten million jobs", ranked::run_all),
-    scenario("restarts", "a leaderboard and a counter after 300 restarts", ranked::restarts),
-    scenario("streams", "64 clients add to a capped stream, or read as a group", streams::run_all),
-    scenario("commands", "each Redis command on a thousand and a million elements, beside Valkey", commands::run_all),
-    scenario("replicas", "three nodes beside Valkey with two replicas", replicas::beside_valkey),
-    scenario("distance", "three nodes 20 and 80 ms apart, with clients at each", latency::distance),
-    scenario("nodes", "writes on one or all of three nodes, until all have them", replicas::beside_etcd),
-    scenario("latency", "from acknowledgement to visible on another node", latency::run_all),
-    scenario("catch-up", "a node that was away gets what it missed", catch_up::by_ops),
-    scenario("transfer", "the same, when it missed more than logs go back", catch_up::by_transfer),
-    scenario("failover", "a killed server and a partition, beside Valkey with Sentinel", failover::run_all),
-    scenario(
-        "forwarding",
-        "ordered databases: 20 ms apart beside Valkey; beside local ones and etcd",
-        forwarding::run_all,
-    ),
-    scenario("copy", "a million keys from Valkey to a node, and back", copy::run_all),
-    scenario("fan-out", "what an op costs with 3 to 50 nodes, and idle nodes", fan_out::run_all),
-    scenario("keys", "ten thousand to ten million keys: reads, memory, start, disk", keys::run_all),
-    scenario("expiry", "a million values come and expire: memory, disk, listing", expiry::run_all),
-    scenario("siblings", "reads of a key with 1 to 64 siblings", reads::siblings),
-    scenario("values", "values of 16 B to 1 MiB, read and written", writes::values),
-    scenario("overload", "ten times what a node can take, and after it", overload::run_all),
-    scenario("attacks", "clients that behave, beside floods and slow connections", attacks::run_all),
-    scenario(
-        "authentication",
-        "three nodes with and without a secret, clients with and without tokens",
-        features::authentication,
-    ),
-    scenario("tracing", "reads and writes with and without traces", features::tracing),
-];
+    /// Returns the programs that must be in `PATH`.
+    pub(crate) fn tools(self) -> &'static [&'static str] {
+        match self {
+            Self::Reads | Self::Distance | Self::Keys | Self::Restarts => &[],
+            Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
+            Self::Redis => &[VALKEY, GENERATOR],
+            Self::Caches => &[VALKEY, GENERATOR, "strace"],
+            Self::CloudDisk => &[VALKEY, "strace"],
+            Self::Failover => &[VALKEY, "unshare", "ip"],
+            Self::Commands => &[VALKEY, "docker"],
+        }
+    }
+
+    pub(crate) fn run(self, bench: &Bench) {
+        match self {
+            Self::Redis => redis::run(bench),
+            Self::Caches => redis::run_caches(bench),
+            Self::CloudDisk => cloud_disk::run(bench),
+            Self::Reads => reads::run(bench),
+            Self::Writes => writes::run(bench),
+            Self::Replicas => replicas::run(bench),
+            Self::Distance => distance::run(bench),
+            Self::Forwarding => forwarding::run(bench),
+            Self::Failover => failover::run(bench),
+            Self::Keys => keys::run(bench),
+            Self::Restarts => restarts::run(bench),
+            Self::Commands => commands::run(bench),
+        }
+    }
+}

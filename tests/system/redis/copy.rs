@@ -1,4 +1,4 @@
-//! `causeway copy`, between nodes and a real Redis. `bench copy` does the same with a million keys.
+//! `causeway copy`, between nodes and a real Redis.
 
 mod dumps;
 mod streams;

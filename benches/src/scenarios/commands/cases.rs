@@ -1,7 +1,5 @@
 //! Reads `cases.txt`, which explains its form.
 
-use anyhow::{Context, Result, bail};
-
 use super::data;
 
 /// A script that leaves `ARGV[1]` / 200 small objects in `jobs`.
@@ -48,28 +46,28 @@ pub(super) enum AnswerCheck {
     NodeOnly,
 }
 
-/// The commands of one run of a case.
+/// The pipelines of one run of a case, written as for the kit's client. `before` and `after` may be empty.
 pub(super) struct CaseCommands {
-    pub(super) before: Vec<String>,
+    pub(super) before: String,
     /// A pipeline for each client.
-    pub(super) measured: Vec<Vec<String>>,
-    pub(super) after: Vec<String>,
+    pub(super) measured: Vec<String>,
+    pub(super) after: String,
 }
 
 impl CommandCase {
-    pub(super) fn all() -> Result<Vec<Self>> {
+    pub(super) fn all() -> Vec<Self> {
         let lines = include_str!("cases.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-        lines.map(|line| Self::parse(line).with_context(|| format!("the case '{line}'"))).collect()
+        lines.map(Self::parse).collect()
     }
 
-    fn parse(line: &'static str) -> Result<Self> {
-        let (complexity, rest) = line.split_once(' ').context("it has no command")?;
+    fn parse(line: &'static str) -> Self {
+        let (complexity, rest) = line.split_once(' ').expect(line);
         let complexity: fn(f64) -> f64 = match complexity {
             "1" => |_| 1.0,
             "log" => f64::ln,
             "n" => |size| size,
             "nlog" => |size| size * size.ln(),
-            other => bail!("there is no complexity '{other}'"),
+            other => panic!("{line}: there is no complexity '{other}'"),
         };
         let mut parts = rest.split('|').map(str::trim);
         let name = parts.next().unwrap_or_default();
@@ -83,10 +81,10 @@ impl CommandCase {
                 ("length", "") => case.check = AnswerCheck::Length,
                 ("success", "") => case.check = AnswerCheck::Success,
                 ("node-only", "") => case.check = AnswerCheck::NodeOnly,
-                _ => bail!("there is no option '{option}'"),
+                _ => panic!("{line}: there is no option '{option}'"),
             }
         }
-        Ok(case)
+        case
     }
 
     pub(super) fn begins_with(&self, command: &str) -> bool {
@@ -99,7 +97,8 @@ impl CommandCase {
 
     /// `index` is that of an element near the middle.
     pub(super) fn commands(&self, size: u64, index: u64) -> CaseCommands {
-        let pipeline = |text| Vec::from_iter(repeated(text, "; ", " times ").map(|it| expanded(it, size, index)));
+        let pipeline =
+            |text| Vec::from_iter(repeated(text, "; ", " times ").map(|it| expanded(it, size, index))).join("; ");
         let measured = repeated(self.name, " & ", " clients ").map(pipeline).collect();
         CaseCommands { before: pipeline(self.before), measured, after: pipeline(self.after) }
     }

@@ -1,7 +1,5 @@
 //! The keys and collections on which the cases run.
 
-use anyhow::{Context, Result};
-
 use super::cases::CommandCase;
 use super::servers::ComparedServers;
 
@@ -28,9 +26,9 @@ pub(super) fn name(index: u64) -> String {
 }
 
 /// Writes `size` keys, and the collections that the cases use.
-pub(super) fn load(servers: &ComparedServers, cases: &[&CommandCase], size: u64) -> Result<()> {
+pub(super) fn load(servers: &ComparedServers, cases: &[&CommandCase], size: u64) {
     let with_value: fn(u64) -> String = |index| format!(" {} {index}", name(index));
-    fill(servers, "MSET", size, with_value)?;
+    fill(servers, "MSET", size, with_value);
     for (key, command, percent) in COLLECTIONS {
         let words = match command {
             "HSET" => with_value,
@@ -39,36 +37,34 @@ pub(super) fn load(servers: &ComparedServers, cases: &[&CommandCase], size: u64)
             _ => |index| format!(" {}", name(index)),
         };
         if cases.iter().any(|case| case.uses(key)) {
-            fill(servers, &format!("{command} {key}"), size * percent / 100, words)?;
+            fill(servers, &format!("{command} {key}"), size * percent / 100, words);
         }
     }
     if cases.iter().any(|case| case.uses("stream")) {
-        fill_stream(servers, size).context("loading the stream")?;
+        fill_stream(servers, size);
     }
-    servers.settle()
+    servers.settle();
 }
 
-fn fill_stream(servers: &ComparedServers, size: u64) -> Result<()> {
-    for server in [servers.node].into_iter().chain(servers.valkey()) {
-        let mut client = server.connect()?;
-        client.call("XGROUP CREATE stream busy 0 MKSTREAM")?;
-        client.call("XGROUP CREATE stream fresh 0")?;
+fn fill_stream(servers: &ComparedServers, size: u64) {
+    for server in [servers.node, servers.valkey] {
+        let mut client = server.connect();
+        client.call("XGROUP CREATE stream busy 0 MKSTREAM");
+        client.call("XGROUP CREATE stream fresh 0");
         for first in (0..size).step_by(BATCH as usize) {
             let add = |index| format!("XADD stream {index}-1 name {}", name(index));
-            client.pipeline(&Vec::from_iter((first..size.min(first + BATCH)).map(add)))?;
-            client.call("XREADGROUP GROUP busy owner STREAMS stream >")?;
+            client.call(&Vec::from_iter((first..size.min(first + BATCH)).map(add)).join("; "));
+            client.call("XREADGROUP GROUP busy owner STREAMS stream >");
         }
     }
-    Ok(())
 }
 
-fn fill(servers: &ComparedServers, command: &str, count: u64, words: fn(u64) -> String) -> Result<()> {
-    for server in [servers.node].into_iter().chain(servers.valkey()) {
-        let mut client = server.connect()?;
+fn fill(servers: &ComparedServers, command: &str, count: u64, words: fn(u64) -> String) {
+    for server in [servers.node, servers.valkey] {
+        let mut client = server.connect();
         for first in (0..count).step_by(BATCH as usize) {
             let arguments = String::from_iter((first..count.min(first + BATCH)).map(words));
-            client.call(&format!("{command}{arguments}")).with_context(|| format!("loading by {command}"))?;
+            client.call(&format!("{command}{arguments}"));
         }
     }
-    Ok(())
 }

@@ -1,17 +1,19 @@
 //! One run of a case on one server, and the other clients that wait meanwhile.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use causeway_testkit::redis::{Client, encode};
+use causeway_testkit::usage::thread_cpu_times;
+use causeway_testkit::{Api, send};
+use reqwest::Method;
 
 use super::cases::{AnswerCheck, CaseCommands};
 use super::servers::RespServer;
-use crate::client;
-use crate::resp_client::RespClient;
-use crate::usage::Usage;
+use crate::waiting::block_on;
 
 /// A bystander pauses for so long before each request. So it adds nothing to the CPU time of a shorter command.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -25,34 +27,37 @@ pub(super) const BYSTANDER_ROLES: [&str; 3] = ["reader", "writer", "/livez"];
 pub(super) struct CommandSample {
     pub(super) cpu_micros: f64,
     /// What each client got, or the first error.
-    pub(super) answer: Result<Vec<AnswerDigest>>,
+    pub(super) answer: io::Result<Vec<AnswerDigest>>,
 }
 
 impl CommandSample {
-    pub(super) fn take(server: RespServer, commands: &CaseCommands, bystanders: &mut Bystanders) -> Result<Self> {
-        let mut clients = commands.measured.iter().map(|_| server.connect()).collect::<Result<Vec<_>>>()?;
-        clients[0].pipeline(&commands.before)?;
-        let usage = || {
-            thread::sleep(FALLING_ASLEEP);
-            Usage::of(&[server.process])
-        };
-        let before = usage()?;
-        let answer = bystanders.during(|| run_clients(&mut clients, &commands.measured));
-        let cpu_micros = usage()?.cpu_micros_since(&before);
-        if answer.is_ok() {
-            // A node closes its connections when the primary moves.
-            server.connect()?.pipeline(&commands.after)?;
+    pub(super) fn take(server: RespServer, commands: &CaseCommands, bystanders: &mut Bystanders) -> Self {
+        let mut clients = Vec::from_iter(commands.measured.iter().map(|_| server.connect()));
+        if !commands.before.is_empty() {
+            clients[0].call(&commands.before);
         }
-        Ok(Self { cpu_micros, answer })
+        let cpu_times = || {
+            thread::sleep(FALLING_ASLEEP);
+            thread_cpu_times(server.process).expect("the server has ended, maybe for lack of memory")
+        };
+        let before = cpu_times();
+        let answer = bystanders.during(|| run_clients(&clients, &commands.measured));
+        let growth = cpu_times().into_iter().map(|(id, time)| time - before.get(&id).copied().unwrap_or_default());
+        let cpu_micros = growth.sum::<Duration>().as_secs_f64() * 1e6;
+        if answer.is_ok() && !commands.after.is_empty() {
+            // A node closes its connections when the primary moves.
+            server.connect().call(&commands.after);
+        }
+        Self { cpu_micros, answer }
     }
 }
 
-fn run_clients(clients: &mut [RespClient], pipelines: &[Vec<String>]) -> Result<Vec<AnswerDigest>> {
+fn run_clients(clients: &[Client], pipelines: &[String]) -> io::Result<Vec<AnswerDigest>> {
     thread::scope(|scope| {
-        let pairs = clients.iter_mut().zip(pipelines);
+        let pairs = clients.iter().zip(pipelines);
         let threads =
             Vec::from_iter(pairs.map(|(client, commands)| scope.spawn(|| AnswerDigest::of(client, commands))));
-        threads.into_iter().map(|thread| thread.join().expect("a client does not panic")).collect()
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     })
 }
 
@@ -66,9 +71,33 @@ pub(super) struct AnswerDigest {
 }
 
 impl AnswerDigest {
-    fn of(client: &mut RespClient, commands: &[String]) -> Result<Self> {
+    /// Sends a pipeline, and adds each string, number and length of an array in its replies. The kit's client would keep
+    /// a whole reply, and parse it again after each read.
+    fn of(client: &Client, commands: &str) -> io::Result<Self> {
+        (&client.stream).write_all(&encode(commands))?;
+        let mut replies = BufReader::new(&client.stream);
         let mut digest = Self::default();
-        client.skim(commands, |item| digest.add(item))?;
+        let mut line = String::new();
+        let mut string = Vec::new();
+        let mut missing = commands.split("; ").count();
+        while missing > 0 {
+            missing -= 1;
+            line.clear();
+            replies.read_line(&mut line)?;
+            match line.trim_end().split_at_checked(1).ok_or(ErrorKind::UnexpectedEof)? {
+                ("-", error) => return Err(io::Error::other(error)),
+                ("$", length) if length != "-1" => {
+                    string.resize(length.parse::<usize>().unwrap() + "\r\n".len(), 0);
+                    replies.read_exact(&mut string)?;
+                    digest.add(&string);
+                }
+                ("*", count) if count != "-1" => {
+                    missing += count.parse::<usize>().unwrap();
+                    digest.add(line.as_bytes());
+                }
+                _ => digest.add(line.as_bytes()),
+            }
+        }
         Ok(digest)
     }
 
@@ -98,24 +127,27 @@ pub(super) struct Bystanders(Vec<Bystander>);
 
 struct Bystander {
     role: &'static str,
-    request: Box<dyn FnMut() -> Result<()> + Send>,
+    request: Box<dyn FnMut() -> io::Result<()> + Send>,
     longest_wait: Duration,
     error: Option<String>,
 }
 
 impl Bystanders {
-    pub(super) fn connect(node: RespServer, http_port: u16) -> Result<Self> {
+    pub(super) fn connect(node: RespServer, api: Api) -> Self {
         let [reader, writer, prober] = BYSTANDER_ROLES;
         // The node has at most one serving thread for each processor.
-        let readers = std::iter::repeat_n((reader, "GET bystander"), thread::available_parallelism()?.get());
+        let readers = std::iter::repeat_n((reader, "GET bystander"), thread::available_parallelism().unwrap().get());
         let mut all = Vec::new();
         for (role, command) in readers.chain([(writer, "SET bystander 1")]) {
-            let mut client = node.connect()?;
-            client.call("SELECT 9")?;
-            all.push(Bystander::new(role, move || client.call(command).map(drop)));
+            let mut client = node.connect();
+            client.call("SELECT 9");
+            all.push(Bystander::new(role, move || client.try_call(command).map(drop)));
         }
-        all.push(Bystander::new(prober, move || client::get(http_port, "/livez")?.ok().map(drop)));
-        Ok(Self(all))
+        all.push(Bystander::new(prober, move || {
+            let answer = block_on(send(api.request(Method::GET, "/livez"))).map_err(io::Error::other)?;
+            if answer.status == 200 { Ok(()) } else { Err(io::Error::other(answer.body)) }
+        }));
+        Self(all)
     }
 
     fn during<T>(&mut self, work: impl FnOnce() -> T) -> T {
@@ -144,7 +176,7 @@ impl Bystanders {
 }
 
 impl Bystander {
-    fn new(role: &'static str, request: impl FnMut() -> Result<()> + Send + 'static) -> Self {
+    fn new(role: &'static str, request: impl FnMut() -> io::Result<()> + Send + 'static) -> Self {
         Self { role, request: Box::new(request), longest_wait: Duration::ZERO, error: None }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::cases::CommandCase;
 use super::sample::BYSTANDER_ROLES;
-use crate::report::{Report, Row, median, mib};
+use crate::report::{Report, Row, median, ms};
 
 const MAX_RATIO: f64 = 20.0;
 const MAX_WAIT: Duration = Duration::from_millis(100);
@@ -71,21 +71,15 @@ impl CaseSummary<'_> {
             value.into_iter().for_each(|value| row.add(metric, value));
         }
         for (role, wait) in BYSTANDER_ROLES.iter().zip(large.waits).filter(|(_, wait)| !wait.is_zero()) {
-            row.add(&format!("{role} ms"), wait.as_secs_f64() * 1e3);
+            row.add(&format!("{role} ms"), ms(wait));
         }
-        row.with("peak MiB", mib(large.peak_bytes))
+        row.with("peak MiB", large.peak_bytes as f64 / f64::from(1 << 20))
             .with("refused", large.refusal.is_some().into())
             .with("primary moved", large.moved_primary.into())
     }
 }
 
-pub(super) fn report(
-    report: &Report,
-    cases: &[&CommandCase],
-    sizes: [u64; 2],
-    results: &[Vec<CaseResult>; 2],
-    is_capped: bool,
-) {
+pub(super) fn report(report: &Report, cases: &[&CommandCase], sizes: [u64; 2], results: &[Vec<CaseResult>; 2]) {
     let mut summaries = Vec::new();
     for ((case, small), large) in cases.iter().zip(&results[0]).zip(&results[1]) {
         let [low, high] = sizes.map(|size| (case.complexity)(size as f64));
@@ -94,8 +88,7 @@ pub(super) fn report(
     if summaries.is_empty() {
         return;
     }
-    let cap = if is_capped { "in 1 GiB" } else { "without a cap on memory" };
-    let title = format!("{} elements or keys (small: {}), {cap}", sizes[1], sizes[0]);
+    let title = format!("{} elements or keys (small: {}), in 1 GiB", sizes[1], sizes[0]);
     report.add(&title, summaries.iter().map(CaseSummary::row).collect());
 
     list("Refused", &summaries, |case| case.at_any_size(|result| result.refusal.clone()));
@@ -103,12 +96,10 @@ pub(super) fn report(
     list("The primary moved", &summaries, |case| {
         case.at_any_size(|result| result.moved_primary.then(|| "moved".into()))
     });
-    if summaries.iter().any(|case| case.small.ratio().is_some()) {
-        list(&format!("Over {MAX_RATIO} times Valkey's CPU time"), &summaries, |case| {
-            let ratio = case.at_any_size(|result| result.ratio().filter(|ratio| *ratio > MAX_RATIO))?;
-            Some(format!("{ratio:.0} times"))
-        });
-    }
+    list(&format!("Over {MAX_RATIO} times Valkey's CPU time"), &summaries, |case| {
+        let ratio = case.at_any_size(|result| result.ratio().filter(|ratio| *ratio > MAX_RATIO))?;
+        Some(format!("{ratio:.0} times"))
+    });
     list(&format!("Growth over {GROWTH_TOLERANCE} times what Redis documents"), &summaries, |case| {
         let growth = case.growth().filter(|growth| *growth > GROWTH_TOLERANCE * case.documented_growth)?;
         Some(format!("{growth:.0} instead of {:.0}", case.documented_growth))

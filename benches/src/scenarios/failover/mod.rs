@@ -8,19 +8,17 @@ mod deployment;
 mod writer;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use causeway_testkit::network::SITES;
 
-use self::deployment::{Deployment, POLL_INTERVAL, Setup};
+use self::deployment::{Deployment, Setup};
 use self::writer::{Acknowledgement, write_until};
 use crate::bench::Bench;
-use crate::network::{Network, SITES};
 use crate::report::Row;
-use crate::systems::installed;
-use crate::waiting::until;
 
 /// How long the clients write before a phase, and after the servers have their roles again.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -30,7 +28,7 @@ const BOUNDED_LOSS: &str = "min-replicas-to-write 1\nmin-replicas-max-lag 2\n";
 
 const SETUPS: [(&str, Setup); 4] = [
     ("valkey", Setup::Valkey { settings: "" }),
-    ("valkey, min-replicas", Setup::Valkey { settings: BOUNDED_LOSS }),
+    ("valkey, bounded", Setup::Valkey { settings: BOUNDED_LOSS }),
     ("causeway, nearest", Setup::Causeway { name: "nearest" }),
     ("causeway, primary", Setup::Causeway { name: "primary" }),
 ];
@@ -56,7 +54,7 @@ impl Phase {
     /// A fault lasts longer if the failover has not happened by then.
     fn length(self, bench: &Bench) -> Duration {
         match self {
-            Self::Healthy => bench.slice(),
+            Self::Healthy => bench.round_time(),
             Self::Kill => Duration::from_secs(bench.size(4, 1)),
             Self::Partition => Duration::from_secs(bench.size(10, 3)),
         }
@@ -74,99 +72,74 @@ struct Timeline {
     end: Instant,
 }
 
-pub(super) fn run_all(bench: &Bench) -> Result<()> {
-    if !Network::is_possible() {
-        return Ok(());
-    }
-    let valkey = installed("valkey-server");
-    let mut systems = Vec::new();
-    for (name, setup) in SETUPS.into_iter().filter(|(name, _)| bench.wants(name)) {
-        let program = match setup {
-            // Sentinel needs too long for a smoke test with both setups.
-            Setup::Valkey { settings: BOUNDED_LOSS } if bench.options.smoke => None,
-            Setup::Valkey { .. } => valkey.clone(),
-            Setup::Causeway { .. } => Some(bench.options.binary.clone()),
-        };
-        systems.extend(program.map(|program| (name, setup, program, PHASES.map(|_| Row::new(name)))));
-    }
+pub(super) fn run(bench: &Bench) {
+    let wanted = SETUPS.into_iter().filter(|(name, _)| bench.wants(name));
+    // Sentinel needs too long for a smoke test with both of Valkey's setups.
+    let is_left_out = |setup: Setup| bench.options.smoke && matches!(setup, Setup::Valkey { settings: BOUNDED_LOSS });
+    let setups = Vec::from_iter(wanted.filter(|(_, setup)| !is_left_out(*setup)));
+    let mut tables = PHASES.map(|_| Vec::from_iter(setups.iter().map(|(name, _)| Row::new(name))));
     for _ in 0..bench.options.rounds {
-        for (name, setup, program, rows) in &mut systems {
-            let deployment = Deployment::start(*setup, program, &bench.directory()?);
-            deployment.and_then(|deployment| measure(bench, deployment, rows)).context(*name)?;
-            bench.clear()?;
+        for (index, (name, setup)) in setups.iter().enumerate() {
+            eprintln!("measuring {name}");
+            let mut deployment = Deployment::start(*setup, bench.build());
+            let results = PHASES.map(|phase| run_phase(bench, &mut deployment, phase));
+            for ((timeline, writes), rows) in results.iter().zip(&mut tables) {
+                timeline.report(writes, &deployment.lost(writes), &mut rows[index]);
+            }
         }
     }
-    for (index, phase) in PHASES.iter().enumerate() {
-        bench.report.add(phase.title(), systems.iter().map(|(.., rows)| rows[index].clone()).collect());
+    for (phase, rows) in PHASES.iter().zip(tables) {
+        bench.report.add(phase.title(), rows);
     }
-    Ok(())
-}
-
-/// Runs all phases, and adds the results to the row of each.
-fn measure(bench: &Bench, mut deployment: Deployment, rows: &mut [Row]) -> Result<()> {
-    let mut results = Vec::new();
-    for phase in PHASES {
-        results.push(run_phase(bench, &mut deployment, phase).context(phase.title())?);
-    }
-    for ((timeline, writes), row) in results.iter().zip(rows) {
-        timeline.report(writes, &deployment.lost(writes)?, row);
-    }
-    Ok(())
 }
 
 /// Runs a phase while clients write at all sites. Returns their writes, ordered by time.
-fn run_phase(bench: &Bench, deployment: &mut Deployment, phase: Phase) -> Result<(Timeline, Vec<Acknowledgement>)> {
-    let (stop, sentinels) = (&AtomicBool::new(false), deployment.sentinels());
-    let (timeline, mut writes) = thread::scope(|scope| {
-        let mut clients = Vec::new();
-        let started = (0..SITES * bench.size(8, 1) as usize).try_for_each(|client| {
-            let (site, prefix) = (client % SITES, format!("{}:{client:02}", phase as u8));
-            deployment.network.at(site, || {
-                clients.push(scope.spawn(move || write_until(stop, sentinels, site, &prefix)));
-                Ok(())
-            })
-        });
-        let timeline = started.and_then(|()| Timeline::play(deployment, phase, phase.length(bench)));
-        stop.store(true, Ordering::Relaxed);
-        let writes = clients.into_iter().flat_map(|client| client.join().expect("a client does not panic"));
-        timeline.map(|timeline| (timeline, Vec::from_iter(writes)))
-    })?;
-    ensure!(!writes.is_empty(), "no write was acknowledged");
+fn run_phase(bench: &Bench, deployment: &mut Deployment, phase: Phase) -> (Timeline, Vec<Acknowledgement>) {
+    let stop = Arc::new(AtomicBool::new(false));
+    let sentinels = deployment.sentinels();
+    let mut clients = Vec::new();
+    for client in 0..SITES * bench.size(8, 1) as usize {
+        let site = client % SITES;
+        let prefix = format!("{}:{client:02}", phase as u8);
+        let stop = stop.clone();
+        let _inside = deployment.network.enter(site);
+        clients.push(thread::spawn(move || write_until(&stop, sentinels, site, &prefix)));
+    }
+    let timeline = Timeline::play(deployment, phase, phase.length(bench));
+    stop.store(true, Ordering::Relaxed);
+    let mut writes = Vec::from_iter(clients.into_iter().flat_map(|client| client.join().unwrap()));
+    assert!(!writes.is_empty(), "no write was acknowledged");
     writes.sort_by_key(|write| write.at);
-    deployment.until_converged()?;
-    Ok((timeline, writes))
+    deployment.until_converged();
+    (timeline, writes)
 }
 
 impl Timeline {
     /// Causes the fault of a phase, repairs it, and waits until the system has recovered.
-    fn play(deployment: &mut Deployment, phase: Phase, length: Duration) -> Result<Self> {
+    fn play(deployment: &mut Deployment, phase: Phase, length: Duration) -> Self {
         thread::sleep(MARGIN);
-        let victim = until("site 0 names the primary", POLL_INTERVAL, || deployment.primary_for(0))?;
+        let victim = deployment.until("site 0 names the primary", async || deployment.primary_for(0));
         match phase {
             Phase::Healthy => {}
             Phase::Kill => deployment.kill_server(victim),
-            Phase::Partition => deployment.network.cut_off(victim)?,
+            Phase::Partition => deployment.network.cut_off(victim),
         }
         let began = Instant::now();
         thread::sleep(length);
         if phase == Phase::Healthy {
-            return Ok(Self { phase, victim, period: began..Instant::now(), end: Instant::now() });
+            return Self { phase, victim, period: began..Instant::now(), end: Instant::now() };
         }
-        until("the other sites fail over", POLL_INTERVAL, || {
-            other_sites(victim).try_for_each(|site| {
-                ensure!(deployment.primary_for(site)? != victim, "site {site} names the old primary");
-                Ok(())
-            })
-        })?;
+        let has_failed_over = |site| deployment.primary_for(site).is_some_and(|primary| primary != victim);
+        deployment.until("the other sites fail over", async || other_sites(victim).all(has_failed_over).then_some(()));
         let period = began..Instant::now();
         if phase == Phase::Kill {
-            deployment.start_server(victim)?
+            deployment.start_server(victim);
         } else {
-            deployment.network.heal(victim)?
+            deployment.network.heal(victim);
         }
-        until("the servers have their roles again", POLL_INTERVAL, || deployment.check_roles())?;
+        deployment.until("the servers have their roles again", async || deployment.has_roles().then_some(()));
         thread::sleep(MARGIN);
-        Ok(Self { phase, victim, period, end: Instant::now() })
+        Self { phase, victim, period, end: Instant::now() }
     }
 
     fn report(&self, writes: &[Acknowledgement], lost: &[&Acknowledgement], row: &mut Row) {

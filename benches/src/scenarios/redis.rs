@@ -1,19 +1,18 @@
-//! The Redis protocol, compared with Redis, Valkey and Kvrocks. The load generator is `redis-benchmark`.
+//! One node with the Redis protocol, beside Valkey. The load generator is `redis-benchmark`.
 
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use causeway_testkit::redis::{Client, RealRedis};
+use causeway_testkit::{Launch, succeed};
 
-use super::ranked::push;
 use crate::bench::{BASELINE, Bench};
-use crate::load::KEY;
-use crate::process::output_of;
+use crate::load::{KEY, Target, batch};
 use crate::report::Row;
-use crate::systems::causeway::Launch;
-use crate::systems::{Shape, System, installed, redis};
-use crate::usage::Usage;
+use crate::servers::{RespServers, VALKEY, durable_valkey, strace};
+use crate::waiting::{block_on, total_cpu_time};
 
-const GENERATOR: &str = "redis-benchmark";
+pub(super) const GENERATOR: &str = "redis-benchmark";
 /// The generator replaces this with a random number of twelve digits.
 const RANDOM: &str = "__rand_int__";
 /// The generator takes a number of requests and no time. A trial with this many in each place of a pipeline gives the
@@ -29,6 +28,7 @@ struct RespClients {
 /// So many values that few of them come twice.
 const WIDE_RANGE: u64 = 1_000_000_000;
 const CLIENTS: RespClients = RespClients { connections: 64, pipeline: 1 };
+const ONE_CLIENT: RespClients = RespClients { connections: 1, pipeline: 1 };
 
 /// Scripts that count hits in a fixed window, with the commands of Flask-Limiter and of rate-limit-redis.
 const LIMITERS: [(&str, &str); 2] = [
@@ -70,57 +70,42 @@ impl RespLoad {
     }
 }
 
-pub(super) fn run_all(bench: &Bench) -> Result<()> {
-    if installed(GENERATOR).is_none() {
-        return Ok(());
-    }
-    let mut systems = bench.start_builds(|launch| Ok(launch.with_redis().start()?.into_redis()))?;
-    systems.extend(redis::start_all(&["redis", "valkey", "kvrocks"], &bench.directory()?)?);
-
-    let (many, few) = (bench.size(100_000, 100), bench.size(10_000, 100));
+pub(super) fn run(bench: &Bench) {
+    let servers = RespServers::start(bench, |launch| launch, Some(durable_valkey()));
+    let targets = &servers.targets;
+    let many = bench.size(100_000, 100);
+    let few = bench.size(10_000, 100);
+    let crowd = RespClients { connections: 256, ..CLIENTS };
+    let pipelines = RespClients { pipeline: 16, ..CLIENTS };
     for load in strings(1).iter().chain(&strings(many)) {
-        for clients in [CLIENTS, RespClients { connections: 256, ..CLIENTS }, RespClients { pipeline: 16, ..CLIENTS }] {
-            compare(bench, &systems, load, clients)?;
+        for clients in [ONE_CLIENT, CLIENTS, crowd, pipelines] {
+            compare(bench, targets, load, clients);
         }
     }
     for load in collections(few, many).iter().chain(&bits()) {
-        compare(bench, &systems, load, CLIENTS)?;
+        compare(bench, targets, load, CLIENTS);
     }
-    compare_queues(bench, &systems)?;
+    compare_queues(bench, targets);
     for (name, script) in LIMITERS {
-        compare(bench, &systems, &limiter(&systems[0], name, script, few)?, CLIENTS)?;
+        compare(bench, targets, &limiter(&targets[0], name, script, few), CLIENTS);
     }
-    Ok(())
 }
 
-/// A cache database beside Valkey with its default settings, which has no log.
-pub(super) fn caches(bench: &Bench) -> Result<()> {
-    if installed(GENERATOR).is_none() {
-        return Ok(());
-    }
-    let start = |launch: Launch| Ok(launch.with_redis().with("CAUSEWAY_REDIS_CACHE", 0).start()?.into_redis());
-    let mut systems = bench.start_builds(start)?;
-    if let Some(valkey) = installed("valkey-server") {
-        systems.push(redis::start_with("valkey", &valkey, &bench.directory()?.join("valkey"), &[])?);
-    }
+/// Measures a cache database beside Valkey with its default settings, which has no log.
+pub(super) fn run_caches(bench: &Bench) {
+    /// The kit turns Valkey's snapshots off.
+    const DEFAULT_SNAPSHOTS: [&str; 7] = ["--save", "3600", "1", "300", "100", "60", "10000"];
+    let cache = |launch: Launch| launch.with("CAUSEWAY_REDIS_CACHE", "0");
+    let valkey = block_on(RealRedis::start_program(VALKEY, &DEFAULT_SNAPSHOTS));
+    let servers = RespServers::start(bench, cache, Some(valkey));
     let [writes, _] = strings(bench.size(100_000, 100));
-    for connections in [1, 64] {
-        compare(bench, &systems, &writes, RespClients { connections, ..CLIENTS })?;
+    for clients in [ONE_CLIENT, CLIENTS] {
+        compare(bench, &servers.targets, &writes, clients);
     }
-    let Some(strace) = installed("strace") else { return Ok(()) };
-    let slow_disk = "-D -f -qq --seccomp-bpf -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=5ms";
-    let under = Vec::from_iter(slow_disk.split(' ').map(str::to_owned));
-    let systems = bench.start_builds(|mut launch| {
-        launch.under = [vec![strace.display().to_string()], under.clone()].concat();
-        start(launch)
-    })?;
+    let slow_disk = strace("fdatasync", "fdatasync", Duration::from_millis(5));
+    let slowed = RespServers::start(bench, |launch| cache(launch).under(slow_disk.clone()), None);
     let writes = RespLoad { name: format!("{} with syncs of 5 ms", writes.name), ..writes };
-    compare(bench, &systems, &writes, RespClients { connections: 1, ..CLIENTS }).map(drop)
-}
-
-/// Returns a command with a hundred times these arguments.
-fn batch(command: &str, arguments: &str) -> String {
-    format!("{command}{}", format!(" {arguments}").repeat(100))
+    compare(bench, &slowed.targets, &writes, ONE_CLIENT);
 }
 
 fn strings(keys: u64) -> [RespLoad; 2] {
@@ -133,17 +118,18 @@ fn strings(keys: u64) -> [RespLoad; 2] {
     ]
 }
 
-/// A value of 32 bytes that differs in nearly every request. Kvrocks writes nothing for a field that stays the same.
+/// A value of 32 bytes that differs in nearly every request.
 fn changing_value() -> String {
     format!("{}{RANDOM}", "v".repeat(32 - RANDOM.len()))
 }
 
 /// Counters and collections: so many small `keys`, and single keys with so many `elements`.
 ///
-/// Nearly every `SADD` adds a new member, because Redis writes nothing for one that exists. Nearly every `ZADD` changes
+/// Nearly every `SADD` adds a new member, because Valkey writes nothing for one that exists. Nearly every `ZADD` changes
 /// the score of an existing member.
 fn collections(keys: u64, elements: u64) -> [RespLoad; 9] {
-    let (value, changing) = (Shape::of(keys).value(), changing_value());
+    let value = "v".repeat(32);
+    let changing = changing_value();
     let counters = format!("INCR counter:000{KEY}");
     let hashes = (0..10).fold(format!("HSET hash:000{KEY}"), |text, it| format!("{text} field{it} {value}"));
     let sets = format!("SADD set:000{KEY} first");
@@ -177,77 +163,81 @@ fn bits() -> [RespLoad; 3] {
     [bitmap("1 KB", 1_000), bitmap("1 MB", 1_000_000), visits.with_range(WIDE_RANGE)]
 }
 
-fn compare_queues(bench: &Bench, systems: &[System]) -> Result<()> {
+fn compare_queues(bench: &Bench, targets: &[Target]) {
     /// No system pops more in a second.
     const MAX_POPS: f64 = 200_000.0;
     let command = format!("LPUSH queue {}", changing_value());
-    compare(bench, systems, &RespLoad::new("LPUSH on one list", &command, &command, 1).with_range(1_000_000), CLIENTS)?;
+    compare(bench, targets, &RespLoad::new("LPUSH on one list", &command, &command, 1).with_range(1_000_000), CLIENTS);
     let jobs = (MAX_POPS * bench.options.seconds) as u64 * bench.options.rounds as u64 + 10 * TRIAL_REQUESTS;
-    let pops = RespLoad::new("RPOP on one list", "RPOP jobs", &push("jobs", 100), jobs);
-    let ports = compare(bench, systems, &pops, CLIENTS)?;
-    // A pop from an empty list writes nothing.
-    ports.into_iter().try_for_each(|port| redis::expect_number(port, "EXISTS jobs", 1))
+    let pushes = batch("LPUSH jobs", &format!("{}{KEY}", "v".repeat(32 - KEY.len())));
+    for target in compare(bench, targets, &RespLoad::new("RPOP on one list", "RPOP jobs", &pushes, jobs), CLIENTS) {
+        // A pop from an empty list writes nothing.
+        assert_eq!(Client::connect(target.ports[0]).call("EXISTS jobs"), 1, "{} has run out of jobs", target.name);
+    }
 }
 
 /// `node` tells the script's hash, which is the same on all systems.
-fn limiter(node: &System, name: &str, script: &str, keys: u64) -> Result<RespLoad> {
+fn limiter(node: &Target, name: &str, script: &str, keys: u64) -> RespLoad {
     // Spaces would separate the words of the command.
     let load = format!("SCRIPT LOAD {}", script.replace(' ', "\t"));
-    let hash: String = serde_json::from_value(redis::call(node.ports[0], &load)?)?;
+    let reply = Client::connect(node.ports[0]).call(&load);
+    let hash = reply.as_str().unwrap();
     let name = format!("a limiter's script with {name} on many counters");
-    Ok(RespLoad::new(&name, &format!("EVALSHA {hash} 1 {hash:.4}:{RANDOM} 3600000"), &load, 1).with_range(keys))
+    RespLoad::new(&name, &format!("EVALSHA {hash} 1 {hash:.4}:{RANDOM} 3600000"), &load, 1).with_range(keys)
 }
 
-/// Returns the ports of the systems that took part.
-fn compare(bench: &Bench, systems: &[System], load: &RespLoad, clients: RespClients) -> Result<Vec<u16>> {
+/// Returns the systems that took part.
+fn compare<'a>(bench: &Bench, targets: &'a [Target], load: &RespLoad, clients: RespClients) -> Vec<&'a Target> {
     let case = match clients {
+        RespClients { connections: 1, pipeline: 1 } => format!("{} by 1 client", load.name),
         RespClients { connections, pipeline: 1 } => format!("{} by {connections} clients", load.name),
         RespClients { connections, pipeline } => format!("{} by {connections} pipelines of {pipeline}", load.name),
     };
     if !bench.wants(&case) {
-        return Ok(Vec::new());
+        return Vec::new();
     }
     let mut entrants = Vec::new();
-    for system in systems {
-        match redis::fill(system.ports[0], &load.fill, load.size) {
+    for target in targets {
+        match target.fill(&load.fill, load.size) {
             // An older build may lack the command, or have a lower limit.
-            Err(error) if system.name == BASELINE => eprintln!("skipped: the baseline in {case}: {error:#}"),
-            filled => {
-                filled.with_context(|| format!("{} in {case}", system.name))?;
+            Err(error) if target.name == BASELINE => eprintln!("the baseline is left out of {case}: {error}"),
+            Err(error) => panic!("{} in {case}: {error}", target.name),
+            Ok(()) => {
                 let requests = bench.size(TRIAL_REQUESTS, 100) * clients.pipeline;
-                let per_second = measure(system, load, clients, requests, &mut Row::default())?;
-                bench.settle(&system.ids())?;
-                entrants.push((system.name, (system, per_second)));
+                entrants.push((target, measure(target, load, clients, requests, &mut Row::default())));
+                bench.settle(target);
             }
         }
     }
-    let ports = entrants.iter().map(|(_, (system, _))| system.ports[0]).collect();
-    bench.compare(&case, entrants, |(system, per_second), row| {
-        *per_second = measure(system, load, clients, (*per_second * bench.options.seconds) as u64, row)?;
-        bench.settle(&system.ids())
-    })?;
-    Ok(ports)
+    bench.compare(&case, entrants.iter().map(|entrant| (entrant.0.name, *entrant)), |(target, per_second), row| {
+        *per_second = measure(target, load, clients, (*per_second * bench.options.seconds) as u64, row);
+        bench.settle(target);
+    });
+    entrants.into_iter().map(|(target, _)| target).collect()
 }
 
 /// Adds one round to a row, and returns the requests per second.
-fn measure(system: &System, load: &RespLoad, clients: RespClients, requests: u64, row: &mut Row) -> Result<f64> {
-    let (RespLoad { command, range, .. }, RespClients { connections, pipeline }) = (load, clients);
+fn measure(target: &Target, load: &RespLoad, clients: RespClients, requests: u64, row: &mut Row) -> f64 {
+    let RespLoad { command, range, .. } = load;
+    let RespClients { connections, pipeline } = clients;
     // The generator counts in milliseconds, so it can't measure a very short run.
-    let (port, requests) = (system.ports[0], requests.max(10 * connections * pipeline));
+    let requests = requests.max(10 * connections * pipeline).max(100);
+    let port = target.ports[0];
     let line = format!("-p {port} -c {connections} -r {range} -P {pipeline} -n {requests} --csv {command}");
-    let before = Usage::of(&system.ids())?;
+    let cpu_before = total_cpu_time(&target.processes);
     // The generator ends at the first error reply.
-    let table = output_of(Command::new(GENERATOR).args(line.split(' ')))?.replace('"', "");
-    let (names, values) = table.split_once('\n').context("no result")?;
-    let column = |column: &'static str| -> Result<f64> {
-        let (_, value) = names.split(',').zip(values.split(',')).find(|(name, _)| *name == column).context(column)?;
-        Ok(value.parse()?)
+    let output = succeed(Command::new(GENERATOR).args(line.split(' ')));
+    let table = String::from_utf8(output.stdout).unwrap().replace('"', "");
+    let (names, values) = table.trim().split_once('\n').expect(&table);
+    let column = |column: &str| -> f64 {
+        let (_, value) = names.split(',').zip(values.split(',')).find(|(name, _)| *name == column).expect(&table);
+        value.parse().unwrap()
     };
-    let per_second = column("rps")?;
-    ensure!(per_second.is_finite(), "{GENERATOR} {line} measured no time");
+    let per_second = column("rps");
+    assert!(per_second.is_finite(), "{GENERATOR} {line} measured no time");
     row.add("ops/s", per_second);
-    row.add("p50 ms", column("p50_latency_ms")?);
-    row.add("p99 ms", column("p99_latency_ms")?);
-    before.report_growth(requests, row)?;
-    Ok(per_second)
+    row.add("p50 ms", column("p50_latency_ms"));
+    row.add("p99 ms", column("p99_latency_ms"));
+    row.add_cpu_time(total_cpu_time(&target.processes) - cpu_before, requests);
+    per_second
 }

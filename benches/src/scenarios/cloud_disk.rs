@@ -1,0 +1,46 @@
+//! Readers beside writers on a disk with slow syncs, as in a cloud. A server that syncs on its only thread holds up its
+//! readers, too.
+
+use std::time::Duration;
+
+use causeway_testkit::redis::RealRedis;
+
+use crate::bench::Bench;
+use crate::load::{Pace, Shape, run_together};
+use crate::report::ms;
+use crate::servers::{DURABLE, RespServers, VALKEY, strace};
+use crate::waiting::block_on;
+
+const READERS: usize = 48;
+const WRITERS: usize = 16;
+const SYNC_DELAY: Duration = Duration::from_millis(2);
+const SYNCS: &str = "fsync,fdatasync";
+/// Each thread makes one of these calls when it starts. If they were not traced, [`strace`] would slow down all calls of the
+/// threads that never sync: a node's serving threads, but not Valkey's.
+const THREAD_STARTS: &str = "prctl,sigaltstack";
+
+pub(super) fn run(bench: &Bench) {
+    let slow_disk = strace(&format!("{SYNCS},{THREAD_STARTS}"), SYNCS, SYNC_DELAY);
+    let valkey = block_on(RealRedis::start_under(&slow_disk, VALKEY, &DURABLE));
+    let servers = RespServers::start(bench, |launch| launch.under(slow_disk.clone()), Some(valkey));
+    let shape = Shape::of(bench.size(100_000, 2_000));
+    for target in &servers.targets {
+        target.fill_strings(shape);
+        bench.settle(target);
+    }
+    let case = format!("GET by {READERS} clients beside SET by {WRITERS}, with syncs delayed by {SYNC_DELAY:?}");
+    bench.compare(&case, servers.targets.iter().map(|target| (target.name, target)), |target, row| {
+        let reads = target.load([shape.get()]);
+        let writes = target.load([shape.set()]);
+        let loads = [(&reads, READERS), (&writes, WRITERS)];
+        run_together(loads, Pace::For(bench.round_time() / 10));
+        let [read, written] = run_together(loads, Pace::For(bench.round_time()));
+        let is_delayed = written.latencies_ms.iter().all(|latency| *latency >= ms(SYNC_DELAY));
+        assert!(is_delayed, "{} has answered a write without a delayed sync", target.name);
+        row.add("reads/s", read.per_second());
+        row.add("writes/s", written.per_second());
+        row.add_quantiles("read ", &read.latencies_ms);
+        row.add_quantiles("write ", &written.latencies_ms);
+        bench.settle(target);
+    });
+}

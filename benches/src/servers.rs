@@ -1,0 +1,135 @@
+//! The measured servers, as the test kit starts them.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use causeway_testkit::redis::ordered::until_primary_among;
+use causeway_testkit::redis::{Client, RealRedis, RedisNode, with_all, with_port};
+use causeway_testkit::{Cluster, Launch, Process, free_ports};
+
+use crate::bench::Bench;
+use crate::load::{Keys, Pace, Shape, Target};
+use crate::waiting::{block_on, until_replicated};
+
+pub(crate) const NODES: usize = 3;
+pub(crate) const VALKEY: &str = "valkey-server";
+/// With these options, Valkey syncs each write before it answers, and never rewrites its log.
+pub(crate) const DURABLE: [&str; 6] =
+    ["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"];
+
+/// A binary of Causeway.
+pub(crate) struct Build {
+    /// The name in the tables.
+    pub(crate) name: &'static str,
+    pub(crate) binary: PathBuf,
+}
+
+impl Build {
+    pub(crate) fn named(self, name: &'static str) -> Self {
+        Self { name, ..self }
+    }
+
+    /// Makes a launch run this binary as users run it.
+    pub(crate) fn configure(&self, launch: Launch) -> Launch {
+        launch.of(Some(&self.binary)).untuned()
+    }
+
+    /// Configures the only node of a new cluster.
+    pub(crate) fn launch(&self) -> Launch {
+        self.configure(Launch::temporary())
+    }
+}
+
+pub(crate) fn http_target(name: &'static str, node: &Process) -> Target {
+    Target { name, processes: vec![node.id()], ports: vec![node.port] }
+}
+
+pub(crate) fn redis_target(name: &'static str, node: &RedisNode) -> Target {
+    Target { name, processes: vec![node.process.id()], ports: vec![node.port] }
+}
+
+pub(crate) fn valkey_target(valkey: &RealRedis) -> Target {
+    Target { name: "valkey", processes: vec![valkey.id()], ports: vec![valkey.port] }
+}
+
+pub(crate) fn durable_valkey() -> RealRedis {
+    block_on(RealRedis::start_program(VALKEY, &DURABLE))
+}
+
+/// Writes all keys of a shape over HTTP. Returns the seconds that this took.
+pub(crate) fn fill_node(node: &Process, shape: Shape) -> f64 {
+    const KEYS_PER_WRITE: usize = 100;
+    let writes = http_target("the node", node).load([shape.http_write(KEYS_PER_WRITE, Keys::fresh())]);
+    let outcome = writes.run(8, Pace::Times(shape.keys.div_ceil(KEYS_PER_WRITE as u64)));
+    assert_eq!(block_on(node.api.status())["keys"], shape.keys);
+    outcome.seconds
+}
+
+/// Returns a wrapper under which each of the system calls in `delayed` takes longer. `traced` must include them.
+///
+/// A seccomp filter lets the other calls pass. But `strace` relies on that filter for a thread only after the thread has
+/// made a traced call. Until then, it stops the thread at every call.
+pub(crate) fn strace(traced: &str, delayed: &str, delay: Duration) -> Vec<String> {
+    let injection = format!("inject={delayed}:delay_exit={}", delay.as_micros());
+    let command = format!("strace -D -f -qq --seccomp-bpf -o /dev/null -e trace={traced} -e {injection}");
+    command.split(' ').map(str::to_owned).collect()
+}
+
+/// A single node of each build with a Redis port, and maybe Valkey.
+pub(crate) struct RespServers {
+    /// The measured build is the first.
+    pub(crate) targets: Vec<Target>,
+    _nodes: Vec<RedisNode>,
+    _valkey: Option<RealRedis>,
+}
+
+impl RespServers {
+    pub(crate) fn start(bench: &Bench, change: impl Fn(Launch) -> Launch, valkey: Option<RealRedis>) -> Self {
+        let mut targets = Vec::new();
+        let mut nodes = Vec::new();
+        for build in bench.builds() {
+            let node = block_on(RedisNode::launched(change(build.launch())));
+            targets.push(redis_target(build.name, &node));
+            nodes.push(node);
+        }
+        targets.extend(valkey.as_ref().map(valkey_target));
+        Self { targets, _nodes: nodes, _valkey: valkey }
+    }
+}
+
+/// Three nodes with Redis ports.
+pub(crate) struct RespCluster {
+    pub(crate) cluster: Cluster,
+    /// Has the ports of all nodes.
+    pub(crate) target: Target,
+}
+
+impl RespCluster {
+    /// Starts the nodes, and writes at each, so that each has heard from the others. `delay` applies each way between two
+    /// nodes, but not to clients. If it is zero, no link lies between the nodes.
+    pub(crate) fn start(build: &Build, delay: Duration, settings: &[(&str, &str)]) -> Self {
+        let ports: [u16; NODES] = free_ports();
+        let change = |id: u32, launch| with_all(with_port(build.configure(launch), ports[id as usize]), settings);
+        let cluster = if delay.is_zero() {
+            block_on(Cluster::mesh_with(change))
+        } else {
+            block_on(Cluster::distant_with(delay, change))
+        };
+        for port in ports {
+            Client::connect(port).call("INCR hello");
+        }
+        until_replicated(&cluster.nodes);
+        let processes = cluster.nodes.iter().map(Process::id).collect();
+        Self { cluster, target: Target { name: build.name, processes, ports: ports.into() } }
+    }
+
+    /// Returns the cluster as the clients of one node reach it.
+    pub(crate) fn at(&self, node: usize) -> Target {
+        Target { ports: vec![self.target.ports[node]], ..self.target.clone() }
+    }
+
+    /// Waits until all nodes name the same primary, and returns it.
+    pub(crate) fn primary(&self) -> usize {
+        block_on(until_primary_among(&self.cluster, &[0, 1, 2]))
+    }
+}
