@@ -1,13 +1,12 @@
 # shellcheck shell=bash disable=SC2034,SC2154
-# The steps of CI. All but `planted` and `simulation` use the build of `cargo test`.
+# The steps of CI. All use the build of `cargo test`. The steps with containers and with Python mostly wait, so they run beside the tests.
 
-ci_steps=(tools format scripts lint build 'planted&' upgrade 'simulation&' containers python test processes)
+ci_steps=(tools format scripts lint build 'containers python&' 'seeds&' test processes)
 
 # The ignored tests that need their own step, as filters of cargo-nextest. The step `processes` takes all others.
 declare -A tests_of=(
   [compose]='test(/^deploy::compose::/)'
   [console]='test(/^operations::browser::/)'
-  [guide]='test(/^repo::readme::/)'
   [swarm]='test(/^deploy::swarm::/)'
   [upgrade]='test(/^deploy::upgrade::/)'
 )
@@ -42,16 +41,16 @@ step_format() {
 
 step_scripts() {
   shellcheck -x .ci/run deploy/{up,down,swarm,binary,bill-of-materials,release,common.sh,offline/*-image,helm/generate,kubernetes/restore-backup} \
-    tests/{run,steps/*.sh,tools/{fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey},suites/generated/run,system/deploy/sites/*.sh}
+    tests/{run,steps/*.sh,releases/store,tools/{fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey},suites/generated/run,system/deploy/sites/*.sh}
 }
 
 step_lint() {
-  cargo clippy --workspace --all-targets --locked -- -D warnings
-  cargo clippy --workspace --test model --test planted --test system --locked -- -D warnings
+  cargo clippy --lib --bins --examples --tests --test model --test planted --test system --locked -- -D warnings
 }
 
 step_build() {
   cargo test --no-run --locked
+  need_build
 }
 
 step_test() {
@@ -63,48 +62,25 @@ step_processes() {
   run_ignored "not ($own_steps) - ($long_tests) - ($(without_shared))"
 }
 
-without_shared() { # prints a filter for the tests that need a missing file of ../shared
-  if compgen -G '../shared/bin/jaeger-*.xz' >/dev/null; then echo 'none()' && return; fi
-  leave_out "a trace in the real Jaeger, which is not in ../shared/bin" >&2
+without_shared() { # prints a filter for the tests that need a missing file of the shared folder
+  if [ -e "$shared/bin/jaeger-v2.12.0-linux-amd64.xz" ]; then echo 'none()' && return; fi
+  leave_out "a trace in the real Jaeger, which is not in $shared/bin" >&2
   echo 'test(/^cluster::replication::jaeger::/)'
 }
 
-step_upgrade() {
-  upgrade_from "$(tail -n 1 tests/releases/commits | cut -d ' ' -f 1)"
-}
-
-upgrade_from() { # upgrade_from VERSION
-  local others # the tests that need another release
-  case $1 in
-  0.1.0) others='kinds|old_forms|clearings|streams|tenures|known_faults' ;;
-  0.2.0) others='extended|clearings|streams|tenures|known_faults' ;;
-  0.3.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|streams|tenures|known_faults' ;;
-  0.4.0) others='extended|old_forms|unheard::older_peer_that_was_never_heard|clearings|ordered' ;;
-  *) fail "tests/steps/ci.sh does not say which upgrade tests apply to $1" ;;
-  esac
-  need_release "$1"
-  run_ignored "${tests_of[upgrade]} - test(/::upgrade::($others)/)"
-}
-
-step_planted() {
-  timeout --verbose 1200 cargo test --locked --test planted -- --include-ignored --skip long_
-}
-
-step_simulation() {
-  local simulator_seconds=1200
-  need_simulator
-  timeout --verbose 1200 cargo test --locked "${simulation[@]}" --test model -- --include-ignored --skip endurance_
-  simulate run 4000
-  simulate run 1500 --extended
-  simulate run 1500 --first 5000 --messages
-  simulate run 1000 --caches
-  simulate run 15000 --types
-  simulate run 2000 --hyperloglogs
-  simulate run 5000 --streams
+# A few hundred seeds of each simulator. So few need not meet every rare situation; the step `simulation` of a release checks that.
+step_seeds() {
+  local simulator_seconds=1200 suite
+  yield_processors
+  need_build
+  simulate run 200 --few
+  for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
+  for suite in types hyperloglogs streams; do simulate run 500 --few "--$suite"; done
+  simulate_consensus run 200 --few
 }
 
 step_containers() {
-  need_examples
+  need_build
   need_image "$target/debug/causeway"
   need_jaeger
   need_compose_project
@@ -113,7 +89,7 @@ step_containers() {
 }
 
 step_python() {
-  need_examples
+  need_build
   need_python_client
   CAUSEWAY_BINARY=$target/debug/causeway check_python clients/python
 }
@@ -123,5 +99,8 @@ check_python() ( # check_python DIRECTORY [TESTS...]: checks style and types, an
   ruff check
   ruff format --check
   mypy
-  timeout --verbose "${pytest_seconds:-3600}" pytest --durations 5 "${@:2}"
+  timeout --verbose "${pytest_seconds:-3600}" pytest --durations 5 -rfEs --junit-xml "$scratch/pytest.xml" "${@:2}"
+  if grep --quiet '<skipped type="pytest.skip"\|<skipped message="collection skipped"' "$scratch/pytest.xml"; then
+    leave_out "the tests in $1 that pytest has skipped"
+  fi
 )

@@ -3,7 +3,9 @@
 
 target=$(readlink -m "$target")
 PATH=$PATH:$target/tools
-export CAUSEWAY_TEST_FULL_SIZE=1 PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+# The folder with third-party programs; docs/internals/testing.md says what belongs in it.
+shared=$(readlink -m "${CAUSEWAY_TEST_SHARED:-../shared}")
+export CAUSEWAY_TEST_SHARED=$shared CAUSEWAY_TEST_FULL_SIZE=1 PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 
 need_packages() { # need_packages PACKAGE...: installs the Debian packages that are missing
   local name missing=()
@@ -89,30 +91,29 @@ need_static_binary() {
   export CAUSEWAY_TEST_BINARY=$binary CAUSEWAY_TEST_REVISION
 }
 
-# The options of cargo for optimized simulations.
-simulation=(--profile simulation --package causeway-simulation)
-
-need_simulator() { # also builds the bounded model
-  cargo test --locked --no-run --quiet "${simulation[@]}" --test model
+need_build() { # builds the tests, and all programs that they and the steps run: the node, the examples, the simulators and the benches
+  cargo build --locked --quiet --bins --examples --tests --test system
 }
 
-simulate() { # simulate ARGUMENT...: a run counts as hung after `simulator_seconds`
-  timeout --verbose "${simulator_seconds:-3600}" "$target/simulation/simulate" "$@"
+# A run counts as hung after `simulator_seconds`. `simulators` names another directory than that of the tests' build.
+simulate() { # simulate ARGUMENT...
+  timeout --verbose "${simulator_seconds:-3600}" "${simulators:-$target/debug}/simulate" "$@"
 }
 
-# Only the flag lets a seed decide tokio's random choices. It would change every crate, so the build has a directory of its own.
-simulate_consensus() { # simulate_consensus PROFILE ARGUMENT...
-  RUSTFLAGS='--cfg tokio_unstable' CARGO_TARGET_DIR=$target/consensus-simulation \
-    cargo build --locked --quiet --profile "$1" --package causeway-consensus-simulation
-  timeout --verbose "${simulator_seconds:-3600}" "$target/consensus-simulation/$1/simulate-consensus" "${@:2}"
+simulate_consensus() { # simulate_consensus ARGUMENT...
+  timeout --verbose "${simulator_seconds:-3600}" "${simulators:-$target/debug}/simulate-consensus" "$@"
 }
 
-# need_release VERSION: builds a release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.
-need_release() {
-  local commit source=$scratch/release-$1
-  commit=$(sed -n "s/^$1 //p" tests/releases/commits)
+yield_processors() { # lets other steps go first, for the rest of this subshell
+  renice --priority 10 --pid "$BASHPID" >/dev/null
+}
+
+# Builds the last release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.
+need_previous_release() {
+  local version commit source=$scratch/previous
+  read -r version commit < <(tail -n 1 tests/releases/commits)
   if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
-    leave_out "the upgrade from $1, which is not in this clone's history"
+    leave_out "the upgrade from $version, which is not in this clone's history"
     exit
   fi
   export CAUSEWAY_PREVIOUS=$target/releases/causeway-$commit
@@ -129,10 +130,6 @@ need_release() {
   cp "$target/releases/debug/causeway" "$CAUSEWAY_PREVIOUS"
 }
 
-need_examples() { # the examples of the Rust client, which cargo-nextest does not build with the options of run_ignored
-  cargo test --no-run --locked --quiet
-}
-
 need_image() { # need_image BINARY: wraps the binary in the image that the tests of containers use
   need_docker
   export CAUSEWAY_IMAGE=causeway-test:local
@@ -142,11 +139,11 @@ need_image() { # need_image BINARY: wraps the binary in the image that the tests
 # Sets CAUSEWAY_JAEGER_IMAGE if Jaeger's image is not available.
 need_jaeger() {
   if image_is_available "$jaeger_image"; then return; fi
-  if [ -x ../shared/bin/jaeger-image ]; then
+  if [ -x "$shared/bin/jaeger-image" ]; then
     export CAUSEWAY_JAEGER_IMAGE=causeway-test-jaeger:local
-    ../shared/bin/jaeger-image "$CAUSEWAY_JAEGER_IMAGE" >/dev/null
+    "$shared/bin/jaeger-image" "$CAUSEWAY_JAEGER_IMAGE" >/dev/null
   else
-    leave_out "the real Jaeger in containers, which is not in ../shared/bin; the stand-in replaces it"
+    leave_out "the real Jaeger in containers, which is not in $shared/bin; the stand-in replaces it"
     deploy/offline/jaeger-image
     export CAUSEWAY_JAEGER_IMAGE=$jaeger_standin
   fi

@@ -1,10 +1,12 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps before a release. The step `reproducible` runs only by name.
 
+# A release builds the product five times: for the tests, the static binary, the release before, an image, and an installation.
+#
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
 # they compute, so the other steps run beside them. The simulations only compute, and take the time that both series leave.
 release_steps=(
-  tools 'consensus schedules&' build conformance 'static removals caches cliffs openapi upgrades install guide docs client benches&'
+  tools build 'simulation consensus planted&' conformance 'static removals caches cliffs openapi upgrade install docs client benches&'
   licences kubernetes images artefacts metrics generated console redis pods compose swarm readme dockerfile
 )
 
@@ -43,7 +45,7 @@ step_client() {
   cargo test --locked --package causeway-client --no-default-features --lib
 }
 
-# Installs the program outside the checkout: from its packages, and from the URL of this repository's last commit.
+# Installs the program from its source packages, outside the checkout.
 step_install() {
   local package member
   cargo package --locked --quiet --no-verify --allow-dirty --target-dir "$scratch" "${released_packages[@]}"
@@ -59,7 +61,6 @@ step_install() {
   # This changes only the sources of these crates in the package's Cargo.lock.
   (cd "$package" && cargo fetch --quiet)
   install_and_check --path "$package"
-  install_and_check --git "file://$PWD" causeway
 }
 
 # Builds the files of a release, and installs them as docs/operating/install.md says.
@@ -90,7 +91,7 @@ step_static() {
   local others="test(/^cluster::scenarios::/) | $long_removals | $long_caches | $long_cliffs | $endurance"
   need_static_binary
   need_nextest
-  need_examples
+  need_build
   CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
     cargo nextest run --locked "${test_programs[@]}" --run-ignored all \
     --filterset "($process_tests | binary_id(causeway-client::nodes) | test(/(^|::)long_/)) - ($own_steps | $others | $(without_shared))"
@@ -102,7 +103,7 @@ step_conformance() {
 }
 
 check_conformance() { # check_conformance BINARY: runs the reference's own script for its scenarios
-  local script=../shared/conformance/seed-scenarios.sh
+  local script=$shared/conformance/seed-scenarios.sh
   if [ -e "$script" ]; then
     timeout --verbose 600 bash "$script" "$1"
   else
@@ -128,12 +129,10 @@ step_metrics() {
   CAUSEWAY_BINARY=$binary check_python tests/suites/dashboard
 }
 
-step_upgrades() {
-  local version
+step_upgrade() {
   need_static_binary
-  while read -r version _ <&3; do
-    (upgrade_from "$version")
-  done 3< <(grep -v '^#' tests/releases/commits)
+  need_previous_release
+  run_ignored "${tests_of[upgrade]}"
 }
 
 step_openapi() {
@@ -157,20 +156,20 @@ step_openapi() {
 }
 
 step_generated() {
-  local directory=$scratch/generated jars=../shared/bin/java
+  local directory=$scratch/generated jars=$shared/bin/java
   need_python generated tests/suites/generated/requirements.txt
   need_package javac default-jdk-headless
   need_static_binary
   start_nodes 2
   cp -r tests/suites/generated "$directory"
   curl -fsS -o "$directory/openapi.json" "${urls[0]}/openapi.json"
-  if [ -d "$jars" ]; then ln -s "$(readlink -f "$jars")" "$directory/jars"; else leave_out "the Java client, whose libraries are not in $jars"; fi
+  if [ -d "$jars" ]; then ln -s "$jars" "$directory/jars"; else leave_out "the Java client, whose libraries are not in $jars"; fi
   timeout --verbose 600 "$directory/run" "${urls[@]}"
 }
 
 # Libraries, web applications and tools for Redis. The step `many_jobs` has ten times the jobs and faults.
 step_redis() {
-  local kits=../shared/redis kit program selected=test_tools.py left_out=
+  local kits=$shared/redis kit program selected=test_tools.py left_out=
   export CAUSEWAY_TEST_KITS=$scratch/kits CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-10}
   need_static_binary
   PATH=$PATH:$(tests/tools/valkey)
@@ -204,17 +203,11 @@ step_redis() {
 
 # Runs every benchmark briefly. The benchmarks check each answer.
 step_benches() {
-  local etcd=(../shared/bin/etcd-*.xz)
   need_static_binary
+  need_build
+  need_docker
   PATH=$PATH:$(tests/tools/valkey)
-  if [ -e "${etcd[0]}" ]; then
-    xz --decompress --stdout "${etcd[0]}" | install /dev/stdin "$target/tools/etcd"
-  fi
-  command -v etcd >/dev/null || leave_out "the benchmarks of etcd, which is not in ../shared/bin"
-  need_conda_package kvrocks 2.14
-  cargo build --locked --workspace --bin bench --bench core
   timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
-  cargo test --locked --workspace --bench core
 }
 
 step_console() {
@@ -248,28 +241,33 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
   run_ignored "$1" --test-threads 1 --success-output final
 }
 
-# Other seeds than those of CI.
-step_schedules() {
+# So many seeds that each rare situation must occur, and the small bounded models.
+step_simulation() {
   yield_processors
-  need_simulator
-  simulate run 5000 --first 10000
-  simulate run 2500 --first 5000 --extended
-  simulate run 1500 --first 15000 --messages
-  simulate run 2500 --first 15000 --caches
-  for mode in types hyperloglogs streams; do simulate run 10000 --first 15000 "--$mode"; done
+  need_build
+  timeout --verbose 3600 cargo test --locked --test model -- --include-ignored --skip endurance_
+  simulate run 4000
+  simulate run 1500 --extended
+  simulate run 1500 --first 5000 --messages
+  simulate run 1000 --caches
+  simulate run 15000 --types
+  simulate run 2000 --hyperloglogs
+  simulate run 5000 --streams
 }
 
 step_consensus() {
-  (yield_processors && simulate_consensus consensus run 2000)
-  timeout --verbose 3600 cargo test --locked --test planted -- --ignored long_
+  yield_processors
+  need_build
+  simulate_consensus run 2000
 }
 
-yield_processors() { # lets other steps go first, for the rest of this subshell
-  renice --priority 10 --pid "$BASHPID" >/dev/null
+# It has the usual priority, because other steps wait for cargo while it builds.
+step_planted() {
+  timeout --verbose 3600 cargo test --locked --test planted -- --include-ignored
 }
 
 step_compose() {
-  need_examples
+  need_build
   need_python_client
   CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(hour|readme|partitions)::/)"
 }
@@ -284,8 +282,8 @@ run_compose() { # run_compose FILTER [OPTION...]
 
 # The commands of the Kubernetes README, on a real Kubernetes with one host.
 step_pods() {
-  kube=$(readlink -m ../shared/bin/kube) cluster=$target/kube
-  [ -x "$kube" ] || { leave_out "the chart on a real Kubernetes, because ../shared/bin/kube is missing" && return; }
+  kube=$shared/bin/kube cluster=$target/kube
+  [ -x "$kube" ] || { leave_out "the chart on a real Kubernetes, because $kube is missing" && return; }
   if ! extract_released 0.2.0 deploy/kubernetes || ! extract_released 0.3.0 deploy/helm/causeway; then
     leave_out "the chart on a real Kubernetes, because 0.2.0 and 0.3.0 are not in this clone's history"
     return
@@ -349,10 +347,6 @@ end_swarm() { # end_swarm STATUS: removes what the step made, and keeps a Swarm 
   [ -n "$gateway" ] || docker network rm docker_gwbridge >/dev/null 2>&1
 }
 
-step_guide() {
-  run_ignored "${tests_of[guide]}"
-}
-
 # Pastes the README several times, each in a fresh clone, in turn with this machine's Compose and with Compose v2.
 step_readme() {
   local runs=${1:-2} run config
@@ -373,9 +367,15 @@ step_readme() {
   done
 }
 
-# Types the README's commands in a fresh clone: with docker-compose 1.29 and the classic builder, then with Compose v2 and BuildKit.
+# Types the README's commands in a fresh clone, with Compose v2 and BuildKit. `soak` does the same with the classic builder.
 step_dockerfile() {
-  local filter='test(/^deploy::compose::readme::one_command/)' config
+  local config
+  config=$(tests/tools/compose-v2)
+  need_stand_ins
+  DOCKER_CONFIG=$config build_and_type 'docker compose'
+}
+
+need_stand_ins() { # prepares a Compose project, and images for the public ones that can't be pulled
   export CAUSEWAY_IMAGE=causeway-test:built CAUSEWAY_BUILD_PROFILE=${CAUSEWAY_BUILD_PROFILE:-dev} CAUSEWAY_TEST_CLONE=$scratch/clone
   need_compose_project
   stand_ins=()
@@ -390,15 +390,11 @@ step_dockerfile() {
     stand_in "$CAUSEWAY_JAEGER_IMAGE" "$jaeger_image"
     unset CAUSEWAY_JAEGER_IMAGE
   fi
-  if [[ $(docker-compose version --short 2>/dev/null) == 1.* ]]; then
-    fresh_clone "$CAUSEWAY_TEST_CLONE"
-    CAUSEWAY_TEST_COMPOSE_COMMAND=docker-compose run_ignored "$filter"
-  else
-    leave_out "docker-compose 1.29, which is not installed"
-  fi
+}
+
+build_and_type() { # build_and_type COMPOSE_COMMAND
   fresh_clone "$CAUSEWAY_TEST_CLONE"
-  config=$(tests/tools/compose-v2)
-  DOCKER_CONFIG=$config CAUSEWAY_TEST_COMPOSE_COMMAND='docker compose' run_ignored "$filter"
+  CAUSEWAY_TEST_COMPOSE_COMMAND=$1 run_ignored 'test(/^deploy::compose::readme::one_command/)'
 }
 
 stand_in() { # stand_in IMAGE NAME: gives an image the name of a missing public image, until the step ends

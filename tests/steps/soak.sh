@@ -1,19 +1,24 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
-soak_steps=(tools build endurance models many_schedules many_groups many_jobs many_readmes hour two_hours)
+soak_steps=(tools build endurance models many_schedules many_groups many_jobs many_readmes classic_builder install_from_git hour two_hours)
 
 step_endurance() {
   run_capped "$endurance"
 }
 
+need_optimized_simulators() {
+  cargo build --locked --quiet --profile simulation --package causeway-simulation --package causeway-consensus-simulation
+  simulators=$target/simulation
+}
+
 step_models() {
-  cargo test --locked "${simulation[@]}" --test model -- --ignored endurance_
+  cargo test --locked --profile simulation --package causeway-simulation --test model -- --ignored endurance_
   cargo test --locked --profile simulation --package causeway-checker -- --ignored
 }
 
 step_many_schedules() {
-  need_simulator
+  need_optimized_simulators
   simulate run 30000
   simulate run 15000 --extended
   simulate run 10000 --first 15000 --messages
@@ -22,7 +27,8 @@ step_many_schedules() {
 }
 
 step_many_groups() {
-  simulator_seconds=86400 simulate_consensus many-groups run 100000 --threads "$(nproc)"
+  need_optimized_simulators
+  simulator_seconds=86400 simulate_consensus run 100000 --threads "$(nproc)"
 }
 
 step_many_jobs() {
@@ -31,6 +37,20 @@ step_many_jobs() {
 
 step_many_readmes() {
   step_readme 10
+}
+
+step_classic_builder() {
+  if [[ $(docker-compose version --short 2>/dev/null) != 1.* ]]; then
+    leave_out "docker-compose 1.29, which is not installed"
+    return
+  fi
+  need_stand_ins
+  build_and_type docker-compose
+}
+
+# Installs the program from the URL of this repository's last commit.
+step_install_from_git() {
+  install_and_check --git "file://$PWD" causeway
 }
 
 step_hour() {

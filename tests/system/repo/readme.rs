@@ -5,6 +5,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
+use causeway_testkit::causeway;
 use causeway_testkit::pages::{Example, examples, matches, section};
 
 pub(crate) const README: &str = include_str!("../../../README.md");
@@ -71,18 +72,13 @@ impl Drop for Shell {
 }
 
 #[test]
-#[ignore = "needs a network namespace and iptables, and builds a binary"]
+#[ignore = "needs a network namespace and iptables"]
 fn tutorial_works_with_processes() {
-    // Optimizing would take minutes, and change nothing that the tutorial shows. The step `install` shares this build.
-    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/unoptimized");
-    let unoptimized = [("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_TARGET_DIR", target)];
-    let mut build = Command::new("cargo");
-    build.args(["build", "--release", "--bin", "causeway"]).envs(unoptimized).current_dir(env!("CARGO_MANIFEST_DIR"));
-    assert!(build.status().unwrap().success());
+    // This stands for the `sh` block, and the binary under test for the one that cargo would build.
     let mut unshare = Command::new("unshare");
-    unshare.args(["--net", "--map-root-user", "bash"]).envs(unoptimized).current_dir(env!("CARGO_MANIFEST_DIR"));
-    let mut shell = Shell::start(&mut unshare);
-    // The two commands above are those of the `sh` block.
+    unshare.args(["--net", "--map-root-user", "bash"]).env("BINARY", causeway().get_program());
+    let mut shell = Shell::start(unshare.current_dir(env!("CARGO_MANIFEST_DIR")));
+    shell.run(r#"cargo() { [ "$1 $2 $3" = 'run --release --' ] && exec "$BINARY" "${@:4}"; }"#);
     let in_namespace = examples(section(TUTORIAL, "### Processes")).into_iter().filter(|it| it.output.is_some());
     in_namespace.for_each(|example| shell.check(&example));
     shell.paste(TUTORIAL, &["## Write and read"]);

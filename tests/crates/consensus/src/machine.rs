@@ -52,7 +52,7 @@ fn seeded(builder: &mut Builder) -> &mut Builder {
 
 #[cfg(not(tokio_unstable))]
 fn seeded(_: &mut Builder) -> &mut Builder {
-    panic!("a seed repeats its run only in a build with RUSTFLAGS='--cfg tokio_unstable'")
+    panic!("a seed repeats its run only with the flag tokio_unstable of .cargo/config.toml, which RUSTFLAGS replaces")
 }
 
 impl Machine {

@@ -190,7 +190,7 @@ fn explain(suite: Suite, seed: u64, shrinks: bool) {
     let list: Vec<String> = places.iter().map(usize::to_string).collect();
     println!("{} of its {} steps are enough. To see it happen:", places.len(), suite.steps(seed));
     let flag = if suite == Suite::Plain { String::new() } else { format!(" --{suite:?}").to_lowercase() };
-    println!("  cargo run --release -p causeway-simulation -- show {seed}{flag} --only {}", list.join(","));
+    println!("  target/debug/simulate show {seed}{flag} --only {}", list.join(","));
 }
 
 fn show(suite: Suite, seed: u64, places: Option<&[usize]>) -> ExitCode {

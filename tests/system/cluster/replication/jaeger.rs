@@ -6,12 +6,10 @@ use std::process::{Command, Stdio};
 
 use causeway_testkit::namespace::enter;
 use causeway_testkit::otlp::WHOLE;
-use causeway_testkit::{Api, Cluster, KillOnDrop, send, succeed, until};
+use causeway_testkit::{Api, Cluster, KillOnDrop, send, setting, succeed, until};
 use reqwest::Method;
 use serde_json::Value;
 use tempfile::TempDir;
-
-const PACKED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../shared/bin/jaeger-v2.12.0-linux-amd64.xz");
 
 /// The traces of the test's only write.
 const TRACES: &str = "/api/traces?service=node0&operation=PATCH%20%2Fset";
@@ -19,7 +17,8 @@ const TRACES: &str = "/api/traces?service=node0&operation=PATCH%20%2Fset";
 /// Starts Jaeger on its default ports, which are free in this namespace.
 fn start_jaeger(directory: &Path) -> KillOnDrop {
     let program = directory.join("jaeger");
-    succeed(Command::new("xz").args(["-dc", PACKED]).stdout(File::create(&program).unwrap()));
+    let packed = setting("CAUSEWAY_TEST_SHARED") + "/bin/jaeger-v2.12.0-linux-amd64.xz";
+    succeed(Command::new("xz").args(["-dc", &packed]).stdout(File::create(&program).unwrap()));
     succeed(Command::new("chmod").arg("+x").arg(&program));
     let log = File::create(directory.join("log")).unwrap();
     let mut command = Command::new(program);

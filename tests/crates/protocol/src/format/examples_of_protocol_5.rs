@@ -7,8 +7,8 @@ use causeway_protocol::format::{FormatError, op};
 use causeway_protocol::replica::Op;
 use causeway_protocol::types::CollectionType::{Hash, List};
 use causeway_protocol::types::{
-    BulkRemoval, DataType, Decimal, Entry, HyperLogLog, KeyCause, Meta, Name, Number, Part, Reset, Sibling,
-    Siblings, Value,
+    BulkRemoval, DataType, Decimal, Entry, HyperLogLog, KeyCause, Meta, Name, Number, Part, Reset, Sibling, Siblings,
+    Value,
 };
 
 use super::examples::dot;

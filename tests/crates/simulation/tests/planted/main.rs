@@ -2,7 +2,8 @@
 //!
 //! One program contains all bugs; `CAUSEWAY_PLANTED` names the active one. `seeds.txt` has for each bug a seed that finds
 //! it. If a change to the simulation makes one useless, the test searches for another and says how to store it.
-//! The bugs of the consensus group have a simulator and a file of seeds of their own.
+//! The bugs of the consensus group have a simulator and a file of seeds of their own. The copy of the workspace with the bugs shares
+//! the compiled dependencies of the tests.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,10 +16,10 @@ mod messages;
 mod plant;
 mod streams;
 
-use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use bugs::{BUGS, Bug};
 use consensus::CONSENSUS_BUGS;
@@ -39,6 +40,9 @@ const SUITES: [(&[Bug], &[&str]); 7] = [
     (streams::STREAM_BUGS, &["--streams"]),
     (caches::CACHE_BUGS, &["--caches"]),
 ];
+
+/// The directory of the two simulators that have all bugs.
+static SIMULATORS: LazyLock<PathBuf> = LazyLock::new(|| build(&copy_with_bugs()));
 
 fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."))
@@ -66,28 +70,18 @@ fn every_planted_bug_changes_its_files() {
 }
 
 #[test]
-#[ignore = "it compiles the protocol and the simulator again"]
+#[ignore = "it compiles the protocol and the simulators again"]
 fn every_bug_is_found() {
-    let copy = copy_with_bugs("planted", all_bugs());
-    let simulator = |profile| build(&copy, "causeway-simulation", profile, None).join("simulate");
-    // Only a search plays enough schedules to be worth the optimizer's time.
-    let optimized = LazyCell::new(|| simulator("simulation"));
-    assert_all_are_found(&SUITES, SEEDS, &simulator("dev"), || optimized.clone());
+    assert_all_are_found(&SUITES, SEEDS, &SIMULATORS.join("simulate"));
 }
 
 #[test]
-#[ignore = "it compiles the protocol, tokio, openraft and a simulator again"]
-fn long_every_bug_of_the_consensus_group_is_found() {
-    let copy = copy_with_bugs("planted-consensus", CONSENSUS_BUGS.iter());
-    let simulator = |profile| {
-        build(&copy, "causeway-consensus-simulation", profile, Some("--cfg tokio_unstable")).join("simulate-consensus")
-    };
-    let optimized = LazyCell::new(|| simulator("many-groups"));
-    assert_all_are_found(&[(CONSENSUS_BUGS, &[])], CONSENSUS_SEEDS, &simulator("consensus"), || optimized.clone());
+#[ignore = "it compiles the protocol and the simulators again"]
+fn every_bug_of_the_consensus_group_is_found() {
+    assert_all_are_found(&[(CONSENSUS_BUGS, &[])], CONSENSUS_SEEDS, &SIMULATORS.join("simulate-consensus"));
 }
 
-/// `quick` plays the stored seeds, and `optimized` returns the program for a search.
-fn assert_all_are_found(suites: &[(&[Bug], &[&str])], seeds_file: &str, quick: &Path, optimized: impl Fn() -> PathBuf) {
+fn assert_all_are_found(suites: &[(&[Bug], &[&str])], seeds_file: &str, simulator: &Path) {
     let stored = read(seeds_file);
     let seeds: BTreeMap<&str, u64> = stored
         .lines()
@@ -96,8 +90,8 @@ fn assert_all_are_found(suites: &[(&[Bug], &[&str])], seeds_file: &str, quick: &
         .collect();
     let (mut current, mut missed) = (String::new(), Vec::new());
     for (bugs, flags) in suites {
-        let play = |bug, seed| failing_seed(quick, flags, bug, seed, 1);
-        let search = |bug| failing_seed(&optimized(), flags, bug, 0, SCHEDULES);
+        let play = |bug, seed| failing_seed(simulator, flags, bug, seed, 1);
+        let search = |bug| failing_seed(simulator, flags, bug, 0, SCHEDULES);
         for name in names(bugs) {
             match seeds.get(name).and_then(|seed| play(name, *seed)).or_else(|| search(name)) {
                 Some(seed) => {
@@ -125,47 +119,41 @@ fn failing_seed(program: &Path, flags: &[&str], bug: &str, first: u64, schedules
     seed
 }
 
-/// Makes a copy of the workspace that has these bugs, and links to the packages without any.
-fn copy_with_bugs(name: &str, bugs: impl Iterator<Item = &'static Bug>) -> PathBuf {
-    let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+/// Makes a copy of the workspace that has all bugs, and links to the packages without any.
+fn copy_with_bugs() -> PathBuf {
+    let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join("planted");
     if copy.exists() {
         std::fs::remove_dir_all(&copy).unwrap();
     }
-    for part in ["src", "tests/crates/simulation"] {
+    for part in ["src", "tests/crates"] {
         copy_all(&root().join(part), &copy.join(part));
     }
-    for part in [
-        "Cargo.toml",
-        "Cargo.lock",
-        "benches",
-        "clients",
-        "tests/crates/checker",
-        "tests/crates/consensus",
-        "tests/it",
-        "tests/crates/kit",
-        "tests/crates/protocol",
-        "tests/system",
-    ] {
+    for part in ["Cargo.toml", "Cargo.lock", "benches", "clients", "tests/it", "tests/system"] {
         std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();
     }
-    for (file, text) in planted(bugs, read) {
+    for (file, text) in planted(all_bugs().chain(CONSENSUS_BUGS), read) {
         std::fs::write(copy.join(file), text).unwrap();
     }
     copy
 }
 
-/// Builds a package of the copy, in a target directory of its own. Returns the directory of its programs.
-fn build(copy: &Path, package: &str, profile: &str, compiler_flags: Option<&str>) -> PathBuf {
-    let target = copy.with_extension("target");
+/// Builds the simulators of the copy, and returns their directory.
+fn build(copy: &Path) -> PathBuf {
+    let programs = copy.with_extension("programs");
+    // The example turns on the features of dev-dependencies, so no dependency is compiled again. The wrapper changes the file names of
+    // the copy's crates, so they don't replace the sound ones.
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--locked", "--package", package, "--profile", profile])
-        .current_dir(copy)
-        .env("CARGO_TARGET_DIR", &target)
-        .envs(compiler_flags.map(|flags| ("RUSTFLAGS", flags)))
+        .args(["build", "--locked", "--bin", "simulate", "--bin", "simulate-consensus", "--example", "presence"])
+        .arg("--manifest-path")
+        .arg(copy.join("Cargo.toml"))
+        .current_dir(root())
+        .env("CARGO_TARGET_DIR", &programs)
+        .env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap())
+        .env("RUSTC_WORKSPACE_WRAPPER", "env")
         .output()
         .unwrap();
     assert!(built.status.success(), "{} does not build: {}", copy.display(), String::from_utf8_lossy(&built.stderr));
-    target.join(if profile == "dev" { "debug" } else { profile })
+    programs.join("debug")
 }
 
 fn copy_all(from: &Path, to: &Path) {
