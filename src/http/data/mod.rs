@@ -9,7 +9,6 @@ pub(super) mod read;
 pub(super) mod read_many;
 pub(super) mod session;
 pub(super) mod set;
-mod sibling_json;
 pub(super) mod watch;
 mod write;
 
@@ -20,7 +19,6 @@ use axum::extract::State;
 use axum::routing::{get, patch};
 use causeway_node::NodeHandle;
 use session::StateContexts;
-use sibling_json::SiblingJson;
 use tokio::sync::Semaphore;
 use watch::{ProcessId, WatchedLog};
 
@@ -33,7 +31,6 @@ struct DataState {
     options: Arc<HttpOptions>,
     answers: Arc<AnswerMemory>,
     contexts: StateContexts,
-    sibling_json: SiblingJson,
     /// Permits for watches.
     watchers: Arc<Semaphore>,
     /// Permits for the watches that read collections.
@@ -47,7 +44,6 @@ type SharedDataState = State<Arc<DataState>>;
 pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<AnswerMemory>) -> Router {
     let state = DataState {
         contexts: StateContexts::new(),
-        sibling_json: SiblingJson::new(),
         watchers: Arc::new(Semaphore::new(options.limits.watchers)),
         collection_readers: Arc::new(Semaphore::new(watch::COLLECTION_READERS)),
         watched_log: WatchedLog::default(),

@@ -1,7 +1,5 @@
 //! `GET /read`: one key.
 
-use std::sync::Arc;
-
 use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
@@ -9,9 +7,10 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{ByteString, ShownValue, Siblings, Value};
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::session::{self, ReadScope, RequestSession, SessionState, StateContext};
-use super::sibling_json::AllSiblings;
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
 use crate::common::encoding::Encoding;
@@ -21,7 +20,7 @@ use crate::common::problem::{self, Kind, Problem};
 use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::values::{ValueReader, has_collection};
-use crate::common::view::{self, NO_STORE, Resolve};
+use crate::common::view::{self, KeySiblings, NO_STORE, Resolve};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -95,7 +94,7 @@ pub(super) async fn read(State(state): SharedDataState, request: Request) -> Res
 }
 
 /// How a client wants to see siblings.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 pub(super) struct ReadQuery {
     pub(super) resolve: Resolve,
     pub(super) encoding: Encoding,
@@ -109,7 +108,7 @@ impl ReadQuery {
 
 /// Reads a key, once the node has reached the request's context.
 pub(super) async fn answer(
-    state: &Arc<DataState>,
+    state: &DataState,
     key: &str,
     query: ReadQuery,
     headers: &HeaderMap,
@@ -125,17 +124,17 @@ pub(super) async fn answer(
     let is_json = query.resolve == Resolve::All || query.encoding == Encoding::Base64 || headers::wants_json(headers);
     let max_bytes = state.options.limits.answer_bytes;
     let body = if has_collection(&siblings) {
-        let (scanned, key, context) = (state.clone(), key.to_owned(), context.clone());
+        let (key, context) = (key.to_owned(), context.clone());
         let read = move || {
             let reader = ValueReader::new(&*snapshot, now, max_bytes);
             let siblings = reader.show(&key, &stored)?;
-            KeyRead { state: &scanned, key: &key, query, is_json, context: &context.text }.body(&siblings, reader)
+            KeyRead { key: &key, query, is_json, context: &context.text }.body(&siblings, reader)
         };
         // Boxed, so that the future of every other read stays small.
         Box::pin(state.answers.scan(max_bytes, read)).await?
     } else {
         let reader = ValueReader::new(&*snapshot, now, max_bytes);
-        KeyRead { state, key, query, is_json, context: &context.text }.body(&siblings, reader)?
+        KeyRead { key, query, is_json, context: &context.text }.body(&siblings, reader)?
     };
     let Some(ReadBody { bytes, kind, siblings, expires }) = body else {
         let mut response = response_of(StatusCode::NOT_FOUND, "key not found".into(), TEXT, &context, 0);
@@ -152,11 +151,19 @@ pub(super) async fn answer(
 }
 
 struct KeyRead<'a> {
-    state: &'a DataState,
     key: &'a str,
     query: ReadQuery,
     /// Whether the client wants all siblings as JSON.
     is_json: bool,
+    context: &'a str,
+}
+
+/// All siblings of a key, and the causal context of the answer.
+#[derive(Serialize, ToSchema)]
+#[schema(as = OneKey)]
+struct AllSiblings<'a> {
+    #[serde(flatten)]
+    key: KeySiblings<'a>,
     context: &'a str,
 }
 
@@ -170,12 +177,14 @@ struct ReadBody {
 
 impl KeyRead<'_> {
     fn body(self, siblings: &Siblings<ShownValue>, mut reader: ValueReader) -> Result<Option<ReadBody>, Problem> {
-        let Self { state, key, query, is_json, context } = self;
+        let Self { key, query, is_json, context } = self;
         let Some(shown) = query.resolve.shown(siblings) else { return Ok(None) };
         let (bytes, kind) = match &shown.value {
             _ if is_json => {
                 let encode = |key: &str, value: &ShownValue| reader.encode(key, value, query.encoding);
-                (state.sibling_json.of(key, query, siblings, context, encode)?, JSON)
+                let key = KeySiblings::new(key.into(), siblings, query.resolve, query.encoding, encode)?;
+                let all = AllSiblings { key: key.expect("the first value always fits"), context };
+                (serde_json::to_vec(&all).expect("text, numbers and lists become JSON").into(), JSON)
             }
             ShownValue::String(ByteString::Text(_)) | ShownValue::Counter(_) | ShownValue::Float(_) => {
                 (body_of(&shown.value), TEXT)

@@ -26,7 +26,7 @@ const STANDINGS = [
     standing: "unordered",
     level: "warn",
     title: (names) => `Writes are not ordered yet at ${names}.`,
-    body: "They are local until all nodes have CAUSEWAY_REDIS_ORDERED and release 0.5.0 or newer.",
+    body: "They are local until all nodes have CAUSEWAY_REDIS_ORDERED.",
   },
   {
     standing: "searching",

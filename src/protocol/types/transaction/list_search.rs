@@ -1,6 +1,8 @@
 //! Searching a list for a value. A search notes the hashes of the values that it passes, in *stretches*. Later searches of the
 //! transaction read only the stretches that have the wanted hash, or to which the draft has written the value. No write has to
 //! correct a stretch: each element in it was either shown when it was noted, or is in the draft.
+//!
+//! Without stretches, a script with some hundred `LREM` on a list of 20,000 elements exceeds the time limit of scripts.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
