@@ -1,27 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
-# The steps of CI. All use the build of `cargo test`. The steps with containers and with Python mostly wait, so they run beside the tests.
+# The steps of CI. All use the build of `cargo test`. Some run in the background, so that no processor is idle.
 
-ci_steps=(tools format scripts lint build 'containers python&' 'seeds&' test processes)
-
-# The ignored tests that need their own step, as filters of cargo-nextest. The step `processes` takes all others.
-declare -A tests_of=(
-  [compose]='test(/^deploy::compose::/)'
-  [console]='test(/^operations::browser::/)'
-  [swarm]='test(/^deploy::swarm::/)'
-  [upgrade]='test(/^deploy::upgrade::/)'
-)
-own_steps=$(IFS='|' && echo "${tests_of[*]}")
-pasted_readme='test(/^deploy::compose::readme::pasted_readme/)'
-process_tests='(binary_id(causeway::it) | binary_id(causeway::system))'
-long_tests='test(/(^|::)(long|endurance)_/) | (package(causeway-checker) & test(/^speed::/))'
-
-# With `--tests`, cargo would leave out `system`, even if it is named.
-test_programs=(--lib --test it --test nodes --test system)
-
-run_ignored() { # run_ignored FILTER [OPTION...]: runs the ignored tests that match; it fails if none does
-  need_nextest
-  cargo nextest run --locked "${test_programs[@]}" --run-ignored only --no-tests fail --filterset "$@"
-}
+ci_steps=(tools 'format scripts&' lint build 'python&' 'seeds&' test)
 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
@@ -45,27 +25,17 @@ step_scripts() {
 }
 
 step_lint() {
-  cargo clippy --lib --bins --examples --tests --test model --test planted --test system --locked -- -D warnings
+  cargo clippy --lib --bins --examples --tests --locked -- -D warnings
+  # With `--tests`, cargo leaves these out, even if they are named.
+  cargo clippy --test model --test planted --test system --locked -- -D warnings
 }
 
 step_build() {
-  cargo test --no-run --locked
   need_build
 }
 
 step_test() {
   timeout --verbose 1200 cargo test --locked
-}
-
-# Tests of processes that take long or need a tool: the reference's scenarios, kills, floods, disk faults, wrong clocks, Redis.
-step_processes() {
-  run_ignored "not ($own_steps) - ($long_tests) - ($(without_shared))"
-}
-
-without_shared() { # prints a filter for the tests that need a missing file of the shared folder
-  if [ -e "$shared/bin/jaeger-v2.12.0-linux-amd64.xz" ]; then echo 'none()' && return; fi
-  leave_out "a trace in the real Jaeger, which is not in $shared/bin" >&2
-  echo 'test(/^cluster::replication::jaeger::/)'
 }
 
 # A few hundred seeds of each simulator. So few need not meet every rare situation; the step `simulation` of a release checks that.
@@ -77,15 +47,6 @@ step_seeds() {
   for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
   for suite in types hyperloglogs streams; do simulate run 500 --few "--$suite"; done
   simulate_consensus run 200 --few
-}
-
-step_containers() {
-  need_build
-  need_image "$target/debug/causeway"
-  need_jaeger
-  need_compose_project
-  fresh_clone "$scratch/clone"
-  CAUSEWAY_TEST_CLONE=$scratch/clone run_ignored "test(/^deploy::compose::partitions::/) | $pasted_readme"
 }
 
 step_python() {

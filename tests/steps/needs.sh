@@ -91,8 +91,8 @@ need_static_binary() {
   export CAUSEWAY_TEST_BINARY=$binary CAUSEWAY_TEST_REVISION
 }
 
-need_build() { # builds the tests, and all programs that they and the steps run: the node, the examples, the simulators and the benches
-  cargo build --locked --quiet --bins --examples --tests --test system
+need_build() { # builds `cargo test`, and all programs that it and the steps run: the node, the examples, the simulators and the benches
+  cargo build --locked --bins --examples --tests
 }
 
 # A run counts as hung after `simulator_seconds`. `simulators` names another directory than that of the tests' build.

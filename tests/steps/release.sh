@@ -10,11 +10,6 @@ release_steps=(
   licences kubernetes images artefacts metrics generated console redis pods compose swarm readme dockerfile
 )
 
-long_removals='test(/^redis::removals::.*::long_/)'
-long_caches='test(/^redis::caches::.*::long_/)'
-long_cliffs='test(/^redis::cliffs::.*long_/)'
-endurance='test(/::endurance_/)'
-
 step_licences() {
   need_python licences tests/tools/cargo-deny.txt
   cargo deny --locked check --hide-inclusion-graph licenses bans sources
@@ -86,15 +81,14 @@ install_and_check() { # install_and_check OPTION...: options of `cargo install`
   check_conformance "$scratch/installed/bin/causeway"
 }
 
-# The tests of processes, with more kills and disk faults than in CI. The steps `conformance`, `removals`, `caches` and `cliffs` have the others.
+# All tests without a step of their own, also the ignored ones: kills, floods, disk faults, wrong clocks, Redis.
 step_static() {
-  local others="test(/^cluster::scenarios::/) | $long_removals | $long_caches | $long_cliffs | $endurance"
+  local others="$own_steps | $long_removals | $long_caches | $long_cliffs | $endurance | $checker_speed"
   need_static_binary
   need_nextest
   need_build
   CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
-    cargo nextest run --locked "${test_programs[@]}" --run-ignored all \
-    --filterset "($process_tests | binary_id(causeway-client::nodes) | test(/(^|::)long_/)) - ($own_steps | $others | $(without_shared))"
+    cargo nextest run --locked "${test_programs[@]}" --run-ignored all --filterset "not ($others | $(without_shared))"
 }
 
 step_conformance() {
@@ -269,7 +263,7 @@ step_planted() {
 step_compose() {
   need_build
   need_python_client
-  CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(hour|readme|partitions)::/)"
+  CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(hour|readme)::/)"
 }
 
 run_compose() { # run_compose FILTER [OPTION...]
@@ -349,7 +343,7 @@ end_swarm() { # end_swarm STATUS: removes what the step made, and keeps a Swarm 
 
 # Pastes the README several times, each in a fresh clone, in turn with this machine's Compose and with Compose v2.
 step_readme() {
-  local runs=${1:-2} run config
+  local runs=${1:-2} pasted_readme='test(/^deploy::compose::readme::pasted_readme/)' run config
   [ -n "${CAUSEWAY_TEST_BINARY:-}" ] || need_static_binary
   need_image "$CAUSEWAY_TEST_BINARY"
   need_jaeger

@@ -1,7 +1,12 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
-soak_steps=(tools build endurance models many_schedules many_groups many_jobs many_readmes classic_builder install_from_git hour two_hours)
+soak_steps=(tools build processes endurance models many_schedules many_groups many_jobs many_readmes classic_builder install_from_git hour two_hours)
+
+# The ignored tests of `static` without the long ones, at nodes that check their debug assertions.
+step_processes() {
+  run_ignored "not ($own_steps | test(/(^|::)long_/) | $endurance | $checker_speed | $(without_shared))"
+}
 
 step_endurance() {
   run_capped "$endurance"

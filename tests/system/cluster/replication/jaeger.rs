@@ -43,7 +43,6 @@ async fn shown(jaeger: &Api) -> Option<Vec<(String, String, Value)>> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Jaeger and a network namespace"]
 async fn jaeger_shows_a_whole_trace_without_writer_warnings() {
-    assert!(Path::new(PACKED).exists(), "this test needs {PACKED}");
     if !enter() {
         return;
     }

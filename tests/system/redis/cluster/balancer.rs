@@ -39,7 +39,7 @@ impl Haproxy {
         fs::write(&file, change(recipe)).unwrap();
         let log = fs::File::create(directory.path().join("log")).unwrap();
         let child = Command::new("haproxy").args(["-db", "-f"]).arg(file).stderr(log).spawn();
-        Self { _process: KillOnDrop(child.expect("haproxy is missing: tests/run processes gets it")), port, directory }
+        Self { _process: KillOnDrop(child.expect("haproxy is missing: tests/run tools gets it")), port, directory }
     }
 
     fn log(&self) -> String {
