@@ -34,7 +34,9 @@ step_build() {
   need_build
 }
 
+# The README's command, as users run it. The step `static` of a release runs the same tests at their full size.
 step_test() {
+  unset CAUSEWAY_TEST_FULL_SIZE
   timeout --verbose 1200 cargo test --locked
 }
 

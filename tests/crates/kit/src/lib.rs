@@ -125,7 +125,7 @@ pub fn build_directory() -> PathBuf {
     program.ancestors().skip(1).find(|directory| !directory.ends_with("deps")).unwrap().to_owned()
 }
 
-/// Returns `quick`, or `full` if `CAUSEWAY_TEST_FULL_SIZE` is set, as `tests/run` does. Both sizes must cross the same thresholds.
+/// Returns `quick`, or `full` if `CAUSEWAY_TEST_FULL_SIZE` is set, as in a release. Both sizes must cross the same thresholds.
 pub fn sized(quick: usize, full: usize) -> usize {
     if is_full_size() { full } else { quick }
 }
