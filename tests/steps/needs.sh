@@ -110,7 +110,7 @@ yield_processors() { # lets other steps go first, for the rest of this subshell
 
 # Builds the last release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.
 need_previous_release() {
-  local version commit source=$scratch/previous
+  local version commit crate source=$scratch/previous unoptimized=()
   read -r version commit < <(tail -n 1 tests/releases/commits)
   if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
     leave_out "the upgrade from $version, which is not in this clone's history"
@@ -125,8 +125,10 @@ need_previous_release() {
   # of dev-dependencies. The wrapper changes the file names of the release's own crates, so they don't replace today's.
   sed -i '/^\[profile/,$d' "$source/Cargo.toml"
   sed -n '/^\[profile/,$p' Cargo.toml >>"$source/Cargo.toml"
+  # Optimizing the release's own crates would take longer than its few tests.
+  for crate in "$source"/src/*/; do unoptimized+=(--config "profile.dev.package.causeway-$(basename "$crate").opt-level=0"); done
   RUSTC_WORKSPACE_WRAPPER=$(command -v env) CARGO_BUILD_BUILD_DIR=$target cargo build --locked --workspace --bin causeway \
-    --example presence --manifest-path "$source/Cargo.toml" --target-dir "$target/releases"
+    --example presence --manifest-path "$source/Cargo.toml" --target-dir "$target/releases" "${unoptimized[@]}"
   cp "$target/releases/debug/causeway" "$CAUSEWAY_PREVIOUS"
 }
 

@@ -77,7 +77,7 @@ install_commands() { # install_commands HEADING: prints the first block of comma
 }
 
 install_and_check() { # install_and_check OPTION...: options of `cargo install`
-  CARGO_PROFILE_RELEASE_OPT_LEVEL=0 cargo install --locked --force --root "$scratch/installed" --target-dir "$target/tmp/unoptimized" "$@"
+  CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo install --debug --locked --force --root "$scratch/installed" --target-dir "$target/tmp/unoptimized" "$@"
   check_conformance "$scratch/installed/bin/causeway"
 }
 
