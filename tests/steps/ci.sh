@@ -54,6 +54,8 @@ step_seeds() {
 step_python() {
   need_build
   need_python_client
+  ruff check tests/suites
+  ruff format --check tests/suites
   CAUSEWAY_BINARY=$target/debug/causeway check_python clients/python
 }
 
