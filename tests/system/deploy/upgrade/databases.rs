@@ -15,6 +15,9 @@ use super::{NODES, old_cluster};
 const ORDERED: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0");
 const CACHE_BYTES: usize = 1 << 20;
 const SMALL_CACHE: (&str, &str) = ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1MiB");
+/// Keeps the load at the pace of the slowest node. The old release is not optimized, so a new node can write faster than an old
+/// one applies, and ordered writes at the old node wait for that backlog. The timeout lets writes go on while a node is down.
+const WAIT_FOR_PEERS: &str = "WAIT 2 500";
 
 async fn upgrade_under_load(settings: &[(&str, &str)]) {
     let (mut cluster, ports) = old_cluster(&[settings, &[ORDERED, CACHE, SMALL_CACHE]].concat()).await;
@@ -26,7 +29,7 @@ async fn upgrade_under_load(settings: &[(&str, &str)]) {
     for node in 0..NODES {
         let others = [1, 2].map(|distance| {
             let commands = format!("SELECT 1; SET page-{node}-{distance}-# {page}; SELECT 2; INCR visits");
-            BusyClient::start(ports[(node + distance) % NODES], &commands)
+            BusyClient::start(ports[(node + distance) % NODES], &format!("{commands}; {WAIT_FOR_PEERS}"))
         });
         histories.until_more(10, &ports).await;
         assert!(cluster.nodes.remove(node).terminate().await.success());
