@@ -142,7 +142,7 @@ fn build(copy: &Path) -> PathBuf {
     let programs = copy.with_extension("programs");
     // The example turns on the features of dev-dependencies, so no dependency is compiled again. The wrapper changes the file names of
     // the copy's crates, so they don't replace the sound ones.
-    let built = Command::new(env!("CARGO"))
+    let built = cargo()
         .args(["build", "--locked", "--bin", "simulate", "--bin", "simulate-consensus", "--example", "presence"])
         .arg("--manifest-path")
         .arg(copy.join("Cargo.toml"))
@@ -154,6 +154,18 @@ fn build(copy: &Path) -> PathBuf {
         .unwrap();
     assert!(built.status.success(), "{} does not build: {}", copy.display(), String::from_utf8_lossy(&built.stderr));
     programs.join("debug")
+}
+
+/// Returns cargo without the variables that describe this test's package. The crate ring watches them, so cargo would build ring
+/// and all crates above it again, here and in the next build of the tests.
+fn cargo() -> Command {
+    let mut cargo = Command::new(env!("CARGO"));
+    for (name, _) in std::env::vars_os() {
+        if name == "CARGO_MANIFEST_DIR" || name.to_string_lossy().starts_with("CARGO_PKG_") {
+            cargo.env_remove(name);
+        }
+    }
+    cargo
 }
 
 fn copy_all(from: &Path, to: &Path) {
