@@ -197,7 +197,7 @@ impl Inspector {
         let Some(stored) = self.node.disk().ops(ranges, BatchLimit { ops: 1, bytes: 1 })?.into_iter().next() else {
             return Ok(None);
         };
-        match format::op::decode(&stored.bytes) {
+        match format::op::outline(&stored.bytes) {
             Ok(op) => Ok(Some(op.hlc.wall())),
             Err(error) => Err(StorageError::damaged(format!("op {}", stored.dot), error)),
         }

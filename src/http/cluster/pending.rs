@@ -8,7 +8,6 @@ use axum::response::Response;
 use causeway_protocol::causality::{Dot, NodeId};
 use causeway_protocol::format;
 use causeway_protocol::replica::OpRange;
-use causeway_protocol::types::Key;
 use causeway_storage::BatchLimit;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -76,14 +75,14 @@ fn report(state: &ClusterState, peer: NodeId) -> Result<PendingView, Problem> {
     })?;
     let lacks = view.lacks(link);
     let stored = state.node.disk().ops(&lacks, SCAN_LIMIT)?;
-    let mut keys: BTreeMap<Key, Dot> = BTreeMap::new();
+    let mut keys: BTreeMap<&str, Dot> = BTreeMap::new();
     let mut messages = 0;
     for op in &stored {
-        let decoded = format::op::decode(&op.bytes);
-        let decoded =
-            decoded.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {}: {error}", op.dot)))?;
-        messages += decoded.messages().len();
-        keys.extend(decoded.entries.into_iter().map(|entry| (entry.key, op.dot)));
+        let outline = format::op::outline(&op.bytes);
+        let outline =
+            outline.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {}: {error}", op.dot)))?;
+        messages += outline.message_count();
+        keys.extend(outline.keys().map(|key| (key, op.dot)));
     }
     let keys_left_out = keys.len().saturating_sub(MAX_KEYS);
     let shown = keys.into_iter().take(MAX_KEYS);

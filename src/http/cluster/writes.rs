@@ -8,7 +8,7 @@ use causeway_node::{PeerReport, wall_now};
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::report::{NodeReport, WriteReceipt};
 use causeway_protocol::format::{self, MAX_COUNTER};
-use causeway_protocol::replica::{LinkView, Op, OpRange, View};
+use causeway_protocol::replica::{LinkView, OpRange, View};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -135,8 +135,8 @@ fn unknown(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Pr
 fn report(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Result<WriteView, Problem> {
     let view = state.node.view();
     let stored = state.node.inspector().logged(dot)?;
-    let op = stored.map(|stored| format::op::decode(&stored.bytes)).transpose();
-    let op: Option<Op> = op.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}")))?;
+    let op = stored.as_ref().map(|stored| format::op::outline(&stored.bytes)).transpose();
+    let op = op.map_err(|error| Problem::new(Kind::StorageUnreadable, format!("op {dot}: {error}")))?;
     let own = state.node.inspector().report(Some(dot))?;
     let mut nodes: Vec<WriteNodeView> = (0..view.links.len())
         .map(|index| {
@@ -150,15 +150,15 @@ fn report(state: &ClusterState, dot: Dot, reports: &[Option<PeerReport>]) -> Res
         .collect();
     nodes.push(on_this(&own, wall_now()));
     nodes.sort_by_key(|node| (node.node.is_none(), node.node));
-    let entries = op.iter().flat_map(|op| &op.entries);
+    let keys = op.iter().flat_map(|op| op.keys());
     Ok(WriteView {
         dot: dot.to_string(),
         node: dot.origin.node.0,
         written_at: op.as_ref().map(|op| time(op.hlc.wall())),
-        trace_id: op.as_ref().and_then(trace_id),
-        keys: entries.clone().take(MAX_KEYS).map(|entry| entry.key.to_string()).collect(),
-        keys_left_out: entries.count().saturating_sub(MAX_KEYS),
-        messages: op.as_ref().map_or(0, |op| op.messages().len()),
+        trace_id: op.as_ref().and_then(|op| trace_id(op.trace)),
+        keys: keys.clone().take(MAX_KEYS).map(str::to_owned).collect(),
+        keys_left_out: keys.count().saturating_sub(MAX_KEYS),
+        messages: op.as_ref().map_or(0, |op| op.message_count()),
         nodes,
     })
 }

@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use causeway_node::NodeHandle;
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::replica::{Op, TraceContext};
+use causeway_protocol::replica::TraceContext;
 use causeway_protocol::types::{CollectionType, ShownValue, Sibling, Siblings};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -251,8 +251,8 @@ pub(crate) fn vector(entries: impl IntoIterator<Item = Dot>) -> BTreeMap<String,
 }
 
 /// Returns the id of an op's trace in hex; `None` if the trace was not recorded.
-pub(crate) fn trace_id(op: &Op) -> Option<String> {
-    let trace = op.trace.filter(TraceContext::is_sampled)?;
+pub(crate) fn trace_id(trace: Option<TraceContext>) -> Option<String> {
+    let trace = trace.filter(TraceContext::is_sampled)?;
     Some(format!("{:032x}", u128::from_be_bytes(trace.trace_id)))
 }
 

@@ -33,6 +33,17 @@ impl SampledOp {
             messages: op.messages().len(),
         })
     }
+
+    fn of_outline(op: &format::op::OpOutline) -> Option<Self> {
+        let trace = op.trace.filter(TraceContext::is_sampled)?;
+        Some(Self {
+            dot: op.dot,
+            trace,
+            accepted: op.hlc.wall(),
+            entries: op.keys().len(),
+            messages: op.message_count(),
+        })
+    }
 }
 
 /// How many ops are remembered.
@@ -101,8 +112,8 @@ impl RecordedOps {
         match handle.disk().ops(&[range], READ) {
             Ok(stored) => {
                 let through = stored.last().map_or(range.last, |op| op.dot.counter);
-                let ops = stored.iter().filter_map(|op| format::op::decode(&op.bytes).ok());
-                (ops.filter_map(|op| SampledOp::of(&op)).collect(), through)
+                let ops = stored.iter().filter_map(|op| format::op::outline(&op.bytes).ok());
+                (ops.filter_map(|op| SampledOp::of_outline(&op)).collect(), through)
             }
             Err(error) => {
                 tracing::debug!(%error, "ops can't be read for their spans");

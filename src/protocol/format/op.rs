@@ -278,6 +278,45 @@ pub fn dot(bytes: &[u8]) -> Result<Dot, FormatError> {
     }
 }
 
+/// The parts of an op that reports and traces show. A whole op with many elements takes many times its bytes in memory.
+#[derive(Decode)]
+#[cbor(map)]
+pub struct OpOutline<'a> {
+    #[n(0)]
+    pub dot: Dot,
+    #[n(3)]
+    pub hlc: Hlc,
+    #[b(4)]
+    entries: Vec<EntryOutline<'a>>,
+    #[n(5)]
+    pub trace: Option<TraceContext>,
+    #[n(8)]
+    publication: Option<(Option<WallMs>, Vec<Message>)>,
+}
+
+#[derive(Decode)]
+struct EntryOutline<'a> {
+    #[b(0)]
+    key: &'a str,
+}
+
+impl<'a> OpOutline<'a> {
+    /// Returns the key of each entry.
+    pub fn keys(&self) -> impl ExactSizeIterator<Item = &'a str> + Clone {
+        self.entries.iter().map(|entry| entry.key)
+    }
+
+    pub fn message_count(&self) -> usize {
+        self.publication.as_ref().map_or(0, |(_, messages)| messages.len())
+    }
+}
+
+/// Reads an op of this node's log without its values and elements. Verifies the checksum, but not the rules for ops.
+pub fn outline(bytes: &[u8]) -> Result<OpOutline<'_>, FormatError> {
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
+    dto::read(WHAT, payload)
+}
+
 /// Whether an op may have an idempotency key of at most [`MAX_IDEMPOTENCY_KEY_BYTES`]: always true if it has one, and
 /// rarely if not, unless it needs protocol 3 or later. Reads only the end of the bytes that [`encode()`] returned, where the key is.
 pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {

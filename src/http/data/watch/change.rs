@@ -259,7 +259,7 @@ impl LoggedChange {
             dot: op.dot.to_string(),
             node: op.dot.origin.node.0,
             written_at: time(op.hlc.wall()),
-            trace_id: trace_id(op),
+            trace_id: trace_id(op.trace),
             entries,
         };
         sse::event(EventName::Change, Some(&self.cursor()), &view)

@@ -82,6 +82,15 @@ proptest! {
     }
 
     #[test]
+    fn outline_agrees_with_its_op(op in any_op()) {
+        let bytes = op::encode(&op);
+        let outline = op::outline(&bytes).unwrap();
+        prop_assert_eq!((outline.dot, outline.hlc, outline.trace), (op.dot, op.hlc, op.trace));
+        prop_assert!(outline.keys().eq(op.entries.iter().map(|entry| &*entry.key)));
+        prop_assert_eq!(outline.message_count(), op.messages().len());
+    }
+
+    #[test]
     fn no_entry_is_longer_than_its_bound(op in any_op()) {
         for entry in &op.entries {
             prop_assert!(minicbor::to_vec(entry).unwrap().len() <= entry.max_encoded_bytes());
