@@ -21,7 +21,7 @@ use axum::Router;
 use axum::http::Uri;
 use axum::response::Redirect;
 use causeway_protocol::causality::Dot;
-use causeway_testkit::{Cluster, Launch, Process, Run, ask, free_ports, run, run_with, run_with_variables};
+use causeway_testkit::{Cluster, Launch, Process, Run, ask, free_ports, run, run_with, run_with_variables, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -356,4 +356,13 @@ fn help_lists_exit_codes() {
         let help = run(&[command, "--help"]).printed();
         assert!(help.contains("Exit codes: 0 ") && help.contains("CAUSEWAY_NODE"), "{help}");
     }
+}
+
+/// Waits until another process can open a data directory that this one has closed. A child that any test has started meanwhile
+/// shares the lock until it runs its program.
+async fn until_unlocked(data: &Path) {
+    let lock = fs::File::open(data.join("lock")).unwrap();
+    until(async || lock.try_lock().ok(), async || format!("{} stays locked", data.display())).await;
+    // Unlike closing the file, this also ends the lock for such children.
+    lock.unlock().unwrap();
 }

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{alone, mode, on};
+use super::{alone, mode, on, until_unlocked};
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -140,7 +140,7 @@ async fn private_backup_is_restored_from_a_pipe_with_the_settings_of_a_file() {
         Run::of(command, input)
     };
     assert!(restore(&bytes[..bytes.len() - 1]).failed(1).contains("cut short"));
-    assert_eq!(found(&data).unwrap(), None);
+    assert_eq!(found(&data).await.unwrap(), None);
     assert!(restore(&bytes).printed().contains("node 7 of cluster 'shop'"));
     let restored = on(&data, 7).with("CAUSEWAY_CLUSTER", "shop").start_ready().await;
     assert_eq!(restored.api.read("key").await.as_deref(), Some("value"));
@@ -300,12 +300,14 @@ async fn damaged_backup_is_refused_without_writing() {
 }
 
 /// The number of keys in a data directory; `None` if there is no store yet.
-fn found(data: &Path) -> Result<Option<u64>, OpenError> {
+async fn found(data: &Path) -> Result<Option<u64>, OpenError> {
     let identity = StoreIdentity { cluster: "causeway".to_owned(), node: NodeId(0) };
     if !data.join("identity").exists() && !data.join("causeway-restoring").exists() {
         return Ok(None);
     }
-    DiskStorage::open(data, &identity).map(|(_, recovered)| Some(recovered.checkpoint.totals.keys))
+    let keys = DiskStorage::open(data, &identity).map(|(_, recovered)| Some(recovered.checkpoint.totals.keys));
+    until_unlocked(data).await;
+    keys
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -334,7 +336,7 @@ async fn killed_restore_blocks_start_and_can_be_repeated() {
         child.kill().unwrap();
         child.wait().unwrap();
         wait += 1;
-        match found(&data) {
+        match found(&data).await {
             Ok(None) => {}
             Ok(Some(_)) if refused == 0 => {
                 fs::remove_dir_all(&data).unwrap();

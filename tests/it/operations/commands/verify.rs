@@ -11,7 +11,7 @@ use causeway_testkit::{Cluster, Run, free_ports, run};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{alone, on};
+use super::{alone, on, until_unlocked};
 
 fn verify(ports: &[u16], arguments: &[&str]) -> Run {
     let ports = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
@@ -93,6 +93,7 @@ async fn verify_names_diverged_keys() {
     let start = async |node: u32, values: &[(String, String)]| {
         let data = directory.path().join(node.to_string());
         store(&data, node, values);
+        until_unlocked(&data).await;
         on(&data, node).start_ready().await
     };
     let nodes = [start(0, &whole).await, start(1, &damaged).await, start(2, &whole).await];
