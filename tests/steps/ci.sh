@@ -40,7 +40,7 @@ step_test() {
   timeout --verbose 1200 cargo test --locked
 }
 
-# A few hundred seeds of each simulator. So few need not meet every rare situation; the step `simulation` of a release checks that.
+# A few hundred seeds of each simulator. So few need not meet every rare situation; the step `simulation` of `soak` checks that.
 step_seeds() {
   local simulator_seconds=1200 suite
   yield_processors

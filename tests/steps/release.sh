@@ -4,10 +4,11 @@
 # A release builds the product five times: for the tests, the static binary, the release before, an image, and an installation.
 #
 # Steps that use the names and ports of docker-compose.yml, or install Debian packages, must run one after another. They wait more than
-# they compute, so the other steps run beside them. The simulations only compute, and take the time that both series leave.
+# they compute, so the other steps run beside them. The first series locks the directory of the tests' build, so it starts while the
+# static binary is built, when no other step needs that directory.
 release_steps=(
-  tools build 'simulation consensus planted&' conformance 'static removals caches cliffs openapi upgrade install docs client benches&'
-  licences kubernetes images artefacts metrics generated console redis pods compose swarm readme dockerfile
+  tools build 'docs client planted small_models install&' conformance 'benches upgrade cliffs static removals caches openapi&'
+  readme compose swarm dockerfile licences kubernetes images artefacts metrics generated console redis pods
 )
 
 step_licences() {
@@ -43,6 +44,7 @@ step_client() {
 # Installs the program from its source packages, outside the checkout.
 step_install() {
   local package member
+  yield_processors
   cargo package --locked --quiet --no-verify --allow-dirty --target-dir "$scratch" "${released_packages[@]}"
   mkdir -p "$scratch/unpacked/.cargo"
   # The packages are on no registry, so the program finds its crates by their directories.
@@ -235,27 +237,10 @@ run_capped() { # run_capped FILTER: the image has a name of its own, so that oth
   run_ignored "$1" --test-threads 1 --success-output final
 }
 
-# So many seeds that each rare situation must occur, and the small bounded models.
-step_simulation() {
-  yield_processors
-  need_build
+step_small_models() {
   timeout --verbose 3600 cargo test --locked --test model -- --include-ignored --skip endurance_
-  simulate run 4000
-  simulate run 1500 --extended
-  simulate run 1500 --first 5000 --messages
-  simulate run 1000 --caches
-  simulate run 15000 --types
-  simulate run 2000 --hyperloglogs
-  simulate run 5000 --streams
 }
 
-step_consensus() {
-  yield_processors
-  need_build
-  simulate_consensus run 2000
-}
-
-# It has the usual priority, because other steps wait for cargo while it builds.
 step_planted() {
   timeout --verbose 3600 cargo test --locked --test planted -- --include-ignored
 }

@@ -1,11 +1,31 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
-soak_steps=(tools build processes endurance models many_schedules many_groups many_jobs many_readmes classic_builder install_from_git hour two_hours)
+soak_steps=(
+  tools build processes simulation consensus endurance models many_schedules many_groups many_jobs many_readmes classic_builder
+  install_from_git hour two_hours
+)
 
 # The ignored tests of `static` without the long ones, at nodes that check their debug assertions.
 step_processes() {
   run_ignored "not ($own_steps | test(/(^|::)long_/) | $endurance | $checker_speed | $(without_shared))"
+}
+
+# So many seeds that each rare situation must occur.
+step_simulation() {
+  need_build
+  simulate run 4000
+  simulate run 1500 --extended
+  simulate run 1500 --first 5000 --messages
+  simulate run 1000 --caches
+  simulate run 15000 --types
+  simulate run 2000 --hyperloglogs
+  simulate run 5000 --streams
+}
+
+step_consensus() {
+  need_build
+  simulate_consensus run 2000
 }
 
 step_endurance() {
