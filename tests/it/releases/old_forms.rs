@@ -1,7 +1,7 @@
 //! Concurrent writes on top of the counters and hashes of release 0.2.0, and of the collections of 0.3.0.
 
 use causeway_testkit::redis::{Client, RedisNode, expect_everywhere, names, until_newer};
-use causeway_testkit::{backup_bytes, until};
+use causeway_testkit::{backup_bytes, until_done};
 use serde_json::json;
 
 use super::{END, cluster_on, unpack};
@@ -70,8 +70,7 @@ async fn stored_increments_are_deleted_exactly_and_clearings_end() {
 
     // The resets of the deleted increments stay. The elements beneath the clearings take megabytes.
     for launch in &cluster.launches {
-        let is_small = async || (backup_bytes(launch.port) < 100_000).then_some(());
-        until(is_small, async || format!("a backup has {} bytes", backup_bytes(launch.port))).await;
+        until_done(async || backup_bytes(launch.port), |bytes| *bytes < 100_000).await;
     }
     expect_everywhere(
         &cluster,

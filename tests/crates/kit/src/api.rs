@@ -1,7 +1,6 @@
 //! An HTTP client for one node.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use reqwest::header::HeaderMap;
 use reqwest::{Client, ClientBuilder, Method, RequestBuilder};
@@ -9,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::sse::Events;
-use crate::{HANG_TIMEOUT, until};
+use crate::{HANG_TIMEOUT, until, until_done};
 
 #[derive(Clone, Debug)]
 pub struct Answer {
@@ -271,23 +270,13 @@ pub async fn until_answers(status: u16, request: impl AsyncFn() -> Answer) -> An
     until(has_status, async || format!("not {status}: {:.500}", request().await.body)).await
 }
 
-/// Waits until these nodes have the same version vector, with at least `ops` ops in it. A backlog takes as long as the
-/// machine needs, so this waits for up to ten minutes while nodes get ops.
+/// Waits until these nodes have the same version vector, with at least `ops` ops in it.
 pub async fn until_equal(apis: &[&Api], ops: u64) {
-    let describe = async || format!("not equal: {:?}", vectors(apis).await);
-    for _ in 0..40 {
-        let (began, before) = (Instant::now(), vectors(apis).await);
-        let is_equal_or_advances = async || {
-            let vectors = vectors(apis).await;
-            let count: u64 = vectors[0].as_object()?.values().filter_map(Value::as_u64).sum();
-            let is_equal = count >= ops && vectors.iter().all(|vector| *vector == vectors[0]);
-            (is_equal || (began.elapsed() > HANG_TIMEOUT / 2 && vectors != before)).then_some(is_equal)
-        };
-        if until(is_equal_or_advances, &describe).await {
-            return;
-        }
-    }
-    panic!("the nodes keep getting ops: {}", describe().await);
+    let are_equal = |vectors: &Vec<Value>| {
+        let count = vectors[0].as_object().map(|vector| vector.values().filter_map(Value::as_u64).sum());
+        count >= Some(ops) && vectors.iter().all(|vector| *vector == vectors[0])
+    };
+    until_done(async || vectors(apis).await, are_equal).await;
 }
 
 async fn vectors(apis: &[&Api]) -> Vec<Value> {

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::api::{Api, until_equal};
 use crate::command::run;
 use crate::link::Link;
 use crate::process::{Launch, Process};
-use crate::{free_ports, until};
+use crate::{free_ports, until, until_done};
 
 pub struct Cluster {
     pub nodes: Vec<Process>,
@@ -166,8 +165,12 @@ impl Cluster {
     /// Waits until every node knows that all its peers are up to date.
     pub async fn until_acknowledged(&self) {
         for node in &self.nodes {
-            let is_known = |peer: &Value| peer["up_to_date"] == true;
-            node.api.until_status(|status| status["peers"].as_array().unwrap().iter().all(is_known)).await;
+            let backlogs = async || {
+                let status = node.api.status().await;
+                let behind = status["peers"].as_array().unwrap().iter().filter(|peer| peer["up_to_date"] != true);
+                Vec::from_iter(behind.map(|peer| format!("node {} lacks {} ops", peer["node"], peer["ops_to_ship"])))
+            };
+            until_done(backlogs, Vec::is_empty).await;
         }
     }
 }

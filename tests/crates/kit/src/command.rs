@@ -8,7 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use tempfile::TempDir;
 
 use crate::process::causeway;
-use crate::until;
+use crate::until_done;
 
 /// The result of a command.
 #[derive(Debug)]
@@ -121,5 +121,5 @@ pub fn backup_bytes(port: u16) -> u64 {
 
 /// Waits until a backup of the node has no room for many records.
 pub async fn until_few_records(port: u16) {
-    until(async || (backup_bytes(port) < 2_000).then_some(()), async || format!("{} bytes", backup_bytes(port))).await;
+    until_done(async || backup_bytes(port), |bytes| *bytes < 2_000).await;
 }

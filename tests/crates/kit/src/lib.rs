@@ -51,6 +51,7 @@ pub use self::process::*;
 pub use self::random::*;
 pub use self::sse::*;
 
+use std::fmt::Debug;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -59,6 +60,8 @@ use std::time::{Duration, Instant};
 
 /// The time after which a test gives up on anything that hangs. No test measures speed with it.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time after which a test gives up on work that advances, but does not end.
+pub const WORK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Waits until `condition` returns a value. After [`HANG_TIMEOUT`], panics with the text of `describe`.
 pub async fn until<T>(condition: impl AsyncFnMut() -> Option<T>, describe: impl AsyncFnOnce() -> String) -> T {
@@ -80,6 +83,26 @@ pub async fn until_within<T>(
         tokio::time::sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(40))).await;
     }
     panic!("gave up after {timeout:?}: {}", describe().await)
+}
+
+/// Waits for work that takes as long as the machine needs, such as a backlog. Panics if the state that `observe` returns stays the
+/// same for [`HANG_TIMEOUT`], or keeps changing for [`WORK_TIMEOUT`].
+pub async fn until_done<T: Debug + PartialEq>(observe: impl AsyncFn() -> T, is_done: impl Fn(&T) -> bool) {
+    let mut last_state = None;
+    let mut last_change = Instant::now();
+    let has_ended = async || {
+        let state = observe().await;
+        if is_done(&state) {
+            return Some(());
+        }
+        if last_state.as_ref() != Some(&state) {
+            last_change = Instant::now();
+        }
+        assert!(last_change.elapsed() < HANG_TIMEOUT, "no progress for {HANG_TIMEOUT:?}: {state:?}");
+        last_state = Some(state);
+        None
+    };
+    until_within(WORK_TIMEOUT, has_ended, async || format!("the work does not end: {:?}", observe().await)).await;
 }
 
 pub fn free_ports<const N: usize>() -> [u16; N] {
