@@ -14,7 +14,7 @@ use causeway_checker::history::{NodeId, Volume, What};
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::{Api, Random, docker, reading, send};
+use causeway_testkit::{Api, Random, docker, reading, send, until};
 
 use super::cluster::{ALL, Cluster, NODES, SHORT_LOGS, assert_never_crashed};
 
@@ -31,19 +31,31 @@ struct Taken {
     unit: f64,
     /// The median in the last third of a soak may exceed that in the second third by `more`, plus a quarter of it.
     more: f64,
+    /// Whether a node needs more of it while a peer is away: requests wait, and each look-up of the peer's name has a thread and a
+    /// socket.
+    follows_faults: bool,
+}
+
+impl Taken {
+    fn limit(self, second_third: f64) -> f64 {
+        second_third * 1.25 + self.more
+    }
 }
 
 const TAKEN: [Taken; 6] = [
-    Taken { name: "memory MiB", metric: "process_resident_memory_bytes", unit: MIB, more: 48.0 },
-    Taken { name: "open files", metric: "process_open_fds", unit: 1.0, more: 20.0 },
-    Taken { name: "threads", metric: "process_threads", unit: 1.0, more: 8.0 },
-    Taken { name: "tasks", metric: "causeway_tasks", unit: 1.0, more: 20.0 },
-    Taken { name: "disk MiB", metric: "causeway_disk_bytes", unit: MIB, more: 24.0 },
-    Taken { name: "log MiB", metric: "causeway_log_bytes", unit: MIB, more: 8.0 },
+    Taken { name: "memory MiB", metric: "process_resident_memory_bytes", unit: MIB, more: 48.0, follows_faults: false },
+    Taken { name: "open files", metric: "process_open_fds", unit: 1.0, more: 20.0, follows_faults: true },
+    Taken { name: "threads", metric: "process_threads", unit: 1.0, more: 8.0, follows_faults: true },
+    Taken { name: "tasks", metric: "causeway_tasks", unit: 1.0, more: 20.0, follows_faults: true },
+    Taken { name: "disk MiB", metric: "causeway_disk_bytes", unit: MIB, more: 24.0, follows_faults: false },
+    Taken { name: "log MiB", metric: "causeway_log_bytes", unit: MIB, more: 8.0, follows_faults: false },
 ];
 
 /// The longest time that a node is cut off, in a soak of several minutes.
 const LONGEST: Duration = Duration::from_secs(30);
+
+/// In a shorter soak, one fault can fill most of a third, so the medians of what follows faults can't be compared.
+const MANY_FAULTS_AFTER: Duration = Duration::from_secs(600);
 
 const MIB: f64 = 1_048_576.0;
 
@@ -73,17 +85,18 @@ async fn soak_stays_consistent_with_bounded_resources() {
     while began.elapsed() < time {
         faults.next(&recorder).await;
     }
-    load.stop().await;
     let samples = samples.await.unwrap();
     eprintln!("soak: {} s; faults: {:?}", began.elapsed().as_secs(), faults.counts);
     let told = write(&samples);
+    until_released(&plan.nodes, &samples).await;
+    load.stop().await;
     recorder.finals(&plan.nodes).await;
     recorder.judge("compose-soak");
     for (node, api) in &plan.nodes {
         api.until_trimmed(SHORT_LOG_BYTES).await;
         assert_never_crashed(*node as usize);
     }
-    let grown = grown(&samples);
+    let grown = grown(&samples, time);
     assert!(grown.is_empty(), "{}\n{told}", grown.join("\n"));
 }
 
@@ -200,14 +213,28 @@ fn median(mut values: Vec<f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or(0.0)
 }
 
+/// Waits until each node has released what it took during the faults. The clients must still run.
+async fn until_released(nodes: &[(NodeId, Api)], samples: &[Sample]) {
+    for (node, api) in nodes {
+        for (index, taken) in TAKEN.into_iter().enumerate().filter(|(_, taken)| taken.follows_faults) {
+            let [first, _] = thirds(&values_of(samples, *node as usize, index));
+            let current = async || api.metric(taken.metric).await.unwrap() / taken.unit;
+            let is_released = async || (current().await <= taken.limit(first)).then_some(());
+            let describe = async || format!("node{node}: {} went from {first} to {}", taken.name, current().await);
+            until(is_released, describe).await;
+        }
+    }
+}
+
 /// The resources that grew too much.
-fn grown(samples: &[Sample]) -> Vec<String> {
+fn grown(samples: &[Sample], time: Duration) -> Vec<String> {
     let mut grown = Vec::new();
     for node in ALL {
-        for (index, Taken { name, more, .. }) in TAKEN.into_iter().enumerate() {
+        for (index, taken) in TAKEN.into_iter().enumerate() {
             let [first, last] = thirds(&values_of(samples, node, index));
-            if last > first * 1.25 + more {
-                grown.push(format!("{}: {name} went from {first:.0} to {last:.0}", NODES[node]));
+            let is_comparable = !taken.follows_faults || time >= MANY_FAULTS_AFTER;
+            if is_comparable && last > taken.limit(first) {
+                grown.push(format!("{}: {} went from {first:.0} to {last:.0}", NODES[node], taken.name));
             }
         }
     }
