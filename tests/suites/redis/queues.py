@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import NamedTuple
 
-from nodes import Node, until
+from nodes import WAIT_LIMIT_SECONDS, Node, until
 from support import apps_python, ask, installed_with, more_apps_python, running
 
 WORKERS = 2
@@ -88,3 +88,16 @@ def until_all_ran(sites: list[Site], jobs: int) -> None:
     count = 0
     while count < jobs:
         count = until(partial(more_than, count))
+
+
+def end_programs(sites: list[Site], producers: list[subprocess.Popen[str]]) -> None:
+    """Waits for the producers, and stops the workers once they wait for jobs. All must end without an error.
+
+    Between two jobs, RQ's signal handler raises a plain exception, which the code that it interrupts could catch.
+    """
+    assert {producer.wait(WAIT_LIMIT_SECONDS) for producer in producers} == {0}
+    for site in sites:
+        until(site.is_idle)
+        for worker in site.workers:
+            worker.terminate()
+    assert {worker.wait(WAIT_LIMIT_SECONDS) for site in sites for worker in site.workers} == {0}

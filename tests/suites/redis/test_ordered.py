@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from nodes import WAIT_LIMIT_SECONDS, Cluster
-from queues import QUEUES, JobQueue, Site, until_all_ran, url_of
+from nodes import Cluster
+from queues import QUEUES, JobQueue, Site, end_programs, until_all_ran, url_of
 from support import apps_python, ask, double_pops, ordered_cluster, output_of, scaled
 
 JOBS = scaled(10_000)
@@ -32,10 +32,7 @@ def test_each_job_runs_once(cluster: Cluster, queue: JobQueue) -> None:
             for first, site in enumerate(sites * PRODUCERS)
         ]
         until_all_ran(sites, JOBS)
-        workers = [worker for site in sites for worker in site.workers]
-        for worker in workers:
-            worker.terminate()
-        assert {program.wait(WAIT_LIMIT_SECONDS) for program in producers + workers} == {0}
+        end_programs(sites, producers)
         runs = [site.runs() for site in sites]
 
     print(f"runs at each node: {[len(each) for each in runs]}")

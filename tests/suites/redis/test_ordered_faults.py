@@ -15,7 +15,7 @@ from typing import TextIO
 import pytest
 
 from nodes import POLL_SECONDS, WAIT_LIMIT_SECONDS, Cluster, Node, until
-from queues import QUEUES, JobQueue, Site, until_all_ran
+from queues import QUEUES, JobQueue, Site, end_programs, until_all_ran
 from support import ask, ask_port, ordered_cluster, scaled, sole_primary
 
 FAULTS = scaled(100)
@@ -221,10 +221,7 @@ def run_jobs_through(cluster: Cluster, queue: JobQueue, fault: str, names: list[
         assert any(producer.poll() is None for producer in producers), "the fault comes too late"
         with suffering(cluster, victim, fault):
             until_all_ran(sites, len(names))
-        workers = [worker for site in sites for worker in site.workers]
-        for worker in workers:
-            worker.terminate()
-        assert {program.wait(WAIT_LIMIT_SECONDS) for program in producers + workers} == {0}
+        end_programs(sites, producers)
         return [name for site in sites for name in site.runs()]
 
 
