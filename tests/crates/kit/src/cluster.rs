@@ -166,7 +166,7 @@ impl Cluster {
     pub async fn until_acknowledged(&self) {
         for node in &self.nodes {
             let backlogs = async || {
-                let status = node.api.status().await;
+                let status = node.api.until_status(|_| true).await;
                 let behind = status["peers"].as_array().unwrap().iter().filter(|peer| peer["up_to_date"] != true);
                 Vec::from_iter(behind.map(|peer| format!("node {} lacks {} ops", peer["node"], peer["ops_to_ship"])))
             };

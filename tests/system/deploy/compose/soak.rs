@@ -14,7 +14,7 @@ use causeway_checker::history::{NodeId, Volume, What};
 use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan};
 use causeway_testkit::redis::SHORT_LOG_BYTES;
-use causeway_testkit::{Api, Random, docker, reading, send, until};
+use causeway_testkit::{Api, Random, docker, reading, send};
 
 use super::cluster::{ALL, Cluster, NODES, SHORT_LOGS, assert_never_crashed};
 
@@ -32,14 +32,8 @@ struct Taken {
     /// The median in the last third of a soak may exceed that in the second third by `more`, plus a quarter of it.
     more: f64,
     /// Whether a node needs more of it while a peer is away: requests wait, and each look-up of the peer's name has a thread and a
-    /// socket.
+    /// socket. One fault can fill most of a third, so the median after the faults takes the place of the last third's.
     follows_faults: bool,
-}
-
-impl Taken {
-    fn limit(self, second_third: f64) -> f64 {
-        second_third * 1.25 + self.more
-    }
 }
 
 const TAKEN: [Taken; 6] = [
@@ -54,8 +48,8 @@ const TAKEN: [Taken; 6] = [
 /// The longest time that a node is cut off, in a soak of several minutes.
 const LONGEST: Duration = Duration::from_secs(30);
 
-/// In a shorter soak, one fault can fill most of a third, so the medians of what follows faults can't be compared.
-const MANY_FAULTS_AFTER: Duration = Duration::from_secs(600);
+/// For this long after the last fault, the clients go on and samples are taken.
+const CALM: Duration = Duration::from_secs(30);
 
 const MIB: f64 = 1_048_576.0;
 
@@ -88,7 +82,7 @@ async fn soak_stays_consistent_with_bounded_resources() {
     let samples = samples.await.unwrap();
     eprintln!("soak: {} s; faults: {:?}", began.elapsed().as_secs(), faults.counts);
     let told = write(&samples);
-    until_released(&plan.nodes, &samples).await;
+    let calm_samples = sample(plan.nodes.clone(), Instant::now(), CALM).await;
     load.stop().await;
     recorder.finals(&plan.nodes).await;
     recorder.judge("compose-soak");
@@ -96,7 +90,7 @@ async fn soak_stays_consistent_with_bounded_resources() {
         api.until_trimmed(SHORT_LOG_BYTES).await;
         assert_never_crashed(*node as usize);
     }
-    let grown = grown(&samples, time);
+    let grown = grown(&samples, &calm_samples);
     assert!(grown.is_empty(), "{}\n{told}", grown.join("\n"));
 }
 
@@ -213,27 +207,16 @@ fn median(mut values: Vec<f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or(0.0)
 }
 
-/// Waits until each node has released what it took during the faults. The clients must still run.
-async fn until_released(nodes: &[(NodeId, Api)], samples: &[Sample]) {
-    for (node, api) in nodes {
-        for (index, taken) in TAKEN.into_iter().enumerate().filter(|(_, taken)| taken.follows_faults) {
-            let [first, _] = thirds(&values_of(samples, *node as usize, index));
-            let current = async || api.metric(taken.metric).await.unwrap() / taken.unit;
-            let is_released = async || (current().await <= taken.limit(first)).then_some(());
-            let describe = async || format!("node{node}: {} went from {first} to {}", taken.name, current().await);
-            until(is_released, describe).await;
-        }
-    }
-}
-
 /// The resources that grew too much.
-fn grown(samples: &[Sample], time: Duration) -> Vec<String> {
+fn grown(samples: &[Sample], calm_samples: &[Sample]) -> Vec<String> {
     let mut grown = Vec::new();
     for node in ALL {
         for (index, taken) in TAKEN.into_iter().enumerate() {
-            let [first, last] = thirds(&values_of(samples, node, index));
-            let is_comparable = !taken.follows_faults || time >= MANY_FAULTS_AFTER;
-            if is_comparable && last > taken.limit(first) {
+            let [first, last_third] = thirds(&values_of(samples, node, index));
+            let calm_values = values_of(calm_samples, node, index);
+            assert!(!calm_values.is_empty(), "{} gave no sample after the faults", NODES[node]);
+            let last = if taken.follows_faults { median(calm_values) } else { last_third };
+            if last > first * 1.25 + taken.more {
                 grown.push(format!("{}: {} went from {first:.0} to {last:.0}", NODES[node], taken.name));
             }
         }
