@@ -93,7 +93,8 @@ def until_all_ran(sites: list[Site], jobs: int) -> None:
 def end_programs(sites: list[Site], producers: list[subprocess.Popen[str]]) -> None:
     """Waits for the producers, and stops the workers once they wait for jobs. All must end without an error.
 
-    Between two jobs, RQ's signal handler raises a plain exception, which the code that it interrupts could catch.
+    Between two jobs, RQ's signal handler raises a plain exception. redis-py swallows it if it is just releasing a
+    connection, and the worker then goes on. That happens with any server.
     """
     assert {producer.wait(WAIT_LIMIT_SECONDS) for producer in producers} == {0}
     for site in sites:
