@@ -52,7 +52,7 @@ pub use self::random::*;
 pub use self::sse::*;
 
 use std::fmt::Debug;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -118,12 +118,20 @@ pub fn free_port() -> u16 {
     let reserve = |first: &u16| UdpSocket::bind((Ipv4Addr::LOCALHOST, *first)).map(std::mem::forget).is_ok();
     let mut reserved = RESERVED.lock().unwrap();
     loop {
-        if let Some(port) = reserved.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()) {
+        if let Some(port) = reserved.find(|port| is_free(*port)) {
             return port;
         }
         let first = (20_000..30_000).step_by(BLOCK.into()).find(reserve).expect("a free block of ports");
         *reserved = first..first + BLOCK;
     }
+}
+
+/// The probe must not listen. A process that another test starts meanwhile has a copy of the socket until its `exec`, and a copy
+/// that listens would keep the node from the port.
+fn is_free(port: u16) -> bool {
+    let probe = tokio::net::TcpSocket::new_v4().unwrap();
+    probe.set_reuseaddr(true).unwrap();
+    probe.bind((Ipv4Addr::LOCALHOST, port).into()).is_ok()
 }
 
 /// Returns a variable that a step of `tests/run` sets for the tests that it selects.
