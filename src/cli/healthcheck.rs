@@ -98,7 +98,10 @@ mod tests {
 
     #[tokio::test]
     async fn refused_connection_is_reported_with_the_address() {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        // The socket does not listen, and keeps other tests from its port.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let free = socket.local_addr().unwrap();
         let error = check(free).await.unwrap_err().to_string();
         assert!(error.contains(&free.to_string()) && error.contains("refused"), "{error}");
     }
