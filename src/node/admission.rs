@@ -45,8 +45,8 @@ pub(super) struct Admission {
     limit: AdmissionLimit,
     requests: AtomicUsize,
     bytes: Arc<Budget>,
-    /// Counts the requests that had to wait for a permit, too.
     refused: AtomicU64,
+    delayed: AtomicU64,
     /// The number of permits: `limit.requests` or [`FEW`].
     may_wait: AtomicUsize,
     /// Since when all answers are late. Only the owner locks this.
@@ -60,13 +60,14 @@ impl Admission {
             requests: 0.into(),
             bytes: Budget::new(limit.bytes),
             refused: 0.into(),
+            delayed: 0.into(),
             may_wait: limit.requests.into(),
             late_since: Mutex::default(),
         })
     }
 
     pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Permit, Overloaded> {
-        self.take_permit(bytes).inspect_err(|_| self.count_refusal())
+        self.take_permit(bytes).inspect_err(|_| _ = self.refused.fetch_add(1, Relaxed))
     }
 
     pub(super) async fn wait_for_permit(self: &Arc<Self>, bytes: usize) -> Permit {
@@ -74,12 +75,8 @@ impl Admission {
         if let Some(permit) = waiting.as_mut().now_or_never() {
             return permit;
         }
-        self.count_refusal();
+        self.delayed.fetch_add(1, Relaxed);
         waiting.await
-    }
-
-    fn count_refusal(&self) {
-        self.refused.fetch_add(1, Relaxed);
     }
 
     fn counted(&self, bytes: usize) -> usize {
@@ -112,6 +109,10 @@ impl Admission {
         self.refused.load(Relaxed)
     }
 
+    pub(super) fn delayed(&self) -> u64 {
+        self.delayed.load(Relaxed)
+    }
+
     pub(super) fn may_wait(&self) -> usize {
         self.may_wait.load(Relaxed)
     }
@@ -125,13 +126,12 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// Adds bytes to the request. After a refusal, the request must end.
+    /// Adds bytes to the request. After an error, the transaction must begin again with a larger permit.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Overloaded> {
         let admission = &self.admission;
         let before = self.bytes.counted();
         let all_bytes = self.bytes.grow(admission.counted(before + bytes) - before);
         if !self.bytes.fits() {
-            admission.count_refusal();
             let own_bytes = self.bytes.counted();
             return Err(Overloaded { requests: admission.requests(), bytes: all_bytes, own_bytes });
         }

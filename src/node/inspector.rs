@@ -34,6 +34,8 @@ pub struct NodeStatus {
     pub may_wait: usize,
     /// Requests refused because too many were waiting.
     pub refused_requests: u64,
+    /// Transactions that had to wait for that reason.
+    pub delayed_requests: u64,
     /// State transfers to peers, in the configured order.
     pub sending: Vec<Option<TransferProgress>>,
     /// The state transfer to this node.
@@ -71,6 +73,7 @@ impl Inspector {
             waiting_bytes: shared.writes.bytes() + shared.pushes.bytes(),
             may_wait: shared.writes.may_wait(),
             refused_requests: shared.writes.refused() + shared.pushes.refused(),
+            delayed_requests: shared.writes.delayed(),
         }
     }
 

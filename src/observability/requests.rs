@@ -12,12 +12,16 @@ use crate::register::{counter, counter_by, histogram};
 pub const SECONDS: [f64; 15] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 
+pub(crate) const WAITS_HELP: &str = "Commands of the Redis protocol that had to wait for room, by limit.";
+
 /// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RequestMetrics {
     pub writes: Histogram,
     pub refused_bodies: IntCounter,
     pub refused_answers: IntCounter,
+    pub delayed_bodies: IntCounter,
+    pub delayed_answers: IntCounter,
     pub access_denied: IntCounterVec,
 }
 
@@ -31,12 +35,15 @@ impl RequestMetrics {
             "causeway_overload_refusals_total",
             "Requests refused because the node was overloaded, by limit.",
         );
+        let delayed = Opts::new("causeway_overload_waits_total", WAITS_HELP);
         let denied =
             Opts::new("causeway_client_refusals_total", "Requests of clients that access control refused, by reason.");
         Self {
             writes: histogram(registry, writes, &SECONDS),
             refused_bodies: counter(registry, refused.clone().const_label("limit", "bodies")),
             refused_answers: counter(registry, refused.const_label("limit", "answers")),
+            delayed_bodies: counter(registry, delayed.clone().const_label("limit", "bodies")),
+            delayed_answers: counter(registry, delayed.const_label("limit", "answers")),
             access_denied: counter_by(registry, denied, "reason", &[]),
         }
     }

@@ -154,7 +154,7 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
     async fn until_room_for_commands(&mut self) -> io::Result<()> {
         let bytes = self.pipeline.memory_bytes() + self.pipeline.announced_bytes();
         if !self.socket.input.is_empty() && !self.memory.admit(bytes) {
-            self.server.options.metrics.shared.refused_bodies.inc();
+            self.server.options.metrics.shared.delayed_bodies.inc();
             let began = Instant::now();
             Box::pin(self.socket.beside(self.memory.wait_for(bytes))).await?;
             // This wait is not the client's fault.

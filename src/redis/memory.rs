@@ -85,12 +85,14 @@ impl ReplyMemory {
 
     /// Waits until replies of this size have room.
     pub(super) async fn wait_for(bytes: usize, server: &ServerState) -> Self {
-        server.options.metrics.shared.refused_answers.inc();
         let mut lease = server.options.answers.lease(ALLOWANCE_BYTES);
-        tokio::select! {
-            biased;
-            () = lease.take(bytes) => {}
-            () = server.slow_readers.keep_closing_for(bytes, &server.clients) => {}
+        if !lease.try_take(bytes) {
+            server.options.metrics.shared.delayed_answers.inc();
+            tokio::select! {
+                biased;
+                () = lease.take(bytes) => {}
+                () = server.slow_readers.keep_closing_for(bytes, &server.clients) => {}
+            }
         }
         Self { lease: Some(lease), bytes, is_prepaid: false }
     }

@@ -161,6 +161,12 @@ impl NodeCollector {
         // `http` registers this metric for other limits. The registry demands the same help text in both places.
         let help = "Requests refused because the node was overloaded, by limit.";
         scrape.counter("causeway_overload_refusals_total", help, &[("limit", "waiting")], status.refused_requests);
+        scrape.counter(
+            "causeway_overload_waits_total",
+            crate::requests::WAITS_HELP,
+            &[("limit", "waiting")],
+            status.delayed_requests,
+        );
     }
 
     fn add_peer(&self, view: &View, link: &LinkView, labels: &[(&str, &str)], scrape: &mut Scrape) {

@@ -95,7 +95,7 @@ async fn both_ports_share_the_memory_for_bodies() {
     // Open transactions take all the memory that the Redis port gets.
     let command = format!("MULTI; SET k {}", "v".repeat(LIMIT / 32));
     let mut holders = Vec::new();
-    while node.process.api.metric(r#"causeway_overload_refusals_total{limit="bodies"}"#).await == Some(0.0) {
+    while node.process.api.metric(r#"causeway_overload_waits_total{limit="bodies"}"#).await == Some(0.0) {
         assert!(holders.len() < 64, "no connection has waited for memory");
         holders.push(node.client());
         holders.last_mut().unwrap().call(&command);

@@ -6,7 +6,7 @@ use std::thread;
 use causeway_testkit::redis::{Client, RedisNode, encode, read_long_array};
 
 const MIB: usize = 1 << 20;
-const WAITED: &str = r#"causeway_overload_refusals_total{limit="answers"}"#;
+const WAITED: &str = r#"causeway_overload_waits_total{limit="answers"}"#;
 const DISCONNECTED: &str = "unread replies kept others waiting";
 
 async fn node_with_values(settings: &[(&str, &str)]) -> RedisNode {

@@ -119,8 +119,8 @@ async fn commands_and_transactions_that_never_end() {
         flood.run(name, BUDGETS + CONNECTIONS * CONNECTION_BYTES, move |port| {
             send_without_reading(port, CONNECTIONS, &bytes)
         });
-        let refusals = r#"causeway_overload_refusals_total{limit="bodies"}"#;
-        flood.node.process.api.until_metric(refusals, |refused| refused > 0.0).await;
+        let waits = r#"causeway_overload_waits_total{limit="bodies"}"#;
+        flood.node.process.api.until_metric(waits, |waits| waits > 0.0).await;
     }
 }
 

@@ -3,7 +3,8 @@
 use std::thread;
 
 use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply, until_named};
-use causeway_testkit::redis::{assert_error, encode, start_with_full_disk};
+use causeway_testkit::redis::{Client, assert_error, encode, start_with_full_disk, with_all, with_port};
+use causeway_testkit::{Launch, free_ports};
 use serde_json::json;
 
 #[tokio::test]
@@ -97,4 +98,18 @@ async fn unread_replies_of_the_primary_take_bounded_memory() {
         Vec::from_iter(peaks().into_iter().zip(before).map(|(after, before)| after.saturating_sub(before) / MIB));
     eprintln!("the nodes grew by {growth:?} MiB");
     assert!(growth.iter().all(|growth| *growth < 200), "{growth:?} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_that_need_more_room_for_their_replies_are_no_overload() {
+    let [launch, _absent] = Launch::pair();
+    let [port] = free_ports();
+    let node = with_all(with_port(launch, port), &[ALL]).start_ready().await;
+    let mut client = Client::connect(port);
+    for _ in 0..20 {
+        assert_eq!(client.call("EVAL return(string.rep(1,300000)) 0").as_str().map(str::len), Some(300_000));
+    }
+    for metric in ["causeway_overload_refusals_total", "causeway_overload_waits_total"] {
+        assert_eq!(node.api.metric(&format!("{metric}{{limit=\"answers\"}}")).await, Some(0.0), "{metric}");
+    }
 }
