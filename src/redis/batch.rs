@@ -15,6 +15,7 @@ use super::ServerState;
 use super::call::{Call, ClientSession};
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Need, Result, refusal};
+use super::forwarding::Forwarding;
 use super::memory::{ALLOWANCE_BYTES, ReplyMemory};
 use super::pipeline::{Invocation, Step};
 use super::reply::{Reply, ReplyBuffer};
@@ -35,8 +36,7 @@ pub(super) struct CommandBatch {
     /// See [`Turn::write_refusal`].
     pub(super) write_refusal: Option<CommandError>,
     pub(super) order: BatchOrder,
-    /// Whether it may leave a step half done. The batches of other clients must not wait for the rest.
-    pub(super) may_take_parts: bool,
+    pub(super) parts: PartsRight,
     /// The transaction that has run for too long in an earlier attempt.
     pub(super) overdue: Option<usize>,
 }
@@ -45,8 +45,10 @@ pub(super) struct CommandBatch {
 pub(super) enum BatchOrder {
     /// It runs at its client's node, and must not write to an ordered database.
     Local,
-    /// It runs at the primary, and its op says that it is [ordered](causeway_protocol::replica::Op::is_ordered).
-    Ordered,
+    /// It runs on a draft of the primary.
+    Drafted,
+    /// It runs at the writer of a side that has no primary.
+    Apart,
     /// It was meant for the primary, but the nodes don't agree on having one.
     Unordered,
 }
@@ -55,10 +57,21 @@ impl BatchOrder {
     pub(super) fn of(mode: Option<&RunMode>) -> Self {
         match mode {
             None => Self::Local,
-            Some(RunMode::Proposed(_) | RunMode::Direct) => Self::Ordered,
+            Some(RunMode::Proposed(_)) => Self::Drafted,
+            Some(RunMode::Direct) => Self::Apart,
             Some(RunMode::Unordered) => Self::Unordered,
         }
     }
+}
+
+/// What a batch holds of the [lock for commands of several ops](super::forwarding::Forwarding::parts_lock).
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum PartsRight {
+    None,
+    /// No such command runs.
+    Shared,
+    /// It may be such a command.
+    Exclusive,
 }
 
 pub(super) struct BatchResult {
@@ -160,7 +173,7 @@ impl CommandBatch {
             permits: TurnPermits::default(),
             write_refusal: None,
             order: BatchOrder::Local,
-            may_take_parts: true,
+            parts: PartsRight::None,
             overdue: None,
         }
     }
@@ -207,28 +220,60 @@ impl CommandBatch {
         let StepRunner { session, mut keys, replies, reply_memory, stats, next, .. } = runner;
         permits.note_run(began);
         let finished = next - range.start;
-        let is_stuck = !self.may_take_parts && session.is_half_done();
-        let result = result.and_then(|last_step| if is_stuck { Err(Need::LargeTurn.into()) } else { Ok(last_step) });
-        let last_step = result.map_err(|error| match error.scope {
-            ErrorScope::Retry(Need::LongTurn | Need::LargeTurn | Need::Primary) if finished > 0 => {
-                Need::EndBefore(next).into()
-            }
-            ErrorScope::Deadline => Need::Discard(next).into(),
-            _ => error,
-        })?;
+        let last_step = result.map_err(|error| for_next_attempt(error, range.start..next))?;
         let is_light = keys.is_light();
         let mut write =
             Write { messages: keys.take_messages(), may_skip_sync: true, ..Write::new(keys.into_changes()?) };
         if server.node.caches().holds_back(&write) {
             return Err(Need::CacheRoom.into());
         }
+        let writes_keys = || steps[range.clone()].iter().any(|step| step.has(CommandSpec::writes_keys));
+        if op.is_some() && (is_ordered || (server.forwarding.unshared.databases != 0 && writes_keys())) {
+            let checked = check_parts(&server.forwarding, order, self.parts, &session, &write);
+            checked.map_err(|need| for_next_attempt(need.into(), range.start..next))?;
+        }
         let Lookups { hits, misses } = stats.finish();
         server.node.caches().note_lookups(session.database, hits, misses);
-        write.is_ordered = order == BatchOrder::Ordered
+        write.is_ordered = matches!(order, BatchOrder::Drafted | BatchOrder::Apart)
             && write.entries.iter().any(|(key, _)| server.forwarding.settings.has(database_of(key)));
         let write = TransactionWrite { write, growth: turn.growth.get() };
         let result = BatchResult { finished, replies, reply_memory, session, dot: None };
         Ok((BatchRun { result, permits, is_light, last_step }, write))
+    }
+}
+
+/// Tells the next attempt where to end, if the error is about the step after the `finished` ones.
+fn for_next_attempt(error: CommandError, finished: Range<usize>) -> CommandError {
+    match error.scope {
+        ErrorScope::Retry(Need::LongTurn | Need::LargeTurn | Need::Primary | Need::PartsLock)
+            if !finished.is_empty() =>
+        {
+            Need::EndBefore(finished.end).into()
+        }
+        ErrorScope::Deadline => Need::Discard(finished.end).into(),
+        _ => error,
+    }
+}
+
+/// Fails if the batch would run between the ops of another command, or would let others run between its own.
+fn check_parts(
+    forwarding: &Forwarding,
+    order: BatchOrder,
+    right: PartsRight,
+    session: &ClientSession,
+    write: &Write,
+) -> std::result::Result<(), Need> {
+    let is_local = order == BatchOrder::Local;
+    let mut databases = write.entries.iter().map(|(key, _)| database_of(key)).chain([session.database]);
+    let is_ordered = !is_local || databases.any(|database| forwarding.unshared.has(database));
+    if !is_ordered || right == PartsRight::Exclusive {
+        Ok(())
+    } else if session.is_half_done() {
+        Err(if is_local { Need::Primary } else { Need::PartsLock })
+    } else if right == PartsRight::None && forwarding.parts_lock(order).is_taken() {
+        Err(Need::EndOfParts)
+    } else {
+        Ok(())
     }
 }
 

@@ -60,6 +60,10 @@ pub(super) enum Need {
     OwnOp,
     /// It may write to an ordered database, or the primary has not taken it yet.
     Primary,
+    /// It takes several ops in an ordered database, and no other write may come between them.
+    PartsLock,
+    /// Another batch has that lock.
+    EndOfParts,
 }
 
 /// What the log says about a refusal by a limit.

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
 use causeway_node::{RunMode, SubmitError};
+use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::task::spawn_blocking;
 
 use super::ServerState;
-use super::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, bug};
+use super::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, PartsRight, bug};
 use super::call::ClientSession;
 use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, ErrorScope, Need, Result};
@@ -54,6 +55,7 @@ pub(super) struct Executor<'a> {
     pub(super) plan: Plan,
     /// Set at the primary, which runs the steps for a client of any node.
     pub(super) mode: Option<RunMode>,
+    parts_lock: Option<OwnedRwLockWriteGuard<()>>,
 }
 
 /// What the executor needs of a connection.
@@ -68,7 +70,14 @@ pub(super) struct Submission<'c, 'a, S> {
 
 impl<'a> Executor<'a> {
     pub(super) fn new(server: &'a Arc<ServerState>, steps: Vec<Step>) -> Self {
-        Self { server, steps: steps.into(), plan: Plan::default(), mode: None }
+        Self { server, steps: steps.into(), plan: Plan::default(), mode: None, parts_lock: None }
+    }
+
+    /// Makes all other ordered writes wait until this executor ends. Returns `false` if another one goes on doing so.
+    pub(super) async fn take_parts_lock(&mut self) -> bool {
+        let order = BatchOrder::of(self.mode.as_ref());
+        self.parts_lock = self.server.forwarding.parts_lock(order).take().await;
+        self.parts_lock.is_some()
     }
 
     /// Runs the batch that begins with a step, here or at the primary, and waits until the effect is durable. The inner error is
@@ -171,6 +180,16 @@ impl<'a> Executor<'a> {
     async fn run(&self, mut batch: CommandBatch, place: Place) -> Result<BatchRun> {
         if self.plan.awaits_caches {
             Box::pin(self.server.node.caches().until_room()).await.map_err(SubmitError::from)?;
+        }
+        let _without_parts;
+        if self.parts_lock.is_some() {
+            batch.parts = PartsRight::Exclusive;
+        } else if self.plan.awaits_parts {
+            // The forwarder notices a client that goes. But the first of several local steps may be one that it can't take.
+            let has_local_steps = self.mode.is_none() && self.plan.range.len() > 1;
+            let need = if has_local_steps { Need::SingleSteps } else { Need::Primary };
+            _without_parts = Box::pin(self.server.forwarding.parts_lock(batch.order).until_free()).await.ok_or(need)?;
+            batch.parts = PartsRight::Shared;
         }
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
         if self.plan.is_long || self.plan.is_large || place == Place::Reader || counts_keys {

@@ -17,6 +17,7 @@ pub(super) struct Plan {
     pub(super) op_bytes: usize,
     pub(super) reply_bytes: usize,
     pub(super) awaits_caches: bool,
+    pub(super) awaits_parts: bool,
     pub(super) is_long: bool,
     pub(super) is_large: bool,
     pub(super) is_forwarded: bool,
@@ -63,10 +64,11 @@ impl Plan {
         let first = self.range.start;
         self.is_repeated = true;
         match need {
-            Need::OwnOp => {}
+            Need::OwnOp | Need::PartsLock => {}
             Need::Admission(bytes) => self.op_bytes = bytes,
             Need::Replies(bytes) => self.reply_bytes = bytes,
             Need::CacheRoom => self.awaits_caches = true,
+            Need::EndOfParts => self.awaits_parts = true,
             Need::EndBefore(step) => self.range.end = step,
             Need::SingleSteps => {
                 self.lessons.singly_until = self.range.end;

@@ -4,6 +4,7 @@
 //! that begin a forwarded batch also end it. Later steps go along if they need nothing more, and otherwise come in the next batch.
 //!
 //! A command that takes several ops is the exception. Each op has an entry of its own, and the replies follow in a last one.
+//! Other batches [wait meanwhile](super::parts).
 
 use std::time::Instant;
 
@@ -68,7 +69,8 @@ fn run(draft: &mut EntryDraft<'_>, first: CommandBatch, mut plan: Plan) -> Resul
             break;
         }
         let mut next = CommandBatch::new(&server, &steps, range, &total.session, ReplyMemory::prepaid(reply_bytes));
-        (next.order, next.may_take_parts, next.overdue) = (BatchOrder::Ordered, false, plan.lessons.overdue);
+        next.order = BatchOrder::Drafted;
+        next.overdue = plan.lessons.overdue;
         match write(next) {
             Ok(run) => total.append(run.end(&server, &steps)),
             Err(CommandError { scope: ErrorScope::Retry(Need::Discard(step)), .. }) => {

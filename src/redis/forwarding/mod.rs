@@ -13,6 +13,7 @@ mod blocking;
 mod cancellation;
 mod drafted;
 mod message;
+mod parts;
 mod primary;
 
 use std::io;
@@ -27,8 +28,9 @@ use tokio::task::coop::unconstrained;
 
 use self::cancellation::WriteCancellation;
 pub(super) use self::drafted::write_to_draft;
+use self::parts::PartsLock;
 use super::ServerState;
-use super::batch::BatchResult;
+use super::batch::{BatchOrder, BatchResult};
 use super::call::{ClientSession, UnfinishedCommand};
 use super::commands::CommandSpec;
 use super::error::{ABANDONED, CommandError, IN_DOUBT, Need, refusal};
@@ -47,13 +49,29 @@ const ADVANCE_BYTES: usize = 256 << 10;
 pub(super) struct Forwarding {
     /// Has no databases if the node has no peers, because one node gives all writes an order by itself.
     pub(super) settings: OrderedSettings,
+    /// The ordered databases of a node without peers. Their batches take the way of forwarded ones only for the [`parts`] lock.
+    pub(super) unshared: OrderedSettings,
     advances: Semaphore,
+    parts: PartsLock,
+    /// A draft waits for as long as its primary is cut off. Writes apart must not wait with it.
+    drafted_parts: PartsLock,
 }
 
 impl Forwarding {
     pub(super) fn new(node: &NodeHandle) -> Self {
-        let settings = node.ordering().settings().filter(|_| node.ordering().is_shared()).unwrap_or_default();
-        Self { settings, advances: Semaphore::new(ADVANCES) }
+        let ordered = node.ordering().settings();
+        let is_shared = node.ordering().is_shared();
+        Self {
+            settings: ordered.filter(|_| is_shared).unwrap_or_default(),
+            unshared: ordered.filter(|_| !is_shared).unwrap_or_default(),
+            advances: Semaphore::new(ADVANCES),
+            parts: PartsLock::default(),
+            drafted_parts: PartsLock::default(),
+        }
+    }
+
+    pub(super) fn parts_lock(&self, order: BatchOrder) -> &PartsLock {
+        if order == BatchOrder::Drafted { &self.drafted_parts } else { &self.parts }
     }
 
     pub(super) fn is_on(&self) -> bool {

@@ -66,6 +66,11 @@ async fn run_first_steps(
             // Only `XREADGROUP` can need more room when it is half done. Its parts have delivered nothing, so it may begin again.
             Attempt::Needs(Need::Replies(_)) if total.finished > 0 => break,
             Attempt::Needs(Need::Replies(bytes)) => return BatchOutcome::NeedsReplyRoom(bytes),
+            Attempt::Needs(Need::PartsLock) if executor.take_parts_lock().await => {}
+            Attempt::Needs(Need::PartsLock | Need::Primary) => {
+                debug_assert!(may_give_back && total.finished == 0, "a batch that has run in part has the lock");
+                return BatchOutcome::Declined;
+            }
             Attempt::Needs(need) => executor.plan.provide(need, &executor.steps, server),
             Attempt::Refused(error) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
             Attempt::Refused(error) if may_give_back && is_for_next_primary(server, &error) => {

@@ -2,6 +2,7 @@
 
 mod blocking;
 mod limits;
+mod parts;
 mod patience;
 
 use std::collections::BTreeSet;
