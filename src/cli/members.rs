@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::client::NodeClient;
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
-use super::output::{self, BAD, Cell, Table, counted, shown};
+use super::output::{self, BAD, Cell, Table, counted, escaped, shown};
 use super::status::age;
 
 /// A node asks a peer for its report at most every 400 ms. So its first answer may be from before that peer's restart.
@@ -70,7 +70,18 @@ struct MemberReport {
     removed: Option<BTreeSet<u32>>,
     unknown_members: Option<Vec<UnlistedMember>>,
     draining: Option<bool>,
+    ordered: Option<MemberOrdered>,
     links: Vec<MemberLink>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct MemberOrdered {
+    group: Option<MemberGroup>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct MemberGroup {
+    obstacle: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -110,6 +121,12 @@ impl MemberNode {
 
     fn unknown(&self) -> Option<Vec<u32>> {
         Some(self.facts.as_ref()?.unknown_members.as_ref()?.iter().map(|unknown| unknown.node).collect())
+    }
+
+    /// Returns what keeps the node out of the group of its ordered databases.
+    fn obstacle(&self) -> Option<String> {
+        let group = self.facts.as_ref()?.ordered.as_ref()?.group.as_ref()?;
+        Some(format!("node {}: {}", self.node?, escaped(group.obstacle.as_ref()?)))
     }
 
     fn json(&self) -> Value {
@@ -170,6 +187,7 @@ impl MembersAnswer {
                 found.push(format!("{} {id} as removed, and it is still listed", nodes(&removing, "names", "name")));
             }
         }
+        found.extend(rows.iter().filter_map(MemberNode::obstacle));
         found
     }
 

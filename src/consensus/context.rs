@@ -1,23 +1,23 @@
 //! What all parts of the crate share for the life of the process, in a group or not.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::panic::resume_unwind;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::group::calls::{self, GroupAnswer, GroupRequest};
-use causeway_protocol::format::group::reports::GroupStatus;
 use causeway_protocol::replica::View;
-use causeway_util::budget::Account;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 
-use crate::roll_call::HeardPeers;
-use crate::{CallFailure, GroupHost, GroupNetwork, WriteRoute};
+use crate::host::{CallFailure, GroupHost, GroupNetwork};
+use crate::options::GroupOptions;
+use crate::reports::HeardPeers;
+use crate::view::{GroupView, WriteRoute};
 
 /// How long a call may make no progress. The receiver holds it for at most [`HOLD`].
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,53 +31,6 @@ const DISK_BYTES_PER_SECOND: f64 = (2 << 20) as f64;
 /// More bytes are not encoded or decoded on the group's thread, which must send heartbeats.
 const MAX_INLINE_BYTES: usize = 256 << 10;
 
-#[derive(Clone, Debug)]
-pub struct GroupOptions {
-    pub node: NodeId,
-    /// This node's URL. Only members whose own list lacks this node use it.
-    pub address: String,
-    /// The other configured nodes, in order: the id if it is known, and the URL.
-    pub peers: Vec<(Option<NodeId>, String)>,
-    pub removed: BTreeSet<NodeId>,
-    /// Whether a node that is cut off refuses writes.
-    pub needs_majority: bool,
-    /// The log keeps the entries of one to two such periods, or of this many bytes each.
-    pub log_period: Duration,
-    pub log_bytes: usize,
-    /// Committed ops claim their memory here.
-    pub account: Arc<Account>,
-    /// Random bits, new for every start.
-    pub seed: u64,
-}
-
-impl GroupOptions {
-    /// Returns the defaults for a node without peers.
-    pub fn new(node: NodeId, seed: u64) -> Self {
-        Self {
-            node,
-            address: String::new(),
-            peers: Vec::new(),
-            removed: BTreeSet::new(),
-            needs_majority: false,
-            log_period: Duration::from_secs(30),
-            log_bytes: 32 << 20,
-            account: Account::unlimited(),
-            seed,
-        }
-    }
-}
-
-/// The decisions that the rest of the node follows.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupView {
-    pub route: WriteRoute,
-    pub status: GroupStatus,
-    /// Whether the node has voted and caught up since its start, or has found that no primary admits it.
-    pub is_ready: bool,
-    /// Whether clients should use another node: this one refuses ordered writes, or has been behind its primary for five seconds.
-    pub is_unavailable: bool,
-}
-
 pub(crate) struct GroupContext {
     pub(crate) options: GroupOptions,
     pub(crate) host: Arc<dyn GroupHost>,
@@ -86,6 +39,9 @@ pub(crate) struct GroupContext {
     pub(crate) view: watch::Sender<GroupView>,
     /// Lets the driver decide before its next tick.
     pub(crate) wake: Notify,
+    /// Whether a primary must compute no entry yet, because it lacks [writes of its side](crate::rules::side).
+    pub(crate) awaits_side: watch::Sender<bool>,
+    is_suspended: AtomicBool,
     replica: watch::Receiver<Arc<View>>,
     random: Mutex<fastrand::Rng>,
 }
@@ -99,6 +55,8 @@ impl GroupContext {
             network: OnceLock::new(),
             view: watch::Sender::default(),
             wake: Notify::new(),
+            awaits_side: watch::Sender::new(false),
+            is_suspended: AtomicBool::new(true),
             options,
             host,
         }
@@ -106,6 +64,20 @@ impl GroupContext {
 
     pub(crate) fn random(&self) -> u64 {
         self.random.lock().u64(..)
+    }
+
+    /// Whether this node takes no part in a group: it is removed, or has just started and may learn that it is.
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_suspended(&self, is_suspended: bool) {
+        self.is_suspended.store(is_suspended, Ordering::Relaxed);
+    }
+
+    /// Whether this node exchanges the calls of Raft with another.
+    pub(crate) fn talks_to(&self, node: NodeId) -> bool {
+        !self.is_suspended() && !self.options.removed.contains(&node)
     }
 
     pub(crate) fn route(&self) -> WriteRoute {

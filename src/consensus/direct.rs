@@ -9,12 +9,12 @@ use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::calls::{GroupAnswer, GroupCall, GroupRequest};
-use causeway_protocol::format::group::reports::Standing;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::context::{GroupContext, HOLD};
-use crate::{CallFailure, RunMode, WriteRoute};
+use crate::host::{CallFailure, RunMode};
+use crate::view::WriteRoute;
 
 /// Each call has a connection.
 const MAX_CALLS: usize = 48;
@@ -41,22 +41,31 @@ impl DirectWrites {
         Self { running: AtomicUsize::new(0), calls: Semaphore::new(MAX_CALLS) }
     }
 
-    /// If this holds after the route has changed, no batch runs any more by the old route.
+    /// If this holds after the route has changed, no batch runs any more by the old route, here or at a peer.
     pub(crate) fn is_idle(&self) -> bool {
         self.running.load(Ordering::SeqCst) == 0
     }
 
-    pub(crate) async fn run_here(&self, context: &GroupContext, batch: ForwardedBatch) -> BatchOutcome {
+    /// Call this before a look at the route.
+    fn begin(&self) -> RunningBatch<'_> {
         self.running.fetch_add(1, Ordering::SeqCst);
-        let _running = RunningBatch(&self.running);
+        RunningBatch(&self.running)
+    }
+
+    pub(crate) async fn run_here(&self, context: &GroupContext, batch: ForwardedBatch) -> BatchOutcome {
+        let _running = self.begin();
         match context.route() {
-            WriteRoute::Apart(_) => context.host.run(batch, RunMode::Direct).await,
+            WriteRoute::Apart(writer) if writer.node == context.options.node => {
+                context.host.run(batch, RunMode::Direct).await
+            }
             WriteRoute::Local => context.host.run(batch, RunMode::Unordered).await,
-            WriteRoute::Wait | WriteRoute::Refuse | WriteRoute::Primary(_) => BatchOutcome::Declined,
+            WriteRoute::Wait | WriteRoute::Refuse | WriteRoute::Primary(_) | WriteRoute::Apart(_) => {
+                BatchOutcome::Declined
+            }
         }
     }
 
-    /// Runs a peer's batch, even if this node would send its own to a third one: the peer may not reach that.
+    /// Runs a peer's batch, if this node is the writer of its side.
     pub(crate) async fn answer(
         &self,
         context: &GroupContext,
@@ -64,7 +73,7 @@ impl DirectWrites {
         batch: ForwardedBatch,
     ) -> Option<GroupAnswer> {
         timeout(HOLD, context.until_has(&vector)).await.ok()?;
-        if context.view.borrow().status.standing != Standing::Apart {
+        if !matches!(context.route(), WriteRoute::Apart(_)) {
             return None;
         }
         let outcome = self.run_here(context, batch).await;
@@ -85,6 +94,7 @@ impl DirectWrites {
             () = unwanted => return BatchOutcome::Declined,
             place = self.calls.acquire() => place,
         };
+        let _running = self.begin();
         let mut views = context.view.subscribe();
         if views.borrow().route != WriteRoute::Apart(to) {
             return BatchOutcome::Declined;

@@ -17,17 +17,20 @@ use tokio::time::{Instant, timeout};
 
 use crate::context::{FRESH, GroupContext, HOLD, compute};
 use crate::direct::DirectWrites;
-use crate::driver::GroupDriver;
-use crate::seat::Seat;
-use crate::{
-    GroupHost, GroupNetwork, GroupOptions, GroupView, PeerNews, Proposal, WriteRoute, forming, inbound, submission,
-};
+use crate::host::GroupHost;
+use crate::log::joining;
+use crate::member::RaftMember;
+use crate::options::GroupOptions;
+use crate::proposal::Proposal;
+use crate::reports::PeerNews;
+use crate::view::{GroupView, WriteRoute};
+use crate::{inbound, submission};
 
 /// A node's part in the group of the ordered databases, also while there is no group.
 pub struct ConsensusGroup {
     pub(crate) context: Arc<GroupContext>,
     pub(crate) report: Mutex<VoterReport>,
-    pub(crate) seat: watch::Sender<Option<Arc<Seat>>>,
+    pub(crate) member: watch::Sender<Option<Arc<RaftMember>>>,
     /// The state with which the driver should join a group.
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
@@ -35,7 +38,7 @@ pub struct ConsensusGroup {
     /// The last tick at which this node took all writes.
     pub(crate) last_served: Mutex<Option<Instant>>,
     /// The content of the journal, until the driver takes it.
-    stored: Mutex<Option<JournalRecord>>,
+    pub(crate) stored: Mutex<Option<JournalRecord>>,
 }
 
 impl ConsensusGroup {
@@ -59,20 +62,13 @@ impl ConsensusGroup {
         Self {
             context,
             report: Mutex::new(report),
-            seat: watch::Sender::new(None),
+            member: watch::Sender::new(None),
             invitation: Mutex::default(),
             direct: DirectWrites::new(),
             is_stopping: AtomicBool::new(false),
             last_served: Mutex::default(),
             stored: Mutex::new(stored),
         }
-    }
-
-    /// Takes part in the group, and never returns. Call it once, on a runtime that clients can't keep busy.
-    pub async fn run(&self, network: Arc<dyn GroupNetwork>) {
-        self.context.network.get_or_init(|| network);
-        let stored = self.stored.lock().take();
-        GroupDriver::run(self, stored).await;
     }
 
     /// Returns the report for this node's peers.
@@ -97,8 +93,8 @@ impl ConsensusGroup {
         self.context.view.subscribe()
     }
 
-    fn seat(&self) -> Option<Arc<Seat>> {
-        self.seat.borrow().clone()
+    fn member(&self) -> Option<Arc<RaftMember>> {
+        self.member.borrow().clone()
     }
 
     /// Runs a client's batch by a route, and waits until the client may have the replies.
@@ -111,8 +107,8 @@ impl ConsensusGroup {
     ) -> BatchOutcome {
         let context = &self.context;
         match route {
-            WriteRoute::Primary(primacy) => match self.seat() {
-                Some(seat) => submission::submit(&seat, primacy, batch, unwanted).await,
+            WriteRoute::Primary(leader) => match self.member() {
+                Some(member) => submission::submit(&member, leader, batch, unwanted).await,
                 None => BatchOutcome::Declined,
             },
             WriteRoute::Apart(voter) if voter.node != context.options.node => {
@@ -125,8 +121,8 @@ impl ConsensusGroup {
 
     /// Returns a proposal for writes that have no client, if this node is the primary.
     pub fn proposal(&self) -> Option<Proposal> {
-        let WriteRoute::Primary(primacy) = self.route() else { return None };
-        Some(self.seat()?.leadership(primacy.term)?.proposal(None))
+        let WriteRoute::Primary(leader) = self.route() else { return None };
+        Some(self.member()?.leadership(leader.term)?.proposal(None))
     }
 
     /// Hands the role of the primary over, and never takes it again.
@@ -149,8 +145,8 @@ impl ConsensusGroup {
 
     /// Whether the clients of other nodes would notice if this node stopped now.
     pub fn is_needed(&self) -> bool {
-        let is_needed = |seat: Arc<Seat>| seat.leading.lock().is_some() || !seat.state.kept.is_empty();
-        self.seat().is_some_and(is_needed) || !self.direct.is_idle()
+        let is_needed = |member: Arc<RaftMember>| member.leading.lock().is_some() || !member.state.kept.is_empty();
+        self.member().is_some_and(is_needed) || !self.direct.is_idle()
     }
 
     /// Answers a request that another node has made through its [`GroupNetwork`].
@@ -163,32 +159,32 @@ impl ConsensusGroup {
 
     async fn take(&self, GroupRequest { from, to, group, call }: GroupRequest) -> Option<GroupAnswer> {
         let context = &self.context;
-        if to != self.own() || context.options.removed.contains(&from.node) {
+        if to != self.own() || !context.talks_to(from.node) {
             return None;
         }
         if let GroupCall::RunApart(vector, batch) = call {
             return self.direct.answer(context, vector, *batch).await;
         }
-        let seat = match self.seat() {
+        let member = match self.member() {
             // The others may have formed a new group, because they count that voter as dead.
             Some(_) if context.peers.lock().is_replaced(from) => return None,
-            Some(seat) => seat,
-            None => self.join(forming::joining(group?, to, from)).await?,
+            Some(member) => member,
+            None => self.join(joining(group?, to, from)).await?,
         };
-        if (Some(seat.state.group), seat.state.own) != (group, to) {
+        if (Some(member.state.group), member.state.own) != (group, to) {
             return None;
         }
-        inbound::answer(&seat, call).await
+        inbound::answer(&member, call).await
     }
 
-    /// Returns the seat that this node has afterwards, which may be in another group.
-    async fn join(&self, joining: JournalRecord) -> Option<Arc<Seat>> {
+    /// Returns the member that this node is afterwards, which may be in another group.
+    async fn join(&self, joining: JournalRecord) -> Option<Arc<RaftMember>> {
         if self.context.options.peers.is_empty() {
             return None;
         }
         *self.invitation.lock() = Some(joining);
         self.context.wake.notify_one();
-        let mut seats = self.seat.subscribe();
-        timeout(HOLD, seats.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
+        let mut members = self.member.subscribe();
+        timeout(HOLD, members.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
     }
 }

@@ -11,7 +11,7 @@ use causeway_protocol::replica::{KeyStates, Op, Replica, View};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::Proposal;
+use crate::proposal::Proposal;
 
 /// Gets the replica and its store.
 pub type ReplicaTask = Box<dyn FnOnce(&mut Replica, &dyn KeyStates) + Send>;

@@ -15,31 +15,29 @@ use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, V
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::context::HOLD;
-use crate::log::GroupLog;
+use crate::log::{GroupLog, MAX_UNAPPLIED_BYTES};
+use crate::member::{PrimaryContact, RaftMember};
 use crate::outbound::VOTE_PADDING;
 use crate::raft::{self, RaftTypes};
-use crate::seat::{PrimaryContact, Seat};
-
-/// A node that has entries of so many bytes left to apply takes no more.
-const MAX_UNAPPLIED_BYTES: usize = 8 << 20;
 
 /// Returns `None` to decline the call.
-pub(crate) async fn answer(seat: &Seat, call: GroupCall) -> Option<GroupAnswer> {
+pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<GroupAnswer> {
     match call {
-        GroupCall::FetchReplies(id) => Some(GroupAnswer::Outcome(VersionVector::new(), seat.state.kept.get(id)?)),
-        GroupCall::DropReplies(id) => seat.state.kept.take(id).map(|_| GroupAnswer::Accepted),
+        GroupCall::FetchReplies(id) => Some(GroupAnswer::Outcome(VersionVector::new(), member.state.kept.get(id)?)),
+        GroupCall::DropReplies(id) => member.state.kept.take(id).map(|_| GroupAnswer::Accepted),
         GroupCall::Ping => Some(GroupAnswer::Accepted),
-        GroupCall::Propose(bundle) => Some(seat.leadership(bundle.term)?.take(bundle).await),
+        GroupCall::Propose(bundle) => Some(member.leadership(bundle.term)?.take(bundle).await),
         GroupCall::RunApart(..) => None,
         // The calls would pile up in the library.
-        _ if seat.state.journal.is_hung() => None,
-        GroupCall::Append(call) => append(seat, call).await,
-        GroupCall::Vote(call) => seat.raft.vote(vote_request(call)).await.ok().map(vote_answer),
-        GroupCall::PreVote(call) => seat.raft.pre_vote(vote_request(call)).await.ok().map(vote_answer),
-        GroupCall::Snapshot(ballot, snapshot) => install(seat, ballot, snapshot).await,
+        _ if member.state.journal.is_hung() => None,
+        _ if timeout(HOLD, member.state.journal.until_rewritten()).await.is_err() => None,
+        GroupCall::Append(call) => append(member, call).await,
+        GroupCall::Vote(call) => member.raft.vote(vote_request(call)).await.ok().map(vote_answer),
+        GroupCall::PreVote(call) => member.raft.pre_vote(vote_request(call)).await.ok().map(vote_answer),
+        GroupCall::Snapshot(ballot, snapshot) => install(member, ballot, snapshot).await,
         GroupCall::HandOver(HandOverCall { ballot, successor, last }) => {
             let request = TransferLeaderRequest::new(raft::vote(ballot), successor, last.map(raft::log_id));
-            seat.raft.handle_transfer_leader(request).await.ok()?.ok().map(|()| GroupAnswer::Accepted)
+            member.raft.handle_transfer_leader(request).await.ok()?.ok().map(|()| GroupAnswer::Accepted)
         }
     }
 }
@@ -56,14 +54,14 @@ fn vote_answer(VoteResponse { vote, vote_granted, .. }: VoteResponse<RaftTypes>)
     GroupAnswer::Vote { ballot: raft::ballot(vote), is_granted: vote_granted, padding: VOTE_PADDING }
 }
 
-async fn install(seat: &Seat, ballot: Ballot, snapshot: GroupSnapshot) -> Option<GroupAnswer> {
-    timeout(HOLD, seat.state.context.until_on_disk(&snapshot.vector)).await.ok()?;
-    let response = seat.raft.install_full_snapshot(raft::vote(ballot), raft::raft_snapshot(&snapshot)).await.ok()?;
+async fn install(member: &RaftMember, ballot: Ballot, snapshot: GroupSnapshot) -> Option<GroupAnswer> {
+    timeout(HOLD, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?;
+    let response = member.raft.install_full_snapshot(raft::vote(ballot), raft::raft_snapshot(&snapshot)).await.ok()?;
     Some(GroupAnswer::Ballot(raft::ballot(response.vote)))
 }
 
-async fn append(seat: &Seat, call: AppendCall) -> Option<GroupAnswer> {
-    let (context, journal) = (&seat.state.context, &seat.state.journal);
+async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
+    let (context, journal) = (&member.state.context, &member.state.journal);
     let deadline = Instant::now() + HOLD;
     if let Some(previous) = call.previous.filter(|_| call.may_overtake) {
         let mut appended = journal.appended.subscribe();
@@ -73,7 +71,7 @@ async fn append(seat: &Seat, call: AppendCall) -> Option<GroupAnswer> {
     let (mut previous, mut passed) = (call.previous, 0);
     loop {
         let ready = count_ready(&context.durable()).max(passed);
-        let answer = pass(seat, &call, previous, &call.entries[passed..ready]).await?;
+        let answer = pass(member, &call, previous, &call.entries[passed..ready]).await?;
         let GroupAnswer::Appended(last) = answer else { return Some(answer) };
         (previous, passed) = (last, ready);
         if passed == call.entries.len()
@@ -87,7 +85,7 @@ async fn append(seat: &Seat, call: AppendCall) -> Option<GroupAnswer> {
 /// Returns how many of the first entries this node may take.
 fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
     let Some(first) = entries.first() else { return 0 };
-    let has_room = log.unapplied().map(GroupEntry::size).sum::<usize>() < MAX_UNAPPLIED_BYTES;
+    let has_room = log.unapplied_bytes() < MAX_UNAPPLIED_BYTES;
     let mut before = log.writes_before(first.id.index);
     for (ready, entry) in entries.iter().enumerate() {
         let Some(writes) = entry.writes() else { continue };
@@ -107,7 +105,7 @@ fn has_dependencies(writes: &EntryWrites, before: Option<&EntryWrites>, view: &V
 }
 
 async fn pass(
-    seat: &Seat,
+    member: &RaftMember,
     call: &AppendCall,
     previous: Option<GroupEntryId>,
     entries: &[GroupEntry],
@@ -119,7 +117,7 @@ async fn pass(
         leader_commit: call.committed.map(raft::log_id),
     };
     let contact = PrimaryContact { ballot: call.ballot, committed: call.committed, at: Instant::now() };
-    let answer = match seat.raft.append_entries(request).await.ok()? {
+    let answer = match member.raft.append_entries(request).await.ok()? {
         Ok(last) => GroupAnswer::Appended(last.map(raft::entry_id)),
         Err(AppendError::Conflict { log_id, hint }) => {
             let hint = hint.map(|hint| hint.log_ids.into_iter().map(raft::entry_id).collect());
@@ -130,11 +128,11 @@ async fn pass(
             if own.term == call.ballot.term && own.candidate != call.ballot.candidate {
                 // Entries of the two primaries have the same ids, so Raft could not mend this node's log.
                 tracing::error!("two primaries have one term: was a data directory replaced by an older copy?");
-                let _ = seat.raft.shutdown().await;
+                let _ = member.raft.shutdown().await;
             }
             return Some(GroupAnswer::Ballot(own));
         }
     };
-    seat.note_contact(contact);
+    member.note_contact(contact);
     Some(answer)
 }

@@ -2,6 +2,9 @@
 //!
 //! Changes are made in memory at once. One task writes them, and all that arrive during a write share the next. A write that
 //! fails is repeated for ever, because the library would end at an error. The [watchdog](crate::watchdog) sees the delay.
+//!
+//! The library takes what it reads at a start for durable. But the last process may have died before its sync, or that sync may have
+//! failed. So the task first writes the whole file again, and the member answers no call of Raft until then.
 
 use std::fmt::Debug;
 use std::io;
@@ -19,9 +22,9 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::context::{compute, disk_timeout};
-use crate::log::GroupLog;
+use crate::host::{GroupHost, JournalWrite};
+use crate::log::{GroupLog, joining};
 use crate::raft::{self, RaftTypes};
-use crate::{GroupHost, JournalWrite, forming};
 
 /// A file is replaced when it has grown by so much, and has doubled.
 const MAX_GROWTH_BYTES: usize = 4 << 20;
@@ -35,6 +38,7 @@ pub(crate) struct Journal {
     pub(crate) log: Mutex<GroupLog>,
     /// Changes with each append.
     pub(crate) appended: watch::Sender<()>,
+    is_rewritten: watch::Sender<bool>,
     writer: Mutex<JournalWriterState>,
     has_work: Notify,
 }
@@ -50,8 +54,18 @@ struct JournalWriterState {
 
 impl Journal {
     pub(crate) fn new(stored: JournalRecord) -> Self {
-        let (appended, writer, has_work) = Default::default();
-        Self { log: Mutex::new(GroupLog::new(stored)), appended, writer, has_work }
+        Self {
+            log: Mutex::new(GroupLog::new(stored)),
+            appended: watch::Sender::default(),
+            is_rewritten: watch::Sender::new(false),
+            writer: Mutex::default(),
+            has_work: Notify::new(),
+        }
+    }
+
+    /// Waits until the state from before this start is durable.
+    pub(crate) async fn until_rewritten(&self) {
+        let _ = self.is_rewritten.subscribe().wait_for(|is_rewritten| *is_rewritten).await;
     }
 
     /// Calls `written` when all changes so far are durable.
@@ -89,7 +103,6 @@ impl Journal {
         let mut room = 0;
         let mut has_failed = false;
         loop {
-            self.has_work.notified().await;
             let waiting = std::mem::take(&mut self.writer.lock().waiting);
             while !self.writer.lock().is_closed {
                 let Err(error) = self.write(host, &mut room).await else { break };
@@ -107,6 +120,8 @@ impl Journal {
             }
             self.writer.lock().deadline = None;
             waiting.into_iter().for_each(|written| written());
+            self.is_rewritten.send_if_modified(|is_rewritten| !std::mem::replace(is_rewritten, true));
+            self.has_work.notified().await;
         }
     }
 
@@ -126,7 +141,7 @@ impl Journal {
 
 /// Replaces the journal by one that has only a voter id.
 pub(crate) async fn write_identity(host: &dyn GroupHost, own: VoterId) -> io::Result<()> {
-    host.write_journal(JournalWrite::Replace(journal::encode(&forming::joining(journal::NO_GROUP, own, own)))).await
+    host.write_journal(JournalWrite::Replace(journal::encode(&joining(journal::NO_GROUP, own, own)))).await
 }
 
 #[derive(Clone)]

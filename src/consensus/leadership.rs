@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use crate::RunMode;
 use crate::context::{GroupContext, HOLD};
-use crate::proposer::{DraftJob, Proposal};
+use crate::host::RunMode;
+use crate::proposal::{DraftJob, Proposal};
 
 /// While batches of so many bytes wait or run, the primary declines further bundles.
 const MAX_RUNNING_BYTES: usize = 128 << 20;

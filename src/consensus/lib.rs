@@ -26,36 +26,53 @@
 //!
 //! # Members
 //!
-//! Nodes tell each other their configured lists and their state ([`roll_call`]). The [`driver`] decides from these reports,
-//! ten times a second: whether to form a group ([`forming`]), how to change its voters ([`members`]), whether the primary must
-//! give way ([`watchdog`]), and what becomes of writes without a primary ([`standing`], [`direct`]).
+//! Nodes tell each other their configured lists and their state ([`reports`]). The [`driver`] applies the [`rules`] to these reports, ten
+//! times a second:
+//!
+//! | question | rule | carried out by |
+//! |---|---|---|
+//! | form or leave a group? | [`rules::forming`] | [`lifecycle`] |
+//! | change the voters? | [`rules::membership`] | [`term`] |
+//! | hand the role of the primary over? | [`rules::transfer`], [`watchdog`] | [`term`] |
+//! | what becomes of writes without a primary? | [`rules::standing`], [`rules::side`] | [`direct`] |
+//! | what must the operator know? | [`rules::diagnosis`] | [`driver`] |
+//!
+//! No two modules import each other, not even through others.
 
+mod compaction;
 mod context;
 mod direct;
 mod driver;
-mod forming;
+mod follower;
 mod group;
 mod host;
 mod inbound;
 mod journal;
 mod leadership;
+mod lifecycle;
 mod log;
 mod machine;
-mod members;
+mod member;
 mod open_batches;
+mod options;
 mod outbound;
+mod proposal;
 mod proposer;
 mod raft;
-mod roll_call;
-mod seat;
-mod standing;
-mod steering;
+mod reports;
+mod rules;
+mod state;
 mod submission;
+mod tasks;
+mod term;
+#[cfg(test)]
+mod tests;
+mod view;
 mod watchdog;
 
-pub use context::{GroupOptions, GroupView};
 pub use group::ConsensusGroup;
 pub use host::{CallFailure, GroupHost, GroupNetwork, HostCondition, JournalWrite, ReplicaTask, RunMode};
-pub use proposer::Proposal;
-pub use roll_call::PeerNews;
-pub use standing::{Primacy, WriteRoute};
+pub use options::GroupOptions;
+pub use proposal::Proposal;
+pub use reports::PeerNews;
+pub use view::{GroupView, LeaderId, WriteRoute};

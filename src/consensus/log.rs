@@ -17,6 +17,9 @@ use std::ops::Range;
 use causeway_protocol::format::group::journal::JournalRecord;
 use causeway_protocol::format::group::{Ballot, EntryWrites, GroupEntry, GroupEntryId, GroupSnapshot, VoterId};
 
+/// A node that has entries of so many bytes left to apply takes no more.
+pub(crate) const MAX_UNAPPLIED_BYTES: usize = 8 << 20;
+
 pub(crate) struct GroupLog {
     pub(crate) group: u64,
     pub(crate) own: VoterId,
@@ -27,6 +30,8 @@ pub(crate) struct GroupLog {
     pub(crate) snapshot: GroupSnapshot,
     pub(crate) purged: Option<GroupEntryId>,
     entries: VecDeque<GroupEntry>,
+    /// For each entry, the sum of the sizes of those before it, from any base.
+    offsets: VecDeque<usize>,
     /// The bytes of the entries that were appended since the last snapshot.
     pub(crate) new_bytes: usize,
     /// The journal has the entries before this index.
@@ -42,6 +47,12 @@ pub(crate) fn next_index(id: Option<GroupEntryId>) -> u64 {
     id.map_or(0, |id| id.index + 1)
 }
 
+/// Returns the state of a node that joins a group, and knows nothing of it yet.
+pub(crate) fn joining(group: u64, own: VoterId, inviter: VoterId) -> JournalRecord {
+    let applied = GroupSnapshot::default();
+    JournalRecord { group, own, inviter, ballot: None, applied, first: 0, entries: Vec::new() }
+}
+
 impl GroupLog {
     pub(crate) fn new(JournalRecord { group, own, inviter, ballot, applied, entries, .. }: JournalRecord) -> Self {
         let mut entries = VecDeque::from(entries);
@@ -53,7 +64,20 @@ impl GroupLog {
         };
         debug_assert!(entries.front().is_none_or(|first| first.id.index == next_index(purged)), "a log has no gap");
         let snapshot = applied.clone();
-        Self { group, own, inviter, ballot, applied, snapshot, purged, entries, new_bytes: 0, written_before: 0 }
+        let offsets = entries.iter().scan(0, |sum, entry| Some(std::mem::replace(sum, *sum + entry.size()))).collect();
+        Self {
+            group,
+            own,
+            inviter,
+            ballot,
+            applied,
+            snapshot,
+            purged,
+            entries,
+            offsets,
+            new_bytes: 0,
+            written_before: 0,
+        }
     }
 
     pub(crate) fn last(&self) -> Option<GroupEntryId> {
@@ -62,8 +86,19 @@ impl GroupLog {
 
     /// Returns the entries of these indexes that the log has.
     pub(crate) fn range(&self, indexes: Range<u64>) -> impl DoubleEndedIterator<Item = &GroupEntry> {
-        let place = |index: u64| index.saturating_sub(next_index(self.purged)).min(self.entries.len() as u64) as usize;
-        self.entries.range(place(indexes.start)..place(indexes.end.max(indexes.start)))
+        self.entries.range(self.place(indexes.start)..self.place(indexes.end.max(indexes.start)))
+    }
+
+    fn place(&self, index: u64) -> usize {
+        index.saturating_sub(next_index(self.purged)).min(self.entries.len() as u64) as usize
+    }
+
+    fn end_offset(&self) -> usize {
+        self.offsets.back().zip(self.entries.back()).map_or(0, |(offset, last)| offset + last.size())
+    }
+
+    pub(crate) fn unapplied_bytes(&self) -> usize {
+        self.offsets.get(self.place(next_index(self.applied.last))).map_or(0, |first| self.end_offset() - first)
     }
 
     pub(crate) fn unapplied(&self) -> impl Iterator<Item = &GroupEntry> {
@@ -85,6 +120,7 @@ impl GroupLog {
             return Err(contradiction());
         }
         self.new_bytes += entry.size();
+        self.offsets.push_back(self.end_offset());
         self.entries.push_back(entry);
         Ok(())
     }
@@ -93,13 +129,16 @@ impl GroupLog {
         if next_index(last) < next_index(self.applied.last).min(next_index(self.last())) {
             return Err(contradiction());
         }
-        self.entries.truncate(next_index(last).saturating_sub(next_index(self.purged)) as usize);
+        self.entries.truncate(self.place(next_index(last)));
+        self.offsets.truncate(self.entries.len());
         self.written_before = self.written_before.min(next_index(last));
         Ok(())
     }
 
     pub(crate) fn purge(&mut self, through: GroupEntryId) {
-        while self.entries.pop_front_if(|entry| entry.id.index <= through.index).is_some() {}
+        while self.entries.pop_front_if(|entry| entry.id.index <= through.index).is_some() {
+            self.offsets.pop_front();
+        }
         self.purged = self.purged.max(Some(through));
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use causeway_protocol::causality::VersionVector;
+use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::group::{EntryWrites, GroupEntry, GroupPayload, SharedWrites};
 use causeway_protocol::format::{FormatError, op};
 use causeway_protocol::replica::Op;
@@ -21,20 +21,16 @@ use tokio::time::timeout;
 use crate::context::{GroupContext, compute};
 use crate::log::{contradiction, next_index};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
-use crate::seat::SeatState;
+use crate::state::MemberState;
 
 /// The replica may drop ops, or lack room for them. After so long, it gets them again.
 const REDELIVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
-pub(crate) struct StateMachine(pub(crate) Arc<SeatState>);
+pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 
 /// Returns when the replica has applied the entries. `note_taken` learns whether it takes their ops.
-pub(crate) async fn deliver(
-    context: &GroupContext,
-    entries: &[GroupEntry],
-    note_taken: impl Fn(bool),
-) -> Result<(), FormatError> {
+async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: impl Fn(bool)) -> Result<(), FormatError> {
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
     let (mut lacking, durable) = (Vec::new(), context.durable());
     for entry in entries {
@@ -56,14 +52,27 @@ pub(crate) async fn deliver(
     }
 }
 
+/// Applies entries that may not be committed, up to the first that does not continue the group's ops in the store.
+pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>) {
+    for entry in entries {
+        let view = context.durable();
+        let Some(writes) = entry.writes().filter(|writes| !view.includes(&writes.vector_after())) else { continue };
+        let of_group = view.vector.entries_of(NodeId::GROUP).collect();
+        let continues = view.includes(&writes.vector) && view.ancestry.includes(&writes.vector, &of_group);
+        if !continues || deliver(context, &[entry], |_| {}).await.is_err() {
+            return;
+        }
+    }
+}
+
 fn decode_ops(writes: &EntryWrites) -> Result<Vec<Arc<Op>>, FormatError> {
     writes.ops.iter().map(|bytes| op::decode(bytes).map(Arc::new)).collect()
 }
 
 impl StateMachine {
     fn note_applied(&self, entry: &GroupEntry) {
-        let seat = &self.0;
-        let mut log = seat.journal.log.lock();
+        let member = &self.0;
+        let mut log = member.journal.log.lock();
         let begins_term = log.applied.last.is_none_or(|last| last.term < entry.id.term);
         log.applied.last = Some(entry.id);
         match &entry.payload {
@@ -75,9 +84,9 @@ impl StateMachine {
             }
         }
         drop(log);
-        seat.open.note_entry(entry.id.term, entry.writes().map_or(&[], |writes| &writes.outcomes));
+        member.open.note_entry(entry.id.term, entry.writes().map_or(&[], |writes| &writes.outcomes));
         if begins_term || matches!(entry.payload, GroupPayload::Members(_)) {
-            seat.context.wake.notify_one();
+            member.context.wake.notify_one();
         }
     }
 }
@@ -95,22 +104,22 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<RaftTypes>>> + Unpin + Send,
     {
-        let seat = &self.0;
+        let member = &self.0;
         let committed = committed.map_ok(|(entry, responder)| (raft::group_entry(entry), responder));
         let (entries, responders): (Vec<_>, Vec<_>) = committed.try_collect().await?;
-        if entries.first().is_some_and(|first| first.id.index != next_index(seat.journal.log.lock().applied.last)) {
+        if entries.first().is_some_and(|first| first.id.index != next_index(member.journal.log.lock().applied.last)) {
             return Err(contradiction());
         }
         // Entries of earlier terms may have been committed long ago.
-        let term = seat.journal.log.lock().ballot.map(|ballot| ballot.term);
+        let term = member.journal.log.lock().ballot.map(|ballot| ballot.term);
         if entries.iter().any(|entry| entry.writes().is_some()) && entries.last().map(|last| last.id.term) == term {
-            seat.watchdog.note_committed();
+            member.watchdog.note_committed();
         }
-        let note_taken = |is_taken| seat.is_applying.store(is_taken, Ordering::Relaxed);
+        let note_taken = |is_taken| member.is_applying.store(is_taken, Ordering::Relaxed);
         tokio::select! {
             biased;
-            delivered = deliver(&seat.context, &entries, note_taken) => delivered.map_err(io::Error::other)?,
-            () = seat.until_ended() => return Err(io::Error::other("this node has left the group")),
+            delivered = deliver(&member.context, &entries, note_taken) => delivered.map_err(io::Error::other)?,
+            () = member.until_ended() => return Err(io::Error::other("this node has left the group")),
         }
         note_taken(false);
         entries.iter().for_each(|entry| self.note_applied(entry));
@@ -123,15 +132,15 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<RaftTypes>, vector: VersionVector) -> io::Result<()> {
-        let seat = &self.0;
+        let member = &self.0;
         let snapshot = raft::group_snapshot(meta, vector);
-        seat.open.skip_to(snapshot.last.map_or(0, |last| last.term));
+        member.open.skip_to(snapshot.last.map_or(0, |last| last.term));
         {
-            let mut log = seat.journal.log.lock();
+            let mut log = member.journal.log.lock();
             log.applied = snapshot.clone();
             log.snapshot = snapshot;
         }
-        seat.journal.flush().await
+        member.journal.flush().await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {

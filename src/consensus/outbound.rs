@@ -23,7 +23,7 @@ use openraft::type_config::alias::VoteOf;
 
 use crate::context::{CALL_TIMEOUT, FRESH, disk_timeout};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
-use crate::seat::SeatState;
+use crate::state::MemberState;
 
 const MAX_APPENDS_UNDER_WAY: usize = 16;
 
@@ -31,18 +31,18 @@ const MAX_APPENDS_UNDER_WAY: usize = 16;
 /// its entries, or the bundles of its followers. The routing protocol IS-IS pads its hellos for the same reason.
 pub(crate) const VOTE_PADDING: Padding = Padding(1_500);
 
-pub(crate) struct MemberLinks(pub(crate) Arc<SeatState>);
+pub(crate) struct MemberLinks(pub(crate) Arc<MemberState>);
 
 impl RaftNetworkFactory<RaftTypes> for MemberLinks {
     type Network = RaftLink;
 
     async fn new_client(&mut self, target: VoterId, address: &String) -> RaftLink {
-        RaftLink { seat: self.0.clone(), target, address: address.clone() }
+        RaftLink { member: self.0.clone(), target, address: address.clone() }
     }
 }
 
 pub(crate) struct RaftLink {
-    seat: Arc<SeatState>,
+    member: Arc<MemberState>,
     target: VoterId,
     address: String,
 }
@@ -54,9 +54,12 @@ fn unreachable() -> Unreachable<RaftTypes> {
 
 impl RaftLink {
     async fn call(&self, call: GroupCall, bytes: usize, timeout: Duration) -> Option<GroupAnswer> {
-        let context = &self.seat.context;
+        let context = &self.member.context;
+        if !context.talks_to(self.target.node) {
+            return None;
+        }
         let url = context.url_of(self.target.node, &self.address);
-        context.call(url, self.seat.request(self.target, call), bytes, timeout).await.ok()
+        context.call(url, self.member.request(self.target, call), bytes, timeout).await.ok()
     }
 
     /// Also returns whether the follower has taken all entries.
@@ -65,7 +68,7 @@ impl RaftLink {
         request: AppendEntriesRequest<RaftTypes>,
         may_overtake: bool,
     ) -> Option<(AppendResult<RaftTypes>, bool)> {
-        if self.seat.watchdog.is_silent() {
+        if self.member.watchdog.is_silent() {
             return None;
         }
         let entries: Vec<_> = request.entries.into_iter().map(raft::group_entry).collect();
@@ -164,7 +167,7 @@ impl NetSnapshot<RaftTypes> for RaftLink {
         _: RPCOption,
     ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
         let call = GroupCall::Snapshot(raft::ballot(vote), raft::group_snapshot(&snapshot.meta, snapshot.snapshot));
-        let answer = if self.seat.watchdog.is_silent() { None } else { self.call(call, 0, CALL_TIMEOUT).await };
+        let answer = if self.member.watchdog.is_silent() { None } else { self.call(call, 0, CALL_TIMEOUT).await };
         match answer {
             Some(GroupAnswer::Ballot(ballot)) => Ok(SnapshotResponse::new(raft::vote(ballot))),
             _ => Err(unreachable().into()),

@@ -7,11 +7,9 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use causeway_protocol::format::forwarding::BatchOutcome;
-use causeway_protocol::format::group::{BatchId, EntryWrites, LoggedOutcome, SharedWrites};
+use causeway_protocol::format::group::{EntryWrites, LoggedOutcome, SharedWrites};
 use causeway_protocol::format::op;
 use causeway_protocol::replica::{EntryDraft, Seed, TermWriter};
 use futures_util::StreamExt;
@@ -20,7 +18,9 @@ use openraft::raft::WriteOption;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
-use crate::seat::{Seat, SeatState};
+use crate::member::RaftMember;
+use crate::proposal::{DraftJob, StepCompletion};
+use crate::state::MemberState;
 
 /// An entry takes no further batch after so many bytes, or so much time. Other writes of the node wait for its draft.
 const FULL_BYTES: usize = 1 << 20;
@@ -29,73 +29,25 @@ const DRAFT_TIME: Duration = Duration::from_millis(10);
 const MAX_LOGGED_REPLY_BYTES: usize = 64 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Tells the task that has asked for a step.
-type StepCompletion = Box<dyn FnOnce() + Send>;
-type DraftStep = Box<dyn FnOnce(&mut EntryDraft<'_>) -> (Option<BatchOutcome>, StepCompletion) + Send>;
-
-pub(crate) struct DraftJob {
-    batch: Option<BatchId>,
-    step: DraftStep,
-}
-
-/// The right of one batch to write to the drafts of one term.
-#[derive(Clone)]
-pub struct Proposal {
-    /// `None` for a write that has no client.
-    batch: Option<BatchId>,
-    jobs: mpsc::UnboundedSender<DraftJob>,
-    has_outcome: Arc<AtomicBool>,
-}
-
-impl Proposal {
-    pub(crate) fn new(batch: Option<BatchId>, jobs: mpsc::UnboundedSender<DraftJob>) -> Self {
-        Self { batch, jobs, has_outcome: Arc::default() }
-    }
-
-    /// Runs `step` on the draft of the next entry, and waits until that is applied. Returns `None` if the term ends first.
-    ///
-    /// A step that ends the batch also returns its outcome, which then commits together with the ops. The outcome that
-    /// [`GroupHost::run`](crate::GroupHost::run) returns counts only if no step has had one.
-    /// A step that neither writes nor has an outcome returns at once.
-    pub async fn draft<T: Send + 'static>(
-        &self,
-        step: impl FnOnce(&mut EntryDraft<'_>) -> (T, Option<BatchOutcome>) + Send + 'static,
-    ) -> Option<T> {
-        let (done, result) = oneshot::channel();
-        let has_outcome = self.has_outcome.clone();
-        self.send(Box::new(move |draft| {
-            let (value, outcome) = step(draft);
-            has_outcome.fetch_or(outcome.is_some(), Ordering::Relaxed);
-            (outcome, Box::new(move || _ = done.send(value)))
-        }));
-        result.await.ok()
-    }
-
-    pub(crate) fn finish(self, outcome: BatchOutcome) {
-        if !self.has_outcome.load(Ordering::Relaxed) {
-            self.send(Box::new(|_| (Some(outcome), Box::new(|| {}))));
-        }
-    }
-
-    fn send(&self, step: DraftStep) {
-        // After the end of the term, the client's node learns from the log what has run.
-        let _ = self.jobs.send(DraftJob { batch: self.batch, step });
-    }
-}
-
 /// Returns only if the node stops, or the term has ended.
-pub(crate) async fn keep_proposing(seat: &Seat, term: u64, mut queue: mpsc::UnboundedReceiver<DraftJob>) -> Option<()> {
-    let context = &seat.state.context;
+pub(crate) async fn keep_proposing(
+    member: &RaftMember,
+    term: u64,
+    mut queue: mpsc::UnboundedReceiver<DraftJob>,
+) -> Option<()> {
+    let context = &member.state.context;
     let mut writer = TermWriter::new(Seed { boot: context.random(), random: context.random() });
     let mut jobs = VecDeque::new();
+    let mut awaits_side = context.awaits_side.subscribe();
     loop {
         if jobs.is_empty() {
             jobs.push_back(queue.recv().await?);
         }
+        awaits_side.wait_for(|awaits| !awaits).await.ok()?;
         jobs.extend(std::iter::from_fn(|| queue.try_recv().ok()));
-        let _round = seat.state.watchdog.begin_round();
+        let _round = member.state.watchdog.begin_round();
         let (done, drafted) = oneshot::channel();
-        let state = seat.state.clone();
+        let state = member.state.clone();
         context.host.with_replica(Box::new(move |replica, stored| {
             let entry = draft_entry(&mut EntryDraft::new(replica, stored, &mut writer), &mut jobs, &state);
             let _ = done.send((entry, writer, jobs));
@@ -103,7 +55,7 @@ pub(crate) async fn keep_proposing(seat: &Seat, term: u64, mut queue: mpsc::Unbo
         let (writes, completions);
         ((writes, completions), writer, jobs) = drafted.await.ok()?;
         if !completions.is_empty() {
-            commit(seat, term, writes).await?;
+            commit(member, term, writes).await?;
             completions.into_iter().for_each(|complete| complete());
         }
     }
@@ -113,9 +65,9 @@ pub(crate) async fn keep_proposing(seat: &Seat, term: u64, mut queue: mpsc::Unbo
 fn draft_entry(
     draft: &mut EntryDraft<'_>,
     jobs: &mut VecDeque<DraftJob>,
-    seat: &SeatState,
+    member: &MemberState,
 ) -> (EntryWrites, Vec<StepCompletion>) {
-    let mut writes = EntryWrites { primary: seat.own.node, vector: draft.base().clone(), ..EntryWrites::default() };
+    let mut writes = EntryWrites { primary: member.own.node, vector: draft.base().clone(), ..EntryWrites::default() };
     let (mut completions, mut bytes, began) = (Vec::new(), 0, Instant::now());
     while bytes < FULL_BYTES
         && began.elapsed() < DRAFT_TIME
@@ -139,8 +91,8 @@ fn draft_entry(
             None => LoggedOutcome::HalfDone,
             Some(outcome) if outcome.size() <= MAX_LOGGED_REPLY_BYTES => LoggedOutcome::Final(outcome),
             Some(outcome) => {
-                seat.kept.keep(batch, outcome);
-                LoggedOutcome::KeptBy(seat.own)
+                member.kept.keep(batch, outcome);
+                LoggedOutcome::KeptBy(member.own)
             }
         };
         bytes += logged.size();
@@ -150,17 +102,17 @@ fn draft_entry(
 }
 
 /// Returns when this node has applied the entry.
-async fn commit(seat: &Seat, term: u64, writes: EntryWrites) -> Option<()> {
-    let context = &seat.state.context;
+async fn commit(member: &RaftMember, term: u64, writes: EntryWrites) -> Option<()> {
+    let context = &member.state.context;
     // The primary counts towards the majority, so it must have the dependencies on its disk, too.
     context.until_on_disk(&writes.vector).await;
     context.host.hurry();
-    seat.state.watchdog.note_proposed(writes.size());
+    member.state.watchdog.note_proposed(writes.size());
     let writes = SharedWrites(Arc::new(writes));
     loop {
         // In a later term of this node, other entries may have changed the state on which the draft was computed.
         let only_in_term = WriteOption::expect_leader(term);
-        match seat.raft.client_write_many([writes.clone()], only_in_term).await.ok()?.next().await?.ok()? {
+        match member.raft.client_write_many([writes.clone()], only_in_term).await.ok()?.next().await?.ok()? {
             Ok(_) => return Some(()),
             // The entry is in no log. The majority may come back in this term.
             Err(ClientWriteError::ForwardToLeader(_)) => sleep(RETRY_PAUSE).await,

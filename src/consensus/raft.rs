@@ -14,7 +14,7 @@ use openraft::{
 };
 use openraft_rt::deterministic_rng::DeterministicRng;
 
-use crate::machine::StateMachine;
+use crate::log::MAX_UNAPPLIED_BYTES;
 
 /// Tokio, with election timeouts that follow from a seed.
 pub(crate) type SeededRuntime = DeterministicRng<TokioRuntime>;
@@ -30,7 +30,6 @@ openraft::declare_raft_types!(
         AsyncRuntime = SeededRuntime,
 );
 
-pub(crate) type RaftHandle = openraft::Raft<RaftTypes, StateMachine>;
 pub(crate) type RaftMembers = Membership<VoterId, String>;
 pub(crate) type RaftSnapshot = SnapshotOf<RaftTypes, VersionVector>;
 
@@ -53,7 +52,9 @@ pub(crate) fn config() -> Config {
         // A directory that was replaced by an older copy must not end the primary with a panic.
         allow_log_reversion: Some(true),
         backoff: Some("50ms 100ms ...250ms".to_owned()),
-        // The driver makes snapshots and drops entries.
+        // Each entry can be a command of its own, and a full channel would stop the whole library. Its memory grows with its use.
+        state_machine_channel_size: Some((MAX_UNAPPLIED_BYTES / size_of::<GroupEntry>()) as u64),
+        // `compaction` makes snapshots and drops entries.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()

@@ -20,9 +20,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::context::{CALL_TIMEOUT, disk_timeout, encode};
+use crate::host::CallFailure;
+use crate::member::{RaftMember, WaitingBatch};
 use crate::open_batches::OutcomeSender;
-use crate::seat::Seat;
-use crate::{CallFailure, Primacy, WriteRoute};
+use crate::view::{LeaderId, WriteRoute};
 
 /// The limits of the bundles under way. One bundle may have more bytes.
 const MAX_BUNDLES: usize = 48;
@@ -35,35 +36,29 @@ const SPACING: Duration = Duration::from_millis(2);
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// A batch that waits for a bundle. Either the bundle takes it, or its client takes it back.
-pub(crate) struct WaitingBatch {
-    primacy: Primacy,
-    content: Mutex<Option<(ForwardedBatch, OutcomeSender)>>,
-}
-
 /// Runs a batch at the primary. If `unwanted` is ready while the batch still waits for a bundle, it counts as declined.
 pub(crate) async fn submit(
-    seat: &Seat,
-    primacy: Primacy,
+    member: &RaftMember,
+    leader: LeaderId,
     batch: ForwardedBatch,
     unwanted: impl Future<Output = ()>,
 ) -> BatchOutcome {
     let (sender, outcome) = oneshot::channel();
-    let outcome = if primacy.voter == seat.state.own {
-        let Some(leadership) = seat.leadership(primacy.term) else { return BatchOutcome::Declined };
-        if let Some(id) = seat.state.open.open(primacy.term, [sender]) {
+    let outcome = if leader.voter == member.state.own {
+        let Some(leadership) = member.leadership(leader.term) else { return BatchOutcome::Declined };
+        if let Some(id) = member.state.open.open(leader.term, [sender]) {
             leadership.start(id, batch);
         }
         outcome.await
     } else {
-        let waiting = Arc::new(WaitingBatch { primacy, content: Mutex::new(Some((batch, sender))) });
-        if seat.waiting.send(waiting.clone()).is_err() {
+        let waiting = Arc::new(WaitingBatch { leader, content: Mutex::new(Some((batch, sender))) });
+        if member.waiting.send(waiting.clone()).is_err() {
             return BatchOutcome::Declined;
         }
         let mut outcome = pin!(outcome);
         tokio::select! {
             biased;
-            () = until_given_up(seat, unwanted) => {
+            () = until_given_up(member, unwanted) => {
                 if waiting.content.lock().take().is_some() {
                     return BatchOutcome::Declined;
                 }
@@ -74,30 +69,30 @@ pub(crate) async fn submit(
     };
     match outcome {
         Ok((_, LoggedOutcome::Final(outcome))) => outcome,
-        Ok((id, LoggedOutcome::KeptBy(keeper))) => fetch(seat, id, keeper).await.unwrap_or(BatchOutcome::InDoubt),
+        Ok((id, LoggedOutcome::KeptBy(keeper))) => fetch(member, id, keeper).await.unwrap_or(BatchOutcome::InDoubt),
         Ok((_, LoggedOutcome::HalfDone)) | Err(_) => BatchOutcome::InDoubt,
     }
 }
 
-async fn until_given_up(seat: &Seat, unwanted: impl Future<Output = ()>) {
+async fn until_given_up(member: &RaftMember, unwanted: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         () = unwanted => {}
-        () = seat.state.until_ended() => {}
+        () = member.state.until_ended() => {}
     }
 }
 
-async fn fetch(seat: &Seat, id: BatchId, keeper: VoterId) -> Option<BatchOutcome> {
-    if keeper == seat.state.own {
-        return seat.state.kept.take(id);
+async fn fetch(member: &RaftMember, id: BatchId, keeper: VoterId) -> Option<BatchOutcome> {
+    if keeper == member.state.own {
+        return member.state.kept.take(id);
     }
-    let url = seat.url_of(keeper);
+    let url = member.url_of(keeper);
     for _ in 0..MAX_ATTEMPTS {
-        let request = seat.state.request(keeper, GroupCall::FetchReplies(id));
-        match seat.state.context.call(&url, request, 0, CALL_TIMEOUT).await {
+        let request = member.state.request(keeper, GroupCall::FetchReplies(id));
+        match member.state.context.call(&url, request, 0, CALL_TIMEOUT).await {
             Ok(GroupAnswer::Outcome(_, outcome)) => {
                 let (context, request) =
-                    (seat.state.context.clone(), seat.state.request(keeper, GroupCall::DropReplies(id)));
+                    (member.state.context.clone(), member.state.request(keeper, GroupCall::DropReplies(id)));
                 tokio::spawn(async move { context.call(&url, request, 0, CALL_TIMEOUT).await });
                 return Some(outcome);
             }
@@ -108,7 +103,7 @@ async fn fetch(seat: &Seat, id: BatchId, keeper: VoterId) -> Option<BatchOutcome
     None
 }
 
-pub(crate) async fn keep_sending(seat: Arc<Seat>, mut waiting: mpsc::UnboundedReceiver<Arc<WaitingBatch>>) {
+pub(crate) async fn keep_sending(member: Arc<RaftMember>, mut waiting: mpsc::UnboundedReceiver<Arc<WaitingBatch>>) {
     // Each task returns the bytes of its bundle.
     let mut bundles = JoinSet::<usize>::new();
     let (mut bytes_under_way, mut last_sent, mut next) = (0, Instant::now(), None);
@@ -116,7 +111,7 @@ pub(crate) async fn keep_sending(seat: Arc<Seat>, mut waiting: mpsc::UnboundedRe
         if next.is_none() {
             next = waiting.recv().await;
         }
-        let Some(primacy) = next.as_ref().map(|first| first.primacy) else { return };
+        let Some(leader) = next.as_ref().map(|first| first.leader) else { return };
         if let Ok(Some(Ok(bytes))) = timeout_at(last_sent + SPACING, bundles.join_next()).await {
             bytes_under_way -= bytes;
         }
@@ -129,14 +124,14 @@ pub(crate) async fn keep_sending(seat: Arc<Seat>, mut waiting: mpsc::UnboundedRe
             bytes_under_way -= bytes;
         }
         let (mut batches, mut bytes) = (Vec::new(), 0);
-        while let Some(item) = next.take_if(|item| item.primacy == primacy && bytes < FULL_BYTES) {
+        while let Some(item) = next.take_if(|item| item.leader == leader && bytes < FULL_BYTES) {
             batches.extend(item.content.lock().take().inspect(|(batch, _)| bytes += batch.size()));
             next = waiting.try_recv().ok();
         }
         if !batches.is_empty() {
-            let seat = seat.clone();
+            let member = member.clone();
             bundles.spawn(async move {
-                send_bundle(&seat, primacy, batches, bytes).await;
+                send_bundle(&member, leader, batches, bytes).await;
                 bytes
             });
             (bytes_under_way, last_sent) = (bytes_under_way + bytes, Instant::now());
@@ -144,23 +139,28 @@ pub(crate) async fn keep_sending(seat: Arc<Seat>, mut waiting: mpsc::UnboundedRe
     }
 }
 
-async fn send_bundle(seat: &Seat, primacy: Primacy, batches: Vec<(ForwardedBatch, OutcomeSender)>, bytes: usize) {
-    let (context, open) = (&seat.state.context, &seat.state.open);
+async fn send_bundle(
+    member: &RaftMember,
+    leader: LeaderId,
+    batches: Vec<(ForwardedBatch, OutcomeSender)>,
+    bytes: usize,
+) {
+    let (context, open) = (&member.state.context, &member.state.open);
     let (batches, outcomes): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
     let mut cleared = open.cleared.subscribe();
-    let Some(first) = open.open(primacy.term, outcomes) else { return };
+    let Some(first) = open.open(leader.term, outcomes) else { return };
     let numbers = first.number..first.number + batches.len() as u64;
-    if context.route() != WriteRoute::Primary(primacy) {
+    if context.route() != WriteRoute::Primary(leader) {
         return open.settle(numbers, &BatchOutcome::Declined);
     }
     context.host.hurry();
     let vector = context.host.readable();
-    let bundle = ProposalBundle { term: primacy.term, first, settled_before: open.settled_before(), vector, batches };
-    let request = encode(seat.state.request(primacy.voter, GroupCall::Propose(bundle)), bytes).await;
+    let bundle = ProposalBundle { term: leader.term, first, settled_before: open.settled_before(), vector, batches };
+    let request = encode(member.state.request(leader.voter, GroupCall::Propose(bundle)), bytes).await;
     tokio::select! {
         biased;
         _ = cleared.changed() => {}
-        sent = send_until_taken(seat, primacy, request) => {
+        sent = send_until_taken(member, leader, request) => {
             if let Err(outcome) = sent {
                 open.settle(numbers, &outcome);
             }
@@ -169,13 +169,13 @@ async fn send_bundle(seat: &Seat, primacy: Primacy, batches: Vec<(ForwardedBatch
 }
 
 /// The error is the outcome of all batches in the bundle.
-async fn send_until_taken(seat: &Seat, primacy: Primacy, request: Bytes) -> Result<(), BatchOutcome> {
-    let context = &seat.state.context;
-    let url = seat.url_of(primacy.voter);
+async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Bytes) -> Result<(), BatchOutcome> {
+    let context = &member.state.context;
+    let url = member.url_of(leader.voter);
     for attempt in 0..MAX_ATTEMPTS {
         let answer = context.call_encoded(&url, request.clone(), disk_timeout(request.len())).await;
         if answer == Err(CallFailure::Unanswered) {
-            *seat.unanswered.lock() = Some((primacy.voter, Instant::now()));
+            *member.unanswered.lock() = Some((leader, Instant::now()));
         }
         match answer {
             Ok(GroupAnswer::Accepted) => return Ok(()),
@@ -184,8 +184,8 @@ async fn send_until_taken(seat: &Seat, primacy: Primacy, request: Bytes) -> Resu
             Ok(_) | Err(_) => sleep(RETRY_PAUSE).await,
         }
         // If the primary is gone, the next term will settle the batches.
-        let _ = context.view.subscribe().wait_for(|view| view.route == WriteRoute::Primary(primacy)).await;
+        let _ = context.view.subscribe().wait_for(|view| view.route == WriteRoute::Primary(leader)).await;
     }
-    tracing::warn!("commands are in doubt, because node {} does not answer them", primacy.voter.node);
+    tracing::warn!("commands are in doubt, because node {} does not answer them", leader.voter.node);
     Err(BatchOutcome::InDoubt)
 }

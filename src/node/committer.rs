@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
+use causeway_protocol::format::identity::StoredRemovals;
 use causeway_protocol::replica::Checkpoint;
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
 
@@ -29,6 +30,8 @@ pub(super) enum Work {
     PeerVersions(BTreeMap<String, u32>),
     /// Store the databases that the peers last reported as caches.
     PeerCaches(BTreeMap<String, u16>),
+    /// Store which removals of nodes are agreed.
+    AgreedRemovals(StoredRemovals),
     /// Store that the node has caught up for the first time.
     NoteJoined,
     /// Check that the data directory is still there.
@@ -65,6 +68,9 @@ impl Committer {
                 WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_versions(peers)))
             }
             Work::PeerCaches(peers) => WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_caches(peers))),
+            Work::AgreedRemovals(removals) => {
+                WorkOutcome::Identity(attempt(|| self.storage.disk().store_agreed_removals(removals)))
+            }
             Work::NoteJoined => WorkOutcome::Identity(attempt(|| self.storage.disk().note_joined())),
             Work::CheckDirectory => WorkOutcome::DirectoryCheck(attempt(|| self.storage.disk().check_in_place())),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),

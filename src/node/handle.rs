@@ -27,7 +27,7 @@ use super::state_transfer::TransferReceiver;
 use super::versions::VersionCheck;
 use super::{
     CacheFull, Caches, Contacts, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents,
-    MessageOutlet, NodeHealth, OlderPeer, OrderedWrites, Overloaded, Permit, Roles, Transfers, Views,
+    MessageOutlet, NodeHealth, NodeRemoved, OlderPeer, OrderedWrites, Overloaded, Permit, Roles, Transfers, Views,
 };
 
 /// How long the newest commit may take to be published.
@@ -83,6 +83,8 @@ pub(super) struct NodeParts {
 pub enum SubmitError {
     #[error(transparent)]
     Draining(#[from] Draining),
+    #[error(transparent)]
+    Removed(#[from] NodeRemoved),
     /// The write would use the disk reserve.
     #[error(transparent)]
     DiskFull(#[from] DiskReserveReached),

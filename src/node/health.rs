@@ -12,6 +12,7 @@ use super::catch_up::{CatchUp, CatchUpStatus, StalledJoin};
 use super::disk_reserve::{DiskReserve, DiskReserveReached, Spender};
 use super::draining::{Draining, WriteGate};
 use super::handle::SubmitError;
+use super::removed_nodes::NodeRemoved;
 use super::state_transfer::Transfers;
 use super::views::Views;
 
@@ -23,7 +24,7 @@ pub enum ServiceState {
     /// The node accepts writes, but may lack writes from before its start, or does not vote for its ordered databases yet.
     CatchingUp,
     Draining,
-    /// A commit failed, the node's id has no incarnation left, or the disk reserve is reached.
+    /// A commit failed, the node's id has no incarnation left, the disk reserve is reached, or the node is removed.
     ReadOnly,
 }
 
@@ -65,7 +66,7 @@ impl NodeHealth {
     /// Returns the state that the node would have without ordered databases.
     pub(super) fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
-        if view.read_only || view.out_of_incarnations || self.has_room().is_err() {
+        if view.read_only || view.out_of_incarnations || self.has_room().is_err() || self.is_removed() {
             ServiceState::ReadOnly
         } else if self.is_draining() {
             ServiceState::Draining
@@ -79,7 +80,7 @@ impl NodeHealth {
     pub(super) fn fitness(&self) -> Fitness {
         match self.state() {
             ServiceState::Serving => Fitness::Serving,
-            ServiceState::ReadOnly if !self.is_draining() => Fitness::ReadOnly,
+            ServiceState::ReadOnly if !self.is_draining() && !self.is_removed() => Fitness::ReadOnly,
             ServiceState::CatchingUp | ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
         }
     }
@@ -89,8 +90,10 @@ impl NodeHealth {
         if self.is_draining() {
             return Err(Draining.into());
         }
-        if self.views.latest().read_only {
-            return Err(WriteError::ReadOnly.into());
+        match &**self.views.latest() {
+            view if view.read_only => return Err(WriteError::ReadOnly.into()),
+            view if view.agreed_removals.has_this_node() => return Err(NodeRemoved.into()),
+            _ => {}
         }
         Ok(self.disk_reserve.take(0, Spender::Delete)?)
     }
@@ -103,6 +106,11 @@ impl NodeHealth {
     /// Fails if the ops of a write could not come back from another node.
     pub(super) fn check_takes_ops(&self) -> Result<(), SubmitError> {
         if self.disk_reserve.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
+    }
+
+    /// Whether the node has left the service, because its peers agree that it is removed.
+    pub fn is_removed(&self) -> bool {
+        self.views.latest().agreed_removals.has_this_node()
     }
 
     pub fn is_draining(&self) -> bool {

@@ -150,6 +150,7 @@ impl Inspector {
             removed: self.node.members().removed.iter().map(|node| node.0).collect(),
             unknown: unknown.map(|(node, heard)| UnknownMember { node: node.0, heard_ms: heard.0 }).collect(),
             draining: self.node.health().is_draining(),
+            is_removed: view.agreed_removals.has_this_node(),
         }
     }
 

@@ -27,6 +27,7 @@ use super::key_warnings::{KeyWarnings, warn_of_resets};
 use super::keyspace_events::KeyspaceEvents;
 use super::messages::MessageOutlet;
 use super::observer::Observer;
+use super::removed_nodes::RemovedNodes;
 use super::replies::ReplyBatches;
 use super::state_transfer::{TransferProgress, TransferReceiver};
 use super::trimming::{CHECK_INTERVAL, TrimPolicy};
@@ -49,6 +50,7 @@ pub(super) struct Owner {
     pub(super) sync_requests: Arc<Notify>,
     pub(super) peer_versions: PeerVersions,
     pub(super) catch_up: CatchUpTracker,
+    pub(super) removed_nodes: RemovedNodes,
     pub(super) orders: Vec<mpsc::Sender<SendOrder>>,
     pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,

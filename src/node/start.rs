@@ -26,6 +26,7 @@ use super::inbox::Inbox;
 use super::observer::Observer;
 use super::owner::{Owner, OwnerState};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
+use super::removed_nodes::RemovedNodes;
 use super::state_transfer::{TransferReceiver, Transfers};
 use super::trimming::TrimPolicy;
 use super::versions::{PeerVersions, VersionCheck};
@@ -103,7 +104,12 @@ pub fn start(
     let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
     let stored = storage.disk().peer_caches();
     let caches_of_peers = options.addresses.iter().map(|address| CacheDatabases(*stored.get(address).unwrap_or(&0)));
-    let replica_options = ReplicaOptions { caches_of_peers: caches_of_peers.collect(), ..options.replica.clone() };
+    let removed_nodes = RemovedNodes::at_start(options.addresses.clone().into(), storage.disk().agreed_removals());
+    let replica_options = ReplicaOptions {
+        caches_of_peers: caches_of_peers.collect(),
+        agreed_removals: removed_nodes.stored.clone(),
+        ..options.replica.clone()
+    };
     let (replica, epoch) = start_replica(replica_options, options.seed, recovered);
     let (view, published) = watch::channel(Arc::new(replica.view()));
     let catch_up = CatchUpTracker::new(own, orders.len(), storage.disk().is_new());
@@ -128,6 +134,7 @@ pub fn start(
         caches: parts.caches.clone(),
         sync_requests: parts.views.sync_requests.clone(),
         catch_up,
+        removed_nodes,
         orders: order_senders,
         messages: parts.messages.clone(),
         events: parts.events.clone(),

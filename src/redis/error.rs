@@ -210,6 +210,7 @@ impl From<SubmitError> for CommandError {
                 Self { scope: ErrorScope::OutcomeUnknown, ..refusal("ERR", message) }
             }
             SubmitError::Draining(_)
+            | SubmitError::Removed(_)
             | SubmitError::Refused(WriteError::ReadOnly | WriteError::TooManyIncarnations { .. }) => {
                 refusal("READONLY", message)
             }

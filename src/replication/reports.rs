@@ -107,7 +107,8 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
         return refused(StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster });
     }
     if request.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
-        return refused(StatusCode::FORBIDDEN, Rejection::Removed { by: own });
+        // The answer to a push tells whether that is agreed.
+        return refused(StatusCode::FORBIDDEN, Rejection::Removed { by: own, is_agreed: false });
     }
     if request.to.is_some_and(|to| NodeId(to) != own) {
         return refused(StatusCode::MISDIRECTED_REQUEST, Rejection::Misdirected { actual: own });

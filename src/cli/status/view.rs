@@ -39,10 +39,12 @@ struct StatusReport {
     conflicts: u64,
     disk_bytes: u64,
     read_only: bool,
-    // Older versions do not report `twins`, `draining`, `damage`, `primary` and `ordered`.
+    // Older versions do not report `twins`, `draining`, `is_removed`, `damage`, `primary` and `ordered`.
     #[serde(default)]
     twins: Vec<u32>,
     draining: Option<bool>,
+    #[serde(default)]
+    is_removed: bool,
     damage: Option<StatusDamage>,
     primary: Option<u32>,
     #[serde(default)]
@@ -152,6 +154,7 @@ impl StatusAnswer {
         match (&node.facts, self.link_to(node)) {
             _ if self.has_duplicate_id(node) => Cell::styled("two processes", BAD),
             (_, Some(StatusLink { away_since: Some(since), .. })) => self.away(since),
+            (Some(facts), _) if facts.is_removed => Cell::styled("removed", BAD),
             (Some(facts), _) if facts.read_only => Cell::styled("read-only", BAD),
             (Some(facts), _) if facts.draining == Some(true) => Cell::styled("draining", WAITING),
             (_, None) if !node.is_self => Cell::styled("unknown", WAITING),

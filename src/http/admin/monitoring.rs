@@ -1,12 +1,12 @@
 //! The routes that monitors poll.
 //!
-//! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither depends on a peer.
+//! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither needs a peer.
 //! `/readyz/strict`: whether it has also caught up. `/metrics`: all metrics of the node, for Prometheus.
 
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
-use causeway_node::{CatchUp, Draining, ServiceState};
+use causeway_node::{CatchUp, Draining, NodeRemoved, ServiceState};
 use causeway_protocol::causality::MAX_INCARNATIONS;
 use prometheus::TextEncoder;
 
@@ -43,8 +43,8 @@ refusals!(ReadyRefusals: NOT_READY);
 
 /// Check whether the node accepts reads and writes
 ///
-/// Fails after a failed commit, if the node's id was started too often, while it is being drained, or while the disk
-/// has too little room for writes. Does not depend on a peer. A query is ignored.
+/// Fails after a failed commit, if the node's id was started too often, while it is being drained, while the disk
+/// has too little room for writes, or once the other nodes have removed it. Needs no peer. A query is ignored.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "readyz", tag = "node",
     responses(
@@ -63,6 +63,9 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
         let detail = "this node's id has used all its incarnations; this node still answers reads, and a node \
                       with another id must take its place";
         return Err(Problem::new(Kind::TooManyIncarnations, detail).with("limit", MAX_INCARNATIONS));
+    }
+    if state.node.health().is_removed() {
+        return Err(Problem::new(Kind::ReadOnly, NodeRemoved.to_string()));
     }
     if state.node.health().is_draining() {
         return Err(Draining.into());

@@ -47,6 +47,12 @@ struct GroupStatusView {
     learners: Vec<u32>,
     /// The members that don't answer the node, have no primary, or are more than a second behind it.
     lagging: Vec<u32>,
+    /// What keeps the node from voting or from having a primary, and the remedy. `null` if the node knows of nothing that takes an
+    /// operator. The text is for people, and may change.
+    #[schema(required)]
+    obstacle: Option<String>,
+    /// What can make ordered writes pause, or their expiries wrong. The texts are for people, and may change.
+    warnings: Vec<String>,
 }
 
 /// Ordered writes that the node has run without a majority. The times describe the latest incident, which ends after a
@@ -118,6 +124,8 @@ impl From<&GroupStatus> for GroupStatusView {
             voters: ids(&status.voters),
             learners: ids(&status.learners),
             lagging: ids(&status.lagging),
+            obstacle: status.obstacle.clone(),
+            warnings: status.warnings.clone(),
         }
     }
 }

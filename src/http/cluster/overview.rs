@@ -116,6 +116,8 @@ struct NodeReportView {
     /// Whether the node is being drained: it refuses writes, and is to be stopped for good.
     #[schema(required)]
     draining: Option<bool>,
+    /// Whether the node refuses all writes, because the other nodes have removed it.
+    is_removed: bool,
     /// Damaged data that the node knows of; `null` if none, or for a node of an older version, which does not report
     /// it.
     #[schema(required)]
@@ -178,6 +180,7 @@ impl NodeReportView {
             removed: members.map(|members| members.removed.clone()),
             unknown_members: members.map(|members| members.unknown.iter().map(UnknownMemberView::from).collect()),
             draining: members.map(|members| members.draining),
+            is_removed: members.is_some_and(|members| members.is_removed),
             damage: report.damage.map(DamageView::from),
             links: report.links.iter().map(LinkReportView::from).collect(),
         }

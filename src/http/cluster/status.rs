@@ -45,8 +45,8 @@ struct StatusView {
     cluster_time: String,
     /// This node's clock minus the median of the members' clocks, as last heard.
     clock_offset_seconds: f64,
-    /// Whether the clocks of a majority have agreed since this node started. Until then, `cluster_time` is this node's
-    /// own clock, and the node removes no expired values.
+    /// Whether the clocks of a majority have agreed since this node started, or a peer has passed such a time on. Until then,
+    /// `cluster_time` is this node's own clock, and the node removes no expired values.
     clocks_agreed: bool,
     /// For each origin, the last of its ops that is visible on this node.
     vector: BTreeMap<String, u64>,
@@ -90,6 +90,8 @@ struct StatusView {
     draining: Option<DrainView>,
     /// Node ids that the configuration lists as removed. This node refuses their writes.
     removed: Vec<u32>,
+    /// Whether this node refuses all writes, because the other nodes have removed it.
+    is_removed: bool,
     /// Nodes that sent writes since this node started, but are not in the configured list; at most 16.
     unknown_members: Vec<UnknownMemberView>,
     /// Requests of clients and peers whose writes wait for the disk.
@@ -304,6 +306,7 @@ fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess)
         ordered_differs: node.inspector().differently_ordered_peers(),
         draining: node.inspector().drain().map(DrainView::from),
         removed: members.removed,
+        is_removed: members.is_removed,
         unknown_members: members.unknown.iter().map(UnknownMemberView::from).collect(),
         waiting_requests: report.waiting_requests,
         delivery_buffer: DeliveryBufferView { ops: view.waiting_ops, waits_for: names(&view.waiting_for) },

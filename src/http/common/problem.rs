@@ -210,7 +210,8 @@ impl From<SubmitError> for Problem {
             }
             // No request of this API removes expired values.
             SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
-            SubmitError::Refused(WriteError::ReadOnly) => Self::new(Kind::ReadOnly, detail),
+            // Released clients know this kind, and write to another node.
+            SubmitError::Refused(WriteError::ReadOnly) | SubmitError::Removed(_) => Self::new(Kind::ReadOnly, detail),
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {
                 tracing::error!(%detail, "a write could not read what it replaces");

@@ -177,7 +177,7 @@ fn replaces_of(parameter: Option<&str>, context: Option<&CausalContext>) -> Resu
 fn acks_of(value: &str, members: usize) -> Result<usize, Problem> {
     let wanted = match value {
         "all" => members,
-        "majority" => members / 2 + 1,
+        "majority" => causeway_protocol::replica::majority(members),
         number => {
             let digits = number.bytes().all(|byte| byte.is_ascii_digit());
             let count = number.parse().ok().filter(|count| digits && *count > 0);

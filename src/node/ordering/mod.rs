@@ -59,7 +59,7 @@ pub enum OrderRefusal {
     #[error("no majority of the nodes follows a primary (CAUSEWAY_REDIS_ORDERED_MAJORITY)")]
     NoMajority,
     #[error(
-        "this node is cut off from the primary, and may not write apart: it reaches a node that has a primary, or has never caught up"
+        "this node is cut off from the primary, and may not write apart: it reaches a node that has a primary, it has not caught up, or its side has no writer"
     )]
     CutOff,
     #[error(transparent)]
@@ -198,7 +198,7 @@ impl OrderedWrites {
     /// Returns the node that runs a write on this route; `None` if the write must wait.
     fn runner_on(&self, route: WriteRoute, needs_majority: bool) -> Result<Option<NodeId>, OrderRefusal> {
         match route {
-            WriteRoute::Primary(primacy) => Ok(Some(primacy.voter.node)),
+            WriteRoute::Primary(leader) => Ok(Some(leader.voter.node)),
             WriteRoute::Apart(voter) => Ok(Some(voter.node)),
             WriteRoute::Local => Ok(Some(self.roles.own())),
             WriteRoute::Wait | WriteRoute::Refuse => {

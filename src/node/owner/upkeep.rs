@@ -13,6 +13,9 @@ impl Owner {
         if self.catch_up.take_joined() {
             return Some(Work::NoteJoined);
         }
+        if let Some(removals) = self.removed_nodes.take_changed(&self.view.borrow().agreed_removals) {
+            return Some(Work::AgreedRemovals(removals));
+        }
         if let Some(peers) = self.peer_versions.take_changed_caches(&self.view) {
             return Some(Work::PeerCaches(peers));
         }

@@ -1,7 +1,7 @@
 //! The identity file of a data directory: which node owns the directory, and the format of its files. A node writes
 //! this file first, and reads it first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
 
@@ -40,6 +40,24 @@ pub struct StoredIdentity {
     /// For the address of each configured peer that last reported caches, a bit for each of these databases.
     #[cbor(n(8), skip_if = "BTreeMap::is_empty")]
     pub peer_caches: BTreeMap<String, u16>,
+    #[cbor(n(9), skip_if = "StoredRemovals::is_empty")]
+    pub removals: StoredRemovals,
+}
+
+/// The [agreed removals](crate::replica::AgreedRemovals) of nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct StoredRemovals {
+    #[n(0)]
+    pub others: BTreeSet<NodeId>,
+    /// The addresses of the peers that have called this node's removal agreed.
+    #[n(1)]
+    pub refusing_peers: BTreeSet<String>,
+}
+
+impl StoredRemovals {
+    fn is_empty(&self) -> bool {
+        self.others.is_empty() && self.refusing_peers.is_empty()
+    }
 }
 
 pub fn encode(identity: &StoredIdentity) -> Vec<u8> {

@@ -1,5 +1,6 @@
 //! The messages of replication: a push, and the answer or rejection to it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minicbor::bytes::ByteSlice;
@@ -67,6 +68,10 @@ struct StatementDto {
     holds_cache_writes: bool,
     #[cbor(n(15), skip_if = "std::ops::Not::not")]
     wants_sync: bool,
+    #[n(16)]
+    confirmed_time: Option<WallMs>,
+    #[cbor(n(17), skip_if = "BTreeSet::is_empty")]
+    removed: BTreeSet<NodeId>,
 }
 
 /// The oldest and the newest version.
@@ -100,8 +105,9 @@ enum RejectionDto<'a> {
     Malformed(#[n(0)] Dot, #[b(1)] &'a str),
     #[n(4)]
     Unreadable(#[b(0)] &'a str),
+    /// With `true` if the removal is agreed.
     #[n(5)]
-    Removed(#[n(0)] NodeId),
+    Removed(#[n(0)] NodeId, #[n(1)] Option<bool>),
 }
 
 /// Encodes a push that carries `ops`, as stored in the log (see [`op::encode`]). Ignores `push.ops`.
@@ -134,7 +140,7 @@ pub fn encode_rejection(rejection: &Rejection) -> Vec<u8> {
         Rejection::ReadOnly => RejectionDto::ReadOnly,
         Rejection::Malformed { dot, problem } => RejectionDto::Malformed(*dot, problem),
         Rejection::Unreadable(why) => RejectionDto::Unreadable(why),
-        Rejection::Removed { by } => RejectionDto::Removed(*by),
+        Rejection::Removed { by, is_agreed } => RejectionDto::Removed(*by, is_agreed.then_some(true)),
     };
     dto::seal(VERSION, &dto)
 }
@@ -147,7 +153,7 @@ pub fn decode_rejection(bytes: &[u8]) -> Result<Rejection, FormatError> {
         // An invalid dot can be the reason for the rejection, so the counter is not checked.
         RejectionDto::Malformed(dot, problem) => Rejection::Malformed { dot, problem: problem.to_owned().into() },
         RejectionDto::Unreadable(why) => Rejection::Unreadable(why.to_owned()),
-        RejectionDto::Removed(by) => Rejection::Removed { by },
+        RejectionDto::Removed(by, is_agreed) => Rejection::Removed { by, is_agreed: is_agreed == Some(true) },
     })
 }
 
@@ -206,6 +212,8 @@ fn write_statement(statement: &Statement) -> StatementDto {
         caches: Some(statement.caches.0).filter(|bits| *bits != 0),
         holds_cache_writes: statement.holds_cache_writes,
         wants_sync: statement.wants_sync,
+        confirmed_time: statement.confirmed_time,
+        removed: statement.removed.clone(),
     }
 }
 
@@ -231,5 +239,7 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         caches: CacheDatabases(dto.caches.unwrap_or(0)),
         holds_cache_writes: dto.holds_cache_writes,
         wants_sync: dto.wants_sync,
+        confirmed_time: dto.confirmed_time,
+        removed: dto.removed,
     })
 }

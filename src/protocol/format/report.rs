@@ -218,6 +218,9 @@ pub struct MembersReport {
     /// Whether it refuses writes because it is about to be stopped.
     #[n(2)]
     pub draining: bool,
+    /// Whether it has left the service, because its peers have removed it.
+    #[cbor(n(3), skip_if = "std::ops::Not::not")]
+    pub is_removed: bool,
 }
 
 /// A node that pushed to another one whose configuration does not name it.

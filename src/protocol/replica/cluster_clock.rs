@@ -1,14 +1,26 @@
 //! Cluster time: the time by which values expire. One wrong wall clock must not hide or remove values.
 //!
-//! Cluster time is the monotonic clock plus an offset. Whenever the wall clocks of a majority of the members, as last
-//! heard, agree within a minute, the offset follows their median. Otherwise it stays. Until a majority has agreed for
-//! the first time since the start, the offset follows this node's own wall clock.
+//! Cluster time is the monotonic clock plus an offset. It passes through three states in the life of a process:
+//!
+//! | state | from when | the offset |
+//! |---|---|---|
+//! | own | the start | follows this node's wall clock |
+//! | *agreed* | the wall clocks of a majority, as last heard, agree within a minute | follows their median while they agree |
+//! | *confirmed* | a majority's clocks bound it to a second on each side, or a peer has a confirmed time | stays |
+//!
+//! A confirmed time moves only if the agreeing clocks of a majority are all ahead of it, or all behind it, and only as far as they all
+//! demand. So one wrong clock never moves it. But it still follows when most clocks are corrected, and after the host was suspended.
 
 use super::effect::{LinkId, MonoMs, Now};
+use super::members::majority;
+use super::message::Statement;
 use crate::causality::WallMs;
 
 /// Wall clocks agree if they differ by at most this much.
 pub const CLOCK_AGREEMENT_MS: u64 = 60_000;
+
+/// How exact a confirmed time is.
+const PRECISION_MS: i64 = 1_000;
 
 /// Smaller changes of a clock are ignored, so that rounding does not move cluster time back and forth.
 const NOISE_MS: u64 = 25;
@@ -23,8 +35,9 @@ const PUSH_DELAY_MS: u64 = 1_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterTime {
     offset_ms: i64,
-    /// Whether the clocks of a majority have agreed since the start.
+    /// Whether the clocks of a majority have agreed since the start. A confirmed time is agreed, too.
     pub is_agreed: bool,
+    pub is_confirmed: bool,
     /// How far this node's wall clock is ahead of the median of all members that it has heard, itself included.
     pub own_skew_ms: i64,
 }
@@ -32,6 +45,19 @@ pub struct ClusterTime {
 impl ClusterTime {
     pub fn at(self, mono: MonoMs) -> WallMs {
         WallMs(mono.0.saturating_add_signed(self.offset_ms))
+    }
+}
+
+/// The times in a peer's statement.
+#[derive(Clone, Copy)]
+pub(super) struct PeerTimes {
+    wall: Option<WallMs>,
+    confirmed: Option<WallMs>,
+}
+
+impl PeerTimes {
+    pub(super) fn of(statement: &Statement) -> Self {
+        Self { wall: statement.clock, confirmed: statement.confirmed_time }
     }
 }
 
@@ -43,10 +69,24 @@ pub(super) struct ClusterClock {
     time: ClusterTime,
 }
 
+/// The offsets that explain a reading whose exact age is unknown.
 #[derive(Clone, Copy, Debug)]
 struct PeerClock {
-    offset_ms: i64,
+    least_ms: i64,
+    most_ms: i64,
     from_answer: bool,
+}
+
+impl PeerClock {
+    fn new(wall: WallMs, now: MonoMs, max_age_ms: u64, from_answer: bool) -> Self {
+        let least_ms = offset(wall, now);
+        Self { least_ms, most_ms: least_ms.saturating_add_unsigned(max_age_ms), from_answer }
+    }
+
+    /// Returns the offset nearest to cluster time. So a slow network does not look like a slow clock.
+    fn nearest(self, time: ClusterTime) -> i64 {
+        time.offset_ms.clamp(self.least_ms, self.most_ms)
+    }
 }
 
 impl ClusterClock {
@@ -60,7 +100,7 @@ impl ClusterClock {
 
     /// Whether cluster time follows this node's own clock, although it has heard peers and none agrees with that clock.
     pub(super) fn is_disputed(&self) -> bool {
-        let distances = self.peers.iter().flatten().map(|peer| peer.offset_ms.abs_diff(self.time.offset_ms));
+        let distances = self.peers.iter().flatten().map(|peer| peer.nearest(self.time).abs_diff(self.time.offset_ms));
         !self.time.is_agreed && distances.min().is_some_and(|nearest| nearest > CLOCK_AGREEMENT_MS)
     }
 
@@ -72,64 +112,82 @@ impl ClusterClock {
         }
     }
 
-    /// Takes the clock reading in the answer to a push that was sent at `sent`.
-    pub(super) fn read_answer(&mut self, link: LinkId, wall: WallMs, sent: MonoMs, now: MonoMs) {
-        if now.since(sent) <= MAX_ROUND_TRIP_MS {
-            let offset_ms = self.nearest_offset(wall, now, now.since(sent));
-            self.read_peer(link, PeerClock { offset_ms, from_answer: true });
+    /// Takes the times in the answer to a push that was sent at `sent`.
+    pub(super) fn read_answer(&mut self, link: LinkId, times: PeerTimes, sent: MonoMs, now: MonoMs) {
+        let round_trip_ms = now.since(sent);
+        if let Some(confirmed) = times.confirmed
+            && !self.time.is_confirmed
+            && round_trip_ms <= PRECISION_MS.unsigned_abs()
+        {
+            self.adopt(offset(confirmed, now));
         }
+        if let Some(wall) = times.wall.filter(|_| round_trip_ms <= MAX_ROUND_TRIP_MS) {
+            self.read_peer(link, PeerClock::new(wall, now, round_trip_ms, true));
+        }
+    }
+
+    /// A clock that is right keeps its own reading, which has no delay. So errors don't add up from one restart to the next.
+    fn adopt(&mut self, offset_ms: i64) {
+        let own = self.own.filter(|own| own.abs_diff(offset_ms) <= PRECISION_MS.unsigned_abs());
+        self.time =
+            ClusterTime { offset_ms: own.unwrap_or(offset_ms), is_agreed: true, is_confirmed: true, ..self.time };
     }
 
     /// Takes the clock reading in a peer's push, unless the peer has answered. The age of a push is unknown: it may
     /// have waited for hours while this process was paused. So a reading is ignored if it is behind by less than the
     /// process has run.
     pub(super) fn read_push(&mut self, link: LinkId, wall: WallMs, now: MonoMs) {
-        let offset_ms = self.nearest_offset(wall, now, PUSH_DELAY_MS);
+        let clock = PeerClock::new(wall, now, PUSH_DELAY_MS, false);
+        let offset_ms = clock.nearest(self.time);
         let may_have_waited = offset_ms < self.time.offset_ms && offset_ms.abs_diff(self.time.offset_ms) <= now.0;
         if !may_have_waited && self.peers[link.0].is_none_or(|known| !known.from_answer) {
-            self.read_peer(link, PeerClock { offset_ms, from_answer: false });
+            self.read_peer(link, clock);
         }
-    }
-
-    /// Returns the offset nearest to cluster time that explains a reading up to `max_age_ms` old. So a slow network does
-    /// not look like a slow clock.
-    fn nearest_offset(&self, wall: WallMs, now: MonoMs, max_age_ms: u64) -> i64 {
-        let least = offset(wall, now);
-        self.time.offset_ms.clamp(least, least.saturating_add_unsigned(max_age_ms))
     }
 
     fn read_peer(&mut self, link: LinkId, clock: PeerClock) {
-        match &mut self.peers[link.0] {
-            Some(known) if known.offset_ms.abs_diff(clock.offset_ms) <= NOISE_MS => {
-                known.from_answer = clock.from_answer
-            }
-            known => {
-                *known = Some(clock);
-                self.adjust();
-            }
-        }
+        self.peers[link.0] = Some(clock);
+        self.adjust();
     }
 
     fn adjust(&mut self) {
         let Some(own) = self.own else { return };
-        let mut clocks: Vec<i64> = self.peers.iter().flatten().map(|peer| peer.offset_ms).chain([own]).collect();
+        let mut clocks: Vec<i64> =
+            self.peers.iter().flatten().map(|peer| peer.nearest(self.time)).chain([own]).collect();
         clocks.sort_unstable();
         let median = clocks[(clocks.len() - 1) / 2].midpoint(clocks[clocks.len() / 2]);
         self.time.own_skew_ms = own.saturating_sub(median);
 
         let agreeing = largest_agreeing_group(&clocks);
-        if agreeing.len() >= majority(self.peers.len() + 1) {
-            // Of two clocks in the middle, the earlier one counts: it hides nothing early.
-            self.time.offset_ms = agreeing[(agreeing.len() - 1) / 2];
-            self.time.is_agreed = true;
-        } else if !self.time.is_agreed {
-            self.time.offset_ms = own;
+        let majority = majority(self.peers.len() + 1);
+        if agreeing.len() < majority {
+            if !self.time.is_agreed {
+                self.time.offset_ms = own;
+            }
+            return;
         }
+        let wanted_ms = if self.time.is_confirmed {
+            self.time.offset_ms.clamp(agreeing[agreeing.len() - majority], agreeing[majority - 1])
+        } else {
+            // Of two clocks in the middle, the earlier one counts: it hides nothing early.
+            agreeing[(agreeing.len() - 1) / 2]
+        };
+        if wanted_ms.abs_diff(self.time.offset_ms) > NOISE_MS {
+            self.time.offset_ms = wanted_ms;
+        }
+        self.time.is_agreed = true;
+        self.time.is_confirmed = self.time.is_confirmed || self.is_bounded_by(majority, own);
     }
-}
 
-pub(super) fn majority(members: usize) -> usize {
-    members / 2 + 1
+    /// Whether so many clocks are at most a second behind cluster time, and so many at most a second ahead.
+    fn is_bounded_by(&self, majority: usize, own: i64) -> bool {
+        let answers = || self.peers.iter().flatten().filter(|peer| peer.from_answer);
+        let earliest_ms = self.time.offset_ms.saturating_sub(PRECISION_MS);
+        let latest_ms = self.time.offset_ms.saturating_add(PRECISION_MS);
+        let not_behind = answers().map(|peer| peer.least_ms).chain([own]).filter(|clock| *clock >= earliest_ms);
+        let not_ahead = answers().map(|peer| peer.most_ms).chain([own]).filter(|clock| *clock <= latest_ms);
+        not_behind.count() >= majority && not_ahead.count() >= majority
+    }
 }
 
 fn offset(wall: WallMs, mono: MonoMs) -> i64 {
@@ -160,12 +218,63 @@ mod tests {
         clock
     }
 
+    fn unconfirmed(wall: WallMs) -> PeerTimes {
+        PeerTimes { wall: Some(wall), confirmed: None }
+    }
+
+    fn off_by(error_ms: i64) -> WallMs {
+        WallMs(RIGHT.0.strict_add_signed(error_ms))
+    }
+
+    /// Just beyond the precision, within the minute in which clocks agree, and far beyond it.
+    const ERRORS_MS: [i64; 6] = [1_001, -1_001, 50_000, -50_000, 3_600_000, -3_600_000];
+
+    #[test]
+    fn a_node_that_starts_adopts_a_confirmed_time() {
+        let times = PeerTimes { wall: Some(RIGHT), confirmed: Some(RIGHT) };
+        for error_ms in ERRORS_MS {
+            let mut clock = started(2, off_by(error_ms));
+            clock.read_answer(LinkId(0), times, START, START);
+            assert_eq!((clock.time().at(START), clock.time().is_confirmed), (RIGHT, true), "{error_ms}");
+        }
+        for (round_trip_ms, is_adopted) in [(1_000, true), (1_001, false)] {
+            let mut clock = started(2, AHEAD);
+            clock.read_answer(LinkId(0), times, START, MonoMs(round_trip_ms));
+            assert_eq!(clock.time().is_confirmed, is_adopted, "{round_trip_ms}");
+        }
+    }
+
+    #[test]
+    fn one_clock_does_not_move_a_confirmed_time() {
+        for error_ms in ERRORS_MS {
+            let mut clock = started(2, RIGHT);
+            clock.read_answer(LinkId(0), unconfirmed(RIGHT), START, START);
+            let wrong = off_by(error_ms);
+            clock.read_answer(LinkId(0), PeerTimes { wall: Some(wrong), confirmed: Some(wrong) }, START, START);
+            assert_eq!(clock.time().at(START), RIGHT, "a peer's clock is off by {error_ms}");
+            clock.read_answer(LinkId(0), unconfirmed(RIGHT), START, START);
+            clock.read_own(Now { mono: START, wall: wrong });
+            assert_eq!(clock.time().at(START), RIGHT, "the own clock is off by {error_ms}");
+        }
+    }
+
+    #[test]
+    fn two_clocks_that_differ_need_a_third_to_confirm_a_time() {
+        for error_ms in ERRORS_MS.into_iter().chain([1_000, -1_000]) {
+            let mut clock = started(2, RIGHT);
+            clock.read_answer(LinkId(0), unconfirmed(off_by(error_ms)), START, START);
+            assert_eq!(clock.time().is_confirmed, error_ms.abs() <= 1_000, "{error_ms}");
+            clock.read_answer(LinkId(1), unconfirmed(RIGHT), START, START);
+            assert_eq!((clock.time().at(START), clock.time().is_confirmed), (RIGHT, true), "{error_ms}");
+        }
+    }
+
     #[test]
     fn a_wrong_clock_counts_only_until_a_majority_agrees() {
         let mut clock = started(2, AHEAD);
-        clock.read_answer(LinkId(0), RIGHT, START, START);
+        clock.read_answer(LinkId(0), unconfirmed(RIGHT), START, START);
         assert_eq!((clock.time().at(START), clock.time().is_agreed), (AHEAD, false));
-        clock.read_answer(LinkId(1), RIGHT, START, START);
+        clock.read_answer(LinkId(1), unconfirmed(RIGHT), START, START);
         assert_eq!((clock.time().at(START), clock.time().is_agreed), (RIGHT, true));
         assert_eq!(clock.time().own_skew_ms, 2 * HOUR_MS as i64);
     }
@@ -173,10 +282,10 @@ mod tests {
     #[test]
     fn time_runs_on_while_two_members_disagree() {
         let mut clock = started(1, RIGHT);
-        clock.read_answer(LinkId(0), RIGHT, START, START);
+        clock.read_answer(LinkId(0), unconfirmed(RIGHT), START, START);
         clock.read_own(Now { mono: START, wall: AHEAD });
         assert_eq!(clock.time().at(MonoMs(5)), WallMs(RIGHT.0 + 5));
-        clock.read_answer(LinkId(0), AHEAD, START, START);
+        clock.read_answer(LinkId(0), unconfirmed(AHEAD), START, START);
         assert_eq!(clock.time().at(START), AHEAD);
     }
 
@@ -195,8 +304,8 @@ mod tests {
     fn late_messages_do_not_set_time_back() {
         let mut clock = started(2, RIGHT);
         for link in [LinkId(0), LinkId(1)] {
-            clock.read_answer(link, RIGHT, START, MonoMs(900));
-            clock.read_answer(link, RIGHT, START, MonoMs(HOUR_MS));
+            clock.read_answer(link, unconfirmed(RIGHT), START, MonoMs(900));
+            clock.read_answer(link, unconfirmed(RIGHT), START, MonoMs(HOUR_MS));
             clock.read_push(link, RIGHT, MonoMs(HOUR_MS));
         }
         assert_eq!(clock.time().at(START), RIGHT);

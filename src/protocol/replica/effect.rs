@@ -7,6 +7,7 @@ use super::Unreadable;
 use super::caches::{CacheDatabases, SyncedOps};
 use super::cluster_clock::ClusterTime;
 use super::idempotency::KeyedOps;
+use super::members::AgreedRemovals;
 use super::message::{Push, PushAnswer, Rejection};
 use super::op::{Op, TraceContext};
 use super::protocol::Protocol;
@@ -525,6 +526,7 @@ pub struct View {
     pub duplicate_ids: BTreeMap<NodeId, WallMs>,
     /// Nodes that pushed but are not configured here, and when each was last heard. Limited to a few.
     pub unknown_members: BTreeMap<NodeId, WallMs>,
+    pub agreed_removals: AgreedRemovals,
     pub time: ClusterTime,
     /// `None` if it is unknown.
     pub horizon: Option<Horizon>,
@@ -564,6 +566,8 @@ pub struct LinkView {
     pub away_since: Option<WallMs>,
     /// When the peer last answered or pushed.
     pub heard: Option<WallMs>,
+    /// Whether the peer's present process has taken a push of this one.
+    pub has_answered: bool,
     /// The ops that the peer has on its disk, by its newest statement.
     pub vector: Option<VersionVector>,
     /// Ops that the peer reported as implied by its vector, the last one of each origin. [`View::lacks`] uses this to

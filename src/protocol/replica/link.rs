@@ -124,6 +124,7 @@ impl Link {
             node: self.node,
             away_since: self.away.map(|since| since.wall),
             heard: self.heard,
+            has_answered: progress.is_some_and(|progress| progress.answered),
             vector: statement.map(|statement| statement.synced.as_ref().unwrap_or(&statement.vector).clone()),
             implied: implied.unwrap_or_default(),
             protocol: statement.map(|statement| statement.protocol),
@@ -280,6 +281,11 @@ impl Links {
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = Option<NodeId>> {
         self.links.iter().map(|link| link.node)
+    }
+
+    /// Iterates over the newest statement of each peer that was heard.
+    pub(super) fn statements(&self) -> impl Iterator<Item = &Statement> {
+        self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.statement))
     }
 
     pub(super) fn views(&self) -> Vec<LinkView> {

@@ -1,11 +1,53 @@
-//! Senders that are not configured here. Their pushes are accepted and reported, because the lists of a cluster change node by
-//! node.
+//! Nodes that are not in the configured list.
+//!
+//! The pushes of an *unknown* node are accepted and reported, because the lists of a cluster change node by node.
+//!
+//! The pushes of a *removed* node are refused. Its removal is *agreed* once a majority of the refusing node's list, and at least two
+//! nodes, name it as removed. A node that is told so leaves the service, because no peer would take its writes. One wrong setting
+//! must not have that effect. Both sides store an agreed removal. It ends when the refusing node drops the id from its settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::effect::Effect;
+use super::ReplicaOptions;
+use super::effect::{Effect, LinkId};
 use super::link::Links;
 use crate::causality::{NodeId, WallMs};
+
+/// Returns how many of so many members are a majority.
+pub fn majority(members: usize) -> usize {
+    members / 2 + 1
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AgreedRemovals {
+    /// The other nodes whose removal is agreed.
+    pub others: BTreeSet<NodeId>,
+    /// The peers that have called this node's removal agreed, and have not taken a push since.
+    pub refusing_peers: BTreeSet<LinkId>,
+}
+
+impl AgreedRemovals {
+    pub(super) fn at_start(options: &ReplicaOptions) -> Self {
+        let stored = options.agreed_removals.clone();
+        Self { others: &stored.others & &options.removed, ..stored }
+    }
+
+    pub fn has_this_node(&self) -> bool {
+        !self.refusing_peers.is_empty()
+    }
+
+    /// Call this when a peer has made a statement.
+    pub(super) fn count_peers(&mut self, options: &ReplicaOptions, links: &Links) {
+        let needed = majority(options.peers.len() + 1).max(2);
+        for removed in &options.removed - &self.others {
+            let statements = links.statements().filter(|statement| statement.removed.contains(&removed));
+            let naming: BTreeSet<_> = statements.map(|statement| statement.node).chain([options.node]).collect();
+            if naming.len() >= needed {
+                self.others.insert(removed);
+            }
+        }
+    }
+}
 
 /// How many unknown ids are remembered. If there are more, something is wrong, and these show it.
 const MAX_UNKNOWN: usize = 16;

@@ -2,6 +2,7 @@
 //! [`PushAnswer`] carries only the receiver's progress, never ops, keys or values.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::caches::CacheDatabases;
@@ -28,6 +29,10 @@ pub struct Statement {
     pub is_full: bool,
     /// The node's own wall clock; `None` if it is left out.
     pub clock: Option<WallMs>,
+    /// The node's [cluster time](super::cluster_clock), if that is confirmed.
+    pub confirmed_time: Option<WallMs>,
+    /// The ids that the node's settings name as removed.
+    pub removed: BTreeSet<NodeId>,
     /// The visible ops that are on the node's disk; `None` if all are.
     pub synced: Option<VersionVector>,
     /// The databases that the node's settings name as caches.
@@ -50,6 +55,8 @@ impl Statement {
             wants_state: false,
             is_full: false,
             clock: None,
+            confirmed_time: None,
+            removed: BTreeSet::new(),
             synced: None,
             caches: CacheDatabases::default(),
             holds_cache_writes: false,
@@ -107,9 +114,9 @@ pub enum Rejection {
     Misdirected { actual: NodeId },
     #[error("this node belongs to cluster '{actual}'")]
     WrongCluster { actual: Arc<str> },
-    /// The receiver's configuration names the sender as removed.
+    /// The receiver's configuration names the sender as removed. The sender leaves the service if that [is agreed](super::members).
     #[error("node {by} names this node as removed")]
-    Removed { by: NodeId },
+    Removed { by: NodeId, is_agreed: bool },
     /// A commit failed on the receiver. It takes no ops until it is restarted.
     #[error("this node is read-only: a commit failed")]
     ReadOnly,

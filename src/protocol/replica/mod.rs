@@ -132,8 +132,8 @@ use std::sync::Arc;
 
 pub use apply::{ApplyError, KeptBytes, KeyBefore};
 pub use caches::{CacheDatabases, SyncedOps};
-use cluster_clock::ClusterClock;
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
+use cluster_clock::{ClusterClock, PeerTimes};
 use deferred::{DeferredWork, Scans};
 use delivery::DeliveryBuffer;
 pub use draft::{DraftedOp, EntryDraft, TermWriter};
@@ -149,6 +149,7 @@ pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
 use link::Links;
 use log::LogState;
 use members::UnknownMembers;
+pub use members::{AgreedRemovals, majority};
 pub use message::{Echo, Push, PushAnswer, Rejection, Statement};
 pub use op::{Op, Publication, RequestRecord, TraceContext};
 pub use overlay::{StagedRecords, StagedState};
@@ -183,6 +184,8 @@ pub struct ReplicaOptions {
     pub peers: Vec<Option<NodeId>>,
     /// Nodes that were removed from the cluster for good. Their pushes are refused.
     pub removed: BTreeSet<NodeId>,
+    /// Those of the last [`View`] before this start.
+    pub agreed_removals: AgreedRemovals,
     /// The most siblings of a key. A write with a context is refused if it would add one more.
     pub max_siblings: usize,
     pub removal_budgets: RemovalBudgets,
@@ -228,6 +231,7 @@ impl ReplicaOptions {
             max_in_flight: (MAX_IN_FLIGHT_OF_NODE / peers.len().max(1)).clamp(1, MAX_IN_FLIGHT),
             peers,
             removed: BTreeSet::new(),
+            agreed_removals: AgreedRemovals::default(),
             max_siblings: 64,
             removal_budgets: RemovalBudgets::default(),
             max_trimmed_elements: 1_024,
@@ -276,6 +280,7 @@ pub struct Replica {
     statements: OwnStatements,
     links: Links,
     unknown_members: UnknownMembers,
+    agreed_removals: AgreedRemovals,
     duplicate_ids: DuplicateIds,
     statistics: ReplicaStatistics,
 }
@@ -296,9 +301,10 @@ impl Replica {
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
             deferred: DeferredWork::default(),
             answers: VecDeque::new(),
-            statements: OwnStatements::new(options.node, seed.boot, options.caches),
+            statements: OwnStatements::new(&options, seed.boot),
             links: Links::new(options.clone()),
             unknown_members: UnknownMembers::default(),
+            agreed_removals: AgreedRemovals::at_start(&options),
             duplicate_ids: DuplicateIds::new(options.node, seed.boot),
             statistics: ReplicaStatistics::default(),
             options,
@@ -318,6 +324,9 @@ impl Replica {
             Input::Committed { primary, ops } => self.take_committed(primary, ops, states, &mut effects),
             Input::Answered { link, carried, answer } => self.answered(link, &carried, answer, &mut effects),
             Input::SendFailed { link, rejection } => {
+                if matches!(rejection, Some(Rejection::Removed { is_agreed: true, .. })) {
+                    self.agreed_removals.refusing_peers.insert(link);
+                }
                 self.links.send_failed(now, link, rejection, self.random.next(), &mut effects)
             }
             Input::Persisted { through } => {
@@ -356,7 +365,7 @@ impl Replica {
         if may_offer {
             self.duplicate_ids.expire(now.mono, &mut effects);
             let is_damaged = self.statements.is_damaged;
-            let statement = || self.statements.next(now.wall, &self.log, &self.deferred);
+            let statement = || self.statements.next(now, self.cluster_clock.time(), &self.log, &self.deferred);
             self.links.offer_all(now.mono, &self.log, is_damaged, statement, &mut effects);
         }
         effects
@@ -368,11 +377,12 @@ impl Replica {
             let rejection = Rejection::Misdirected { actual: answer.receiver.node };
             return self.links.send_failed(self.now, link, Some(rejection), self.random.next(), effects);
         }
-        let (clock, duplicate_ms) = (answer.receiver.clock, answer.duplicate_ms);
+        let times = PeerTimes::of(&answer.receiver);
+        let duplicate_ms = answer.duplicate_ms;
         let sent = self.links.answered(self.now, link, carried, answer, &self.log, effects);
-        if let Some(wall) = clock {
-            self.cluster_clock.read_answer(link, wall, sent, self.now.mono);
-        }
+        self.cluster_clock.read_answer(link, times, sent, self.now.mono);
+        self.agreed_removals.refusing_peers.remove(&link);
+        self.agreed_removals.count_peers(&self.options, &self.links);
         if let Some(age_ms) = duplicate_ms {
             self.duplicate_ids.note_report(self.now, age_ms, effects);
         }
@@ -448,6 +458,7 @@ impl Replica {
             installations: self.statistics.installations,
             duplicate_ids: self.duplicate_ids.view(),
             unknown_members: self.unknown_members.view(&self.links),
+            agreed_removals: self.agreed_removals.clone(),
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
             expired_keys: self.statistics.expired_keys,

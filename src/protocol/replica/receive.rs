@@ -59,6 +59,7 @@ impl Replica {
             self.unknown_members.note(self.now.wall, sender, &self.links, effects);
         }
         self.links.heard_from(self.now, push.sender, &self.log, &mut self.cluster_clock, effects);
+        self.agreed_removals.count_peers(&self.options, &self.links);
         // Usually one effect for each op. Without this, the growing vector would be copied repeatedly.
         effects.reserve(push.ops.len());
         for op in push.ops {
@@ -81,7 +82,8 @@ impl Replica {
         }
         let own = self.options.node;
         if self.options.removed.contains(&push.sender.node) {
-            return Err(Rejection::Removed { by: own });
+            let is_agreed = self.agreed_removals.others.contains(&push.sender.node);
+            return Err(Rejection::Removed { by: own, is_agreed });
         }
         // Another process with this node's id gets an answer, so that both learn of the duplicate node id.
         if push.to.is_some_and(|node| node != own) && !self.duplicate_ids.is_duplicate(&push.sender) {
@@ -175,7 +177,7 @@ impl Replica {
         let implied = named.into_iter().map(|origin| origin.dot(self.log.ancestry().covered_up_to(applied, origin)));
         let implied = implied.filter(|dot| dot.counter > 0).collect();
         PushAnswer {
-            receiver: self.statements.next(self.now.wall, &self.log, &self.deferred),
+            receiver: self.statements.next(self.now, self.cluster_clock.time(), &self.log, &self.deferred),
             implied,
             missing,
             redundant,

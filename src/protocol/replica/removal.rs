@@ -13,9 +13,10 @@
 //! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
 //! In an ordered database, only the primary removes, because another node's removal could overtake a committed renewal.
 
-use super::cluster_clock::{ClusterTime, majority};
+use super::cluster_clock::ClusterTime;
 use super::effect::{MonoMs, Now, View};
 use super::log::LogState;
+use super::members::majority;
 use super::message::Statement;
 use crate::causality::{NodeId, WallMs};
 use crate::types::{Horizon, Removal};

@@ -1,11 +1,16 @@
 //! Makes this node's [`Statement`]s, and knows the troubles that they tell peers of.
 
+use std::collections::BTreeSet;
+
+use super::ReplicaOptions;
 use super::caches::CacheDatabases;
+use super::cluster_clock::ClusterTime;
 use super::deferred::DeferredWork;
+use super::effect::Now;
 use super::log::LogState;
 use super::message::Statement;
 use super::removal::DiskShortage;
-use crate::causality::{NodeId, WallMs};
+use crate::causality::NodeId;
 
 #[derive(Debug)]
 pub(super) struct OwnStatements {
@@ -16,29 +21,33 @@ pub(super) struct OwnStatements {
     pub(super) is_damaged: bool,
     pub(super) disk_shortage: DiskShortage,
     caches: CacheDatabases,
+    removed: BTreeSet<NodeId>,
     pub(super) holds_cache_writes: bool,
 }
 
 impl OwnStatements {
-    pub(super) fn new(node: NodeId, boot: u64, caches: CacheDatabases) -> Self {
+    pub(super) fn new(options: &ReplicaOptions, boot: u64) -> Self {
         Self {
-            node,
+            node: options.node,
             boot,
             count: 0,
             is_damaged: false,
             disk_shortage: DiskShortage::Nothing,
-            caches,
+            caches: options.caches,
+            removed: options.removed.clone(),
             holds_cache_writes: false,
         }
     }
 
-    pub(super) fn next(&mut self, now: WallMs, log: &LogState, deferred: &DeferredWork) -> Statement {
+    pub(super) fn next(&mut self, now: Now, time: ClusterTime, log: &LogState, deferred: &DeferredWork) -> Statement {
         self.count += 1;
         let is_full = self.disk_shortage == DiskShortage::PeerOps;
         Statement {
             wants_state: self.is_damaged || deferred.has_oversized_op() || is_full,
             is_full,
-            clock: Some(now),
+            clock: Some(now.wall),
+            confirmed_time: time.is_confirmed.then(|| time.at(now.mono)),
+            removed: self.removed.clone(),
             synced: log.synced().map(|synced| synced.vector.clone()),
             caches: self.caches,
             holds_cache_writes: self.holds_cache_writes,

@@ -24,7 +24,7 @@ fn offset(node: &NodeHandle) -> i64 {
 
 /// A read-only node that Sentinel clients are sent to is a master, too, because their libraries check the role.
 fn is_master(node: &NodeHandle, state: ServiceState) -> bool {
-    if node.ordering().is_unavailable() {
+    if node.ordering().is_unavailable() || node.health().is_removed() {
         return false;
     }
     if state != ServiceState::ReadOnly {

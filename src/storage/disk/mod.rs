@@ -36,6 +36,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use arc_swap::ArcSwap;
 use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::identity::StoredRemovals;
 use causeway_protocol::replica::{Checkpoint, InstalledState, KeyStates, OpRange, Recovered, Unreadable};
 use causeway_protocol::types::{BlockCounts, CollectionType, ElementRecords, Name, NameRange, ResetNeed, Siblings};
 pub use indexes::census::CountedKeys;
@@ -297,6 +298,15 @@ impl DiskStorage {
     /// Ends [`is_new`](Self::is_new), durably.
     pub fn note_joined(&self) -> Result<(), StorageError> {
         self.generations.directory.set_new(false).map_err(StorageError::File)
+    }
+
+    pub fn agreed_removals(&self) -> StoredRemovals {
+        self.generations.directory.identity.lock().removals.clone()
+    }
+
+    /// Replaces the [`agreed_removals`](Self::agreed_removals), durably.
+    pub fn store_agreed_removals(&self, removals: StoredRemovals) -> Result<(), StorageError> {
+        Ok(self.generations.directory.update(|identity| identity.removals = removals)?)
     }
 
     pub fn log_id(&self) -> LogId {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use causeway_protocol::format::message;
 use causeway_protocol::format::report::{self, ReportRequest};
 use causeway_replication::REPORT_CALL;
-use causeway_testkit::{Answer, Api, Config, Group, ask, send, until};
+use causeway_testkit::{Answer, Api, Config, Group, ask, backup_bytes, redis, send, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -115,16 +115,61 @@ async fn removed_node_is_refused_and_its_earlier_writes_survive() {
     let status = ask(group.port(2), &["status"]).printed();
     assert!(status.contains("node 0 names this node as removed"), "{status}");
 
-    // If both other nodes name node2 as removed, its writes reach nobody.
+    // If both other nodes name node2 as removed, its writes reach nobody. Behind a cut, it does not know that.
+    group.cut(&[2]);
     group.run(1, &Config::without(&[0, 1], &[2])).await;
+    node2.set("alone", "value").await;
+    group.heal();
     node2.until_peer(1, |peer| peer["why"] == "node 1 names this node as removed").await;
-    group.api(2).set("alone", "value").await;
+    node2.until_peer(0, |peer| peer["why"] == "node 0 names this node as removed").await;
     let run = ask(group.port(2), &["drain", "--wait", "1"]).failed(1);
     assert!(run.contains("node 0 (") && run.contains("lacks 1 op ") && run.contains("names this node"), "{run}");
     let kept = ["drained", "late"].map(str::to_owned).into();
     group.stop(2).await;
     group.until_equal(&kept).await;
     assert_eq!(group.api(0).read("alone").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_node_leaves_the_service_until_its_peers_list_it_again() {
+    let (mut cluster, ports) = redis::cluster(&[]).await;
+    let listing = cluster.launches.clone();
+    cluster.cut_off(2);
+    cluster.api(2).set("unsent", "value").await;
+    cluster.nodes[2].crash();
+    let two = format!("0=http://127.0.0.1:{},1=http://127.0.0.1:{}", listing[0].port, listing[1].port);
+    for node in [0, 1] {
+        cluster.launches[node] = listing[node].clone().with("CAUSEWAY_PEERS", &two).with("CAUSEWAY_REMOVED", "2");
+        cluster.restart(node).await;
+    }
+    cluster.heal();
+    // At its second start, it reaches nobody.
+    for _ in 0..2 {
+        let node = listing[2].start();
+        node.until_logged("this node is REMOVED").await;
+        until(async || node.log_of_this_start().contains("causeway runs").then_some(()), async || node.log()).await;
+        for path in ["/readyz", "/readyz/strict"] {
+            node.api.get(path).await.assert_problem(503, "read-only");
+        }
+        send(node.api.patch("", &json!({"key": "value"}))).await.unwrap().assert_problem(503, "read-only");
+        let mut client = redis::Client::connect(ports[2]);
+        for command in ["SET key value", "DEL unsent", "PUBLISH channel message", "FLUSHALL"] {
+            client.expect_error(command, "READONLY this node is REMOVED");
+        }
+        assert_eq!((client.call("GET unsent"), client.call("ROLE")[0].take()), (json!("value"), json!("slave")));
+        assert!(backup_bytes(node.port) > 0);
+        let status = ask(node.port, &["status"]).printed();
+        assert!(status.lines().any(|line| line.starts_with('2') && line.contains(" removed ")), "{status}");
+        node.terminate().await;
+        cluster.cut_off(2);
+    }
+    cluster.heal();
+    cluster.launches = listing;
+    for node in 0..3 {
+        cluster.restart(node).await;
+    }
+    cluster.api(2).set("again", "value").await;
+    cluster.api(0).until_reads("unsent", "value").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

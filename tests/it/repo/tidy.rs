@@ -253,6 +253,26 @@ fn modules_of_the_protocol_import_only_earlier_ones() {
 }
 
 #[test]
+fn modules_of_the_consensus_have_no_circle() {
+    let mut imports = BTreeSet::new();
+    for source in sources().iter().filter(|source| !source.is_test) {
+        let Ok(path) = source.path.strip_prefix("src/consensus") else { continue };
+        let own = path.iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
+        for name in imported(&source.code().join("\n")).into_iter().filter(|name| name != own) {
+            assert!(name.starts_with(char::is_lowercase), "{own} must import {name} from its module");
+            imports.insert((own.to_owned(), name));
+        }
+    }
+    assert!(imports.contains(&("driver".to_owned(), "rules".to_owned())));
+    // Each round drops the imports of modules that import nothing.
+    for _ in 0..imports.len() {
+        let importing = BTreeSet::from_iter(imports.iter().map(|(own, _)| own.clone()));
+        imports.retain(|(_, name)| importing.contains(name));
+    }
+    assert_eq!(imports, BTreeSet::new());
+}
+
+#[test]
 fn layers_of_types_import_only_earlier_ones() {
     assert_none(sources().iter().flat_map(wrong_layers).collect());
 }

@@ -3,8 +3,10 @@
 //! Each test runs a [`testbed`] in namespaces of its own. The faults are the kernel's: signals, rules of the packet filter
 //! ([`network`]), and a file system that hangs, fills up or loses its cache ([`volume`]).
 
+mod edges;
 mod fault;
 mod known_faults;
+mod library;
 mod members;
 mod network;
 mod random_faults;

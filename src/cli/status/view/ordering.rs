@@ -6,7 +6,7 @@ use causeway_protocol::format::group::reports::Standing;
 use serde::Deserialize;
 
 use super::{StatusAnswer, StatusNode, StatusReport, name};
-use crate::output::{BAD, WAITING, counted, shown};
+use crate::output::{BAD, WAITING, counted, escaped, shown};
 
 const ALL_DATABASES: usize = 16;
 
@@ -27,6 +27,9 @@ struct StatusGroup {
     voters: Vec<u32>,
     learners: Vec<u32>,
     lagging: Vec<u32>,
+    obstacle: Option<String>,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -85,6 +88,12 @@ impl StatusAnswer {
         }
         lines.extend(self.best_informed_group().into_iter().flat_map(StatusGroup::members));
         lines.extend(Standing::ALL.into_iter().filter_map(|standing| self.nodes_in(standing)));
+        for (node, group) in self.current_groups() {
+            lines.extend(group.obstacle.iter().map(|text| format!("{BAD}node {node}: {}{BAD:#}", escaped(text))));
+            lines.extend(
+                group.warnings.iter().map(|text| format!("{WAITING}node {node}: {}{WAITING:#}", escaped(text))),
+            );
+        }
         lines.extend(self.nodes.iter().filter_map(apart_writes));
         lines.extend(self.nodes.iter().filter_map(two_primaries));
         lines

@@ -56,7 +56,7 @@ export function orderedDatabases(cluster) {
 export function orderingFindings(cluster) {
   const fresh = cluster.nodes.filter((node) => node.fresh);
   return [
-    ...standings(fresh), ...lagging(cluster), ...differentSettings(fresh), ...severalPrimaries(fresh),
+    ...standings(fresh), ...diagnoses(fresh), ...lagging(cluster), ...differentSettings(fresh), ...severalPrimaries(fresh),
     ...apartWrites(cluster), ...concurrentWrites(cluster),
   ];
 }
@@ -92,6 +92,17 @@ function standings(nodes) {
     if (!names.length) return [];
     const summary = title(list(names));
     return [{ key: `standing ${standing}`, level, title: summary, summary, body: [body] }];
+  });
+}
+
+/** Returns what the nodes say about their group in their own words. */
+function diagnoses(nodes) {
+  return nodes.flatMap(({ name, facts: { ordered: { group } } }) => {
+    const texts = [group?.obstacle, ...group?.warnings ?? []].filter(Boolean);
+    if (!texts.length) return [];
+    const title = `The ordered databases need attention at ${name}.`;
+    const body = texts.map((text) => `${text[0].toUpperCase()}${text.slice(1)}. `);
+    return [{ key: `diagnosis ${name}`, level: group.obstacle ? "bad" : "warn", title, summary: title, body }];
   });
 }
 

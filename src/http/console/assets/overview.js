@@ -139,6 +139,7 @@ function nodesTable(cluster, rates) {
     const name = h("span", { title: node.address, class: "node-name" }, node.name, node.self ? h("small", {}, " this node") : null,
       isPrimary(node) ? h("small", {}, " is the primary") : null,
       facts?.read_only ? h("small", { class: "bad" }, " is read-only") : null,
+      facts?.is_removed ? h("small", { class: "bad" }, " is removed, and takes no writes") : null,
       facts?.draining ? h("small", { class: "bad" }, " is being drained") : null);
     return nodeRow(node, name, [facts?.version ?? NOTHING, rate(rates.of(node)), ...usage(facts?.usage), facts ? when(facts.started) : NOTHING, asOf(node)]);
   }));

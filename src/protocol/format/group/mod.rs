@@ -26,6 +26,13 @@ pub struct VoterId {
     pub identity: u64,
 }
 
+/// The test suite of the library for Raft names its voters by numbers.
+impl From<u64> for VoterId {
+    fn from(identity: u64) -> Self {
+        Self { identity, ..Self::default() }
+    }
+}
+
 impl fmt::Display for VoterId {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(to, "{}#{:016x}", self.node, self.identity)

@@ -84,6 +84,41 @@ pub struct VoterReport {
     /// The [weight](crate::types::OpSize::weight) of the largest write that it has the memory for.
     #[n(10)]
     pub largest_write: usize,
+    #[cbor(n(11), skip_if = "std::ops::Not::not")]
+    pub is_stopping: bool,
+    /// Whether its [cluster time](crate::replica::ClusterTime) is confirmed.
+    #[cbor(n(12), skip_if = "std::ops::Not::not")]
+    pub has_confirmed_time: bool,
+    /// The term whose primary has just left a bundle of it without an answer.
+    #[n(13)]
+    pub unanswered_term: Option<u64>,
+    /// Set while it is cut off, and for a few seconds afterwards. Release 0.5.0 never sets it.
+    #[n(14)]
+    pub side: Option<SideReport>,
+}
+
+/// A node's part in the choice of the *writer*: the node that runs the writes of a side without a primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct SideReport {
+    /// The ops that a writer must have. They include all ordered writes that the node has, except for those of the present writer.
+    #[n(0)]
+    pub needed: VersionVector,
+    /// The claim that the node supports. It may be its own.
+    #[n(1)]
+    pub supported: Option<WriterClaim>,
+    /// Whether writes may have run that `needed` lacks.
+    #[n(2)]
+    pub has_written: bool,
+}
+
+/// A node's offer to be the writer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct WriterClaim {
+    #[n(0)]
+    pub voter: VoterId,
+    /// New for each offer, so that the support of an earlier one does not count.
+    #[n(1)]
+    pub number: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -119,6 +154,12 @@ pub struct GroupStatus {
     /// The members that don't answer this node, or are more than a second behind the primary.
     #[n(5)]
     pub lagging: Vec<NodeId>,
+    /// What keeps the node from voting or from having a primary, and the remedy, if it takes an operator. Sentences for people.
+    #[n(6)]
+    pub obstacle: Option<String>,
+    /// What can make ordered writes pause, or their expiries wrong. Sentences for people.
+    #[cbor(n(7), skip_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The writes that a node has run apart. All fields but the first describe the latest incident.

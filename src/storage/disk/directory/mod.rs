@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use causeway_protocol::format::identity::{self, StoredIdentity};
+use causeway_protocol::format::identity::{self, StoredIdentity, StoredRemovals};
 use parking_lot::Mutex;
 
 use super::{STORE, migration};
@@ -189,6 +189,7 @@ fn begin(path: &Path, identity: &StoreIdentity) -> io::Result<StoredIdentity> {
         is_plain: false,
         is_new: true,
         peer_caches: BTreeMap::new(),
+        removals: StoredRemovals::default(),
     };
     write_identity(path, &stored)?;
     Ok(stored)

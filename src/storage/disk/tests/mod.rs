@@ -74,6 +74,7 @@ fn identity_of_format(format: u32) -> StoredIdentity {
         is_plain: false,
         is_new: false,
         peer_caches: Default::default(),
+        removals: Default::default(),
     }
 }
 

@@ -95,7 +95,11 @@ impl Cluster {
             let Some(running) = machine.running.as_ref().filter(|_| !machine.is_frozen()) else { continue };
             let (process, fault) = (&running.process, machine.disk.fault());
             let is_busy = now() < process.busy_until.load(Ordering::Relaxed) || fault == Some(DiskFault::StoreStalled);
-            let is_sound = fault.is_none() && process.takes_ops() && running.stop.is_none() && voters.has(node);
+            let is_sound = fault.is_none()
+                && process.takes_ops()
+                && running.stop.is_none()
+                && voters.has(node)
+                && running.configuration.removed.0 & self.list.0 == 0;
             conditions.awake.0 |= 1 << node;
             conditions.sound.0 |= u8::from(is_sound && is_judged) << node;
             conditions.draining.0 |= u8::from(process.is_draining()) << node;

@@ -11,6 +11,7 @@ use causeway_protocol::format::forwarding::BatchOutcome;
 use tokio::time::timeout;
 
 use crate::commands;
+use crate::edges;
 use crate::history::Request;
 use crate::process::Process;
 use crate::recorder::{Millis, count, count_if, now, say, sleep, violate};
@@ -69,6 +70,7 @@ async fn submit(process: &Process, request: &Request, is_impatient: bool) -> (Ba
     let mut views = group.views();
     loop {
         let (route, sent) = (group.route(), now());
+        edges::judge_route(process, route);
         let is_closed = process.is_closed.load(Ordering::Relaxed);
         if route == WriteRoute::Refuse || is_closed || process.is_draining() || !process.takes_ops() {
             return (BatchOutcome::Declined, route, sent);
@@ -77,8 +79,8 @@ async fn submit(process: &Process, request: &Request, is_impatient: bool) -> (Ba
             let _ = timeout(Duration::from_millis(250), views.changed()).await;
             continue;
         }
-        if let WriteRoute::Primary(primacy) = route {
-            count_if(*first_term.get_or_insert(primacy.term) != primacy.term, "batch sent again in a later term");
+        if let WriteRoute::Primary(leader) = route {
+            count_if(*first_term.get_or_insert(leader.term) != leader.term, "batch sent again in a later term");
         }
         let unwanted = async { if is_impatient { sleep(1).await } else { pending().await } };
         process.open_writes.fetch_add(1, Ordering::Relaxed);
@@ -101,6 +103,7 @@ fn take_replies(process: &Process, request: &Request, result: usize) {
     if commands::read_local_sum(&volume) < result.local_sum {
         violate("causal", format!("node{} answers request {} without all that it read", process.node, request.number));
     }
+    edges::note_replies(process, request.key_set, &result.replies);
     history.note_replies(request, &result.replies, |key_set| Some(commands::read(&volume, key_set)));
 }
 

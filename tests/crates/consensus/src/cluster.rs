@@ -19,6 +19,7 @@ use crate::availability::Availability;
 use crate::clients::{self, ClientKind};
 use crate::commands;
 use crate::disk::StoredVoters;
+use crate::edges::Edges;
 use crate::history::History;
 use crate::machine::Machine;
 use crate::network::Network;
@@ -42,6 +43,7 @@ pub(crate) struct Cluster {
     pub(crate) network: Arc<Network>,
     pub(crate) history: Arc<Mutex<History>>,
     pub(crate) availability: Availability,
+    pub(crate) edges: Edges,
     /// The list that the operator wants at present.
     pub(crate) list: NodeSet,
     /// Whether all nodes of that list have been voters of one group.
@@ -61,6 +63,7 @@ pub(crate) fn play(schedule: &Schedule, is_traced: bool) -> Record {
         let mut cluster = Cluster::new(schedule.settings.clone());
         cluster.play_steps(&schedule.steps);
         cluster.recover();
+        cluster.bring_back_removed_nodes();
     }));
     recorder::end()
 }
@@ -100,6 +103,7 @@ impl Cluster {
             network: Network::new(settings.link_ms).into(),
             history: Mutex::new(history).into(),
             availability: Availability::default(),
+            edges: Edges::default(),
             list,
             is_formed: false,
             has_lost_disk: false,
@@ -126,7 +130,7 @@ impl Cluster {
     }
 
     /// Each node gets a client in one of so many rounds, and half as many local writes. A new primary writes at once.
-    fn send_clients(&mut self, rounds: u32) {
+    pub(crate) fn send_clients(&mut self, rounds: u32) {
         for machine in self.machines.iter_mut().filter(|machine| !machine.is_frozen()) {
             let Some(running) = &mut machine.running else { continue };
             let process = &running.process;
@@ -155,10 +159,11 @@ impl Cluster {
         }
     }
 
-    fn play_round(&mut self) {
+    pub(crate) fn play_round(&mut self) {
         let begin = now();
         self.network.cuts.lock().retain(|cut| begin < cut.until);
         (0..MACHINES).for_each(|node| self.operate(node));
+        self.note_edges();
         if begin.is_multiple_of(JUDGE_MS) {
             self.note_voters();
             if self.judge_availability() {
@@ -170,23 +175,24 @@ impl Cluster {
         recorder::set_time(begin + ROUND_MS);
     }
 
-    /// Starts a machine's process when it is due, and restarts one that is read-only or lacks its setting.
+    /// Starts a machine's process when it is due, and restarts one that is read-only, has other settings, or has no Raft any more.
     fn operate(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         machine.finish_stop();
         let Some(starts_at) = machine.starts_at else { return };
-        let is_ordered = machine.configuration.is_ordered && now() >= machine.unordered_until;
-        let configuration = Configuration { is_ordered, ..machine.configuration };
+        let configuration = machine.present_configuration();
         match &machine.running {
             Some(running) if running.process.views.borrow().read_only && machine.disk.fault().is_none() => {
                 machine.crash(20);
             }
+            Some(running) if running.process.has_raft_ended() => machine.remove_journal(),
             Some(running) if running.configuration != configuration => machine.stop(20),
             None if now() >= starts_at => machine.start(Surroundings {
                 node,
                 configuration,
                 settings: &self.settings,
                 disk: machine.disk.clone(),
+                clock_error_ms: machine.clock_error_ms.clone(),
                 network: self.network.clone(),
                 history: self.history.clone(),
             }),

@@ -15,6 +15,7 @@ use causeway_protocol::types::{
 };
 use tokio::sync::oneshot;
 
+use crate::edges;
 use crate::history::{Request, RunResult};
 use crate::network::PACKET_BYTES;
 use crate::owner::OwnerCommand;
@@ -61,6 +62,7 @@ pub(crate) async fn run(process: Arc<Process>, batch: ForwardedBatch, mode: RunM
     let [ForwardedStep::Command(command)] = &batch.steps[..] else { unreachable!("a batch has one step") };
     let request = process.history.lock().begin_run(number_in(command), &process, &mode);
     say(|| format!("runs request {}", request.number));
+    edges::judge_run(&process, &mode);
     let mut result = RunResult::default();
     for command in request.commands.clone() {
         let is_first = result.replies.is_empty();
@@ -107,6 +109,7 @@ pub(crate) async fn on_draft(
     let step = move |draft: &mut EntryDraft<'_>| {
         let volume = process.disk.volume.read();
         let [staged, drafted] = draft.layers();
+        edges::judge_time(&process, staged.cluster_time);
         let below = staged.over(&*volume);
         let records = drafted.over(&below);
         let mut keys = Keyspace::new(&records, LIMITS, staged.cluster_time).for_op(drafted.op());

@@ -54,6 +54,11 @@ pub(crate) const SITUATIONS: &[&str] = &[
     "handover: unfit",
     "handover: other list",
     "handover: not reached",
+    // Edges.
+    "node wrongly removed by one peer",
+    "removed majority returns",
+    "write apart beside a node that is behind",
+    "time judged at a primary with a wrong clock",
 ];
 
 /// Words of the product's log, and the situation that they show. No verdict depends on them.

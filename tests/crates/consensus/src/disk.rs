@@ -1,12 +1,17 @@
 //! A node's disk: its store and its journal. Writes take time, hang and fail, and a crash loses or tears those under way.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use causeway_consensus::JournalWrite;
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::{VoterId, journal};
+use causeway_protocol::replica::{AgreedRemovals, LinkId};
 use parking_lot::{Mutex, RwLock};
 
+use crate::edges::AnsweredId;
 use crate::recorder::{self, Millis, count, count_if, now, say, sleep};
+use crate::schedule::NodeSet;
 use crate::volume::{Commit, Volume};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +44,10 @@ pub(crate) struct Files {
     pub(crate) term: u64,
     pub(crate) next_index: u64,
     pub(crate) has_caught_up: bool,
+    removed_others: BTreeSet<NodeId>,
+    refusing_peers: NodeSet,
+    /// For the oracle, which must forget them with the disk.
+    pub(crate) answered_ids: Vec<AnsweredId>,
 }
 
 #[derive(Default)]
@@ -121,6 +130,17 @@ impl Disk {
 }
 
 impl Files {
+    /// `peers` has the node of each link.
+    pub(crate) fn agreed_removals(&self, peers: &[usize]) -> AgreedRemovals {
+        let links = (0..peers.len()).filter(|link| self.refusing_peers.has(peers[*link]));
+        AgreedRemovals { others: self.removed_others.clone(), refusing_peers: links.map(LinkId).collect() }
+    }
+
+    pub(crate) fn store_removals(&mut self, removals: &AgreedRemovals, peers: &[usize]) {
+        self.removed_others.clone_from(&removals.others);
+        self.refusing_peers = removals.refusing_peers.iter().map(|link| peers[link.0]).collect();
+    }
+
     fn write(&mut self, write: JournalWrite) {
         let (JournalWrite::Append(bytes) | JournalWrite::Replace(bytes)) = &write;
         recorder::digest(bytes);

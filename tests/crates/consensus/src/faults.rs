@@ -43,6 +43,12 @@ impl Cluster {
             Action::Drain => machine.process().iter().for_each(|it| it.drains_until.store(until, Ordering::Relaxed)),
             Action::Busy => machine.process().iter().for_each(|it| it.busy_until.store(until, Ordering::Relaxed)),
             Action::Disk(fault) => machine.disk.set_fault(fault, until),
+            Action::SetClock { error_ms } => machine.clock_error_ms.store(error_ms, Ordering::Relaxed),
+            Action::WronglyRemove(victim) => {
+                count("node wrongly removed by one peer");
+                machine.wrongly_removed = Some((victim, until));
+                self.history.lock().never_cut_off = self.list.without(NodeSet::from_iter([node]));
+            }
             Action::Cut(fault, shape) => self.network.cuts.lock().push(Cut { fault, links: links(shape, node), until }),
             Action::Lose(loss) => self.lose(node, loss, lasts),
             Action::BackUp => return self.back_up(),
@@ -72,6 +78,7 @@ impl Cluster {
                 self.history.lock().is_uncovered = true;
             }
         }
+        self.edges.note_fault();
         self.availability.note_fault();
     }
 

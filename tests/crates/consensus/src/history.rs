@@ -7,7 +7,7 @@ use causeway_consensus::RunMode;
 
 use crate::process::Process;
 use crate::recorder::{Millis, count, count_if, violate};
-use crate::schedule::MACHINES;
+use crate::schedule::{MACHINES, NodeSet};
 
 const MAX_OPERATIONS: usize = 40;
 const MAX_WITHOUT_REPLY: usize = 4;
@@ -65,6 +65,14 @@ pub(crate) struct History {
     pub(crate) last_success: [Millis; MACHINES],
     /// For each node, until when it does not count as [with the majority](crate::availability).
     pub(crate) apart_until: [Millis; MACHINES],
+    /// The nodes that were removed, and have been started again.
+    pub(crate) returned: NodeSet,
+    /// The nodes that must neither refuse a write nor run it apart.
+    pub(crate) never_cut_off: NodeSet,
+    /// For each node, the peers with which it has been in touch for a while.
+    pub(crate) in_touch: [NodeSet; MACHINES],
+    /// Whether each majority has a node with a confirmed time, and at most one clock is wrong.
+    pub(crate) owes_right_time: bool,
 }
 
 impl History {

@@ -5,7 +5,7 @@
 #![allow(unexpected_cfgs, reason = "`tokio_unstable` is a flag of tokio")]
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, advance, sleep_until};
 use crate::disk::{Disk, Files};
 use crate::process::{Configuration, Process, Surroundings};
 use crate::recorder::{self, Millis, ProcessClock, now, say};
+use crate::schedule::NodeSet;
 use crate::volume::Volume;
 
 pub(crate) struct Machine {
@@ -26,6 +27,10 @@ pub(crate) struct Machine {
     pub(crate) frozen_until: Millis,
     /// Until then, it starts without ordered databases.
     pub(crate) unordered_until: Millis,
+    /// The node that it names as removed by mistake, and until when.
+    pub(crate) wrongly_removed: Option<(usize, Millis)>,
+    /// How far its wall clock is ahead.
+    pub(crate) clock_error_ms: Arc<AtomicI64>,
     /// Whether it has lost its journal, and is no voter again yet.
     pub(crate) is_lost: bool,
     pub(crate) backup: (Volume, Files),
@@ -40,7 +45,7 @@ pub(crate) struct RunningProcess {
     pub(crate) probe: Option<JoinHandle<()>>,
     /// The last term in which it has been seen as the primary.
     pub(crate) led_term: Option<u64>,
-    clock: ProcessClock,
+    pub(crate) clock: ProcessClock,
     runtime: Runtime,
 }
 
@@ -64,6 +69,8 @@ impl Machine {
             starts_at: None,
             frozen_until: 0,
             unordered_until: 0,
+            wrongly_removed: None,
+            clock_error_ms: Arc::default(),
             is_lost: false,
             backup: Default::default(),
         }
@@ -71,6 +78,26 @@ impl Machine {
 
     pub(crate) fn process(&self) -> Option<&Arc<Process>> {
         self.running.as_ref().map(|running| &running.process)
+    }
+
+    /// Returns the configuration with the operator's present mistakes.
+    pub(crate) fn present_configuration(&self) -> Configuration {
+        let Configuration { list, removed, is_ordered } = self.configuration;
+        let mistake = self.wrongly_removed.filter(|(_, until)| now() < *until);
+        let victim = NodeSet::from_iter(mistake.map(|(victim, _)| victim));
+        Configuration {
+            list: list.without(victim),
+            removed: NodeSet(removed.0 | victim.0),
+            is_ordered: is_ordered && now() >= self.unordered_until,
+        }
+    }
+
+    /// Does what a node asks for whose Raft has ended.
+    pub(crate) fn remove_journal(&mut self) {
+        self.crash(20);
+        let mut files = self.disk.files.lock();
+        files.journal = None;
+        files.voters = None;
     }
 
     pub(crate) fn is_frozen(&self) -> bool {

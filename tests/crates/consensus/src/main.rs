@@ -1,10 +1,11 @@
 //! Simulates clusters with ordered databases: the real [`ConsensusGroup`](causeway_consensus::ConsensusGroup) with `openraft`, and the
 //! real replica and keyspace, on a simulated network, disks and clocks. A seed decides everything.
 //!
-//! - [`schedule`] generates the faults, [`cluster`] plays them, and [`faults`] carries them out.
+//! - [`schedule`] and [`episodes`] generate the faults, [`cluster`] plays them, and [`faults`] carries them out.
 //! - A [`machine`] has a [`disk`] and a [`process`], whose [`owner`] feeds the replica. Processes meet on the [`network`].
 //! - [`clients`] send [`commands`], and the [`history`] of their replies must be linearizable.
-//! - [`availability`] judges how soon there is a primary. The [`recorder`] has the trace, the violation and the [`coverage`].
+//! - [`availability`] judges how soon there is a primary, and [`edges`] judges removed nodes, writes apart and clocks.
+//! - The [`recorder`] has the trace, the violation and the [`coverage`].
 //!
 //! This program must not use the machine's clock, a thread within a run, or the order of a hash map.
 
@@ -14,6 +15,8 @@ mod cluster;
 mod commands;
 mod coverage;
 mod disk;
+mod edges;
+mod episodes;
 mod faults;
 mod history;
 mod machine;

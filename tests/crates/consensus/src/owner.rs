@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use causeway_consensus::ReplicaTask;
@@ -27,7 +27,7 @@ use crate::process::Process;
 use crate::recorder::{Millis, now, say, sleep_until};
 use crate::volume::Commit;
 
-const EPOCH_MS: u64 = 1_800_000_000_000;
+pub(crate) const EPOCH_MS: u64 = 1_800_000_000_000;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const PUSH_OPS: usize = 64;
 /// How long a process that has started waits for the ops of its peers.
@@ -47,12 +47,28 @@ pub(crate) enum OwnerCommand {
     Push(Push, oneshot::Sender<Result<PushAnswer, Rejection>>),
 }
 
+pub(crate) struct WallClock {
+    /// That of the machine.
+    error_ms: Arc<AtomicI64>,
+    roughness_ms: u64,
+}
+
+impl WallClock {
+    pub(crate) fn new(error_ms: Arc<AtomicI64>, is_rough: bool) -> Self {
+        Self { error_ms, roughness_ms: if is_rough && fastrand::bool() { fastrand::u64(..3_000) } else { 0 } }
+    }
+
+    fn read(&self) -> WallMs {
+        WallMs((EPOCH_MS + now() + self.roughness_ms).strict_add_signed(self.error_ms.load(Ordering::Relaxed)))
+    }
+}
+
 pub(crate) struct Owner {
     process: Arc<Process>,
     replica: Replica,
     views: watch::Sender<Arc<View>>,
     started: Millis,
-    clock_offset_ms: u64,
+    clock: WallClock,
     staged: Vec<Append>,
     is_committing: bool,
     pushes: BTreeMap<RequestId, oneshot::Sender<Result<PushAnswer, Rejection>>>,
@@ -64,7 +80,12 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    pub(crate) fn new(process: Arc<Process>, replica: Replica, views: watch::Sender<Arc<View>>) -> Self {
+    pub(crate) fn new(
+        process: Arc<Process>,
+        replica: Replica,
+        views: watch::Sender<Arc<View>>,
+        clock: WallClock,
+    ) -> Self {
         let keep_order = |_| {
             let (sender, mut sent) = mpsc::unbounded_channel::<JoinHandle<Input>>();
             let process = process.clone();
@@ -84,7 +105,7 @@ impl Owner {
             replica,
             views,
             started: now(),
-            clock_offset_ms: if fastrand::u32(..4) == 0 { fastrand::u64(..3_000) } else { 0 },
+            clock,
             staged: Vec::new(),
             is_committing: false,
             pushes: BTreeMap::new(),
@@ -108,7 +129,7 @@ impl Owner {
     }
 
     fn clocks(&self) -> Now {
-        Now { mono: MonoMs(now() - self.started), wall: WallMs(EPOCH_MS + now() + self.clock_offset_ms) }
+        Now { mono: MonoMs(now() - self.started), wall: self.clock.read() }
     }
 
     fn take(&mut self, command: OwnerCommand) {
@@ -179,6 +200,7 @@ impl Owner {
             say(|| format!("has the ops {}", dots().join(" ")));
         }
         self.note_catch_up(&view);
+        self.process.disk.files.lock().store_removals(&view.agreed_removals, &self.process.peers);
         self.views.send_replace(view.into());
     }
 

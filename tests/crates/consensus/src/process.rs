@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::commands;
 use crate::disk::{Disk, DiskFault};
 use crate::history::History;
 use crate::network::{Message, MessageKind, Network};
-use crate::owner::{Owner, OwnerCommand};
+use crate::owner::{Owner, OwnerCommand, WallClock};
 use crate::recorder::{self, count, count_if, now, say, sleep, violate};
 use crate::schedule::{NodeSet, Settings};
 
@@ -43,6 +43,7 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) node: usize,
     pub(crate) configuration: Configuration,
     pub(crate) settings: &'a Settings,
+    pub(crate) clock_error_ms: Arc<AtomicI64>,
     pub(crate) disk: Arc<Disk>,
     pub(crate) network: Arc<Network>,
     pub(crate) history: Arc<Mutex<History>>,
@@ -78,13 +79,17 @@ fn node_id(node: usize) -> NodeId {
 impl Process {
     /// Spawns the tasks of a process in the current runtime.
     pub(crate) fn start(surroundings: Surroundings<'_>) -> Arc<Self> {
-        let Surroundings { node, configuration, settings, disk, network, history } = surroundings;
+        let Surroundings { node, configuration, settings, clock_error_ms, disk, network, history } = surroundings;
         let mut peers = Vec::from_iter(configuration.list.iter().filter(|peer| *peer != node));
         fastrand::shuffle(&mut peers);
         let ids = Vec::from_iter(peers.iter().map(|peer| settings.lists_ids.then_some(node_id(*peer))));
         let removed: BTreeSet<_> = configuration.removed.iter().map(node_id).collect();
-        let options =
-            ReplicaOptions { removed: removed.clone(), ..ReplicaOptions::new("simulated", node_id(node), ids.clone()) };
+        let agreed_removals = disk.files.lock().agreed_removals(&peers);
+        let options = ReplicaOptions {
+            removed: removed.clone(),
+            agreed_removals,
+            ..ReplicaOptions::new("simulated", node_id(node), ids.clone())
+        };
         let seed = Seed { boot: fastrand::u64(..), random: fastrand::u64(..) };
         let replica = Replica::new(options, seed, disk.volume.read().recover());
         let (publisher, views) = watch::channel(Arc::new(replica.view()));
@@ -109,7 +114,8 @@ impl Process {
             inbox,
             taken_bundles,
         });
-        tokio::spawn(Owner::new(process.clone(), replica, publisher).run(commands));
+        let clock = WallClock::new(clock_error_ms, settings.has_rough_clocks);
+        tokio::spawn(Owner::new(process.clone(), replica, publisher, clock).run(commands));
         if configuration.is_ordered {
             process.start_group(GroupOptions {
                 address: node.to_string(),
@@ -153,9 +159,18 @@ impl Process {
     /// Returns the term in which this node takes itself for the primary.
     pub(crate) fn led_term(&self) -> Option<u64> {
         match self.group.get()?.route() {
-            WriteRoute::Primary(primacy) if primacy.voter.node == node_id(self.node) => Some(primacy.term),
+            WriteRoute::Primary(leader) if leader.voter.node == node_id(self.node) => Some(leader.term),
             _ => None,
         }
+    }
+
+    pub(crate) fn has_raft_ended(&self) -> bool {
+        let Some(group) = self.group.get().filter(|_| recorder::has_rolled_back()) else { return false };
+        group.views().borrow().status.obstacle.as_ref().is_some_and(|text| text.starts_with("Raft has ended"))
+    }
+
+    pub(crate) fn is_removed(&self) -> bool {
+        self.views.borrow().agreed_removals.has_this_node()
     }
 
     pub(crate) fn is_draining(&self) -> bool {

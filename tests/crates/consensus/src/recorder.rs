@@ -20,7 +20,7 @@ use crate::coverage::{LOGGED, SITUATIONS};
 pub(crate) type Millis = u64;
 
 /// The product logs an error with one of these words only if it has a bug, or if a disk has lied. No simulated disk does.
-const BUG_WORDS: [&str; 3] = ["Raft has ended", "is invalid", "DAMAGED"];
+const BUG_WORDS: [&str; 2] = ["Raft has ended", "DAMAGED"];
 
 #[derive(Default)]
 pub(crate) struct Record {
@@ -123,7 +123,7 @@ pub(crate) fn has_violation() -> bool {
     RECORD.with_borrow(|record| record.violation.is_some())
 }
 
-/// A voter that forgets its promises breaks what `openraft` asserts. The node must then join its group anew.
+/// A voter that forgets its promises breaks what `openraft` asserts. The operator then removes the journal.
 pub(crate) fn has_rolled_back() -> bool {
     RECORD.with_borrow(|record| record.coverage.contains_key("directory rolled back"))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use crate::disk::DiskFault;
+use crate::episodes::{edge_episode, lone_episode, narrow_majority, wrong_clock};
 use crate::network::LinkFault;
 use crate::recorder::Millis;
 
@@ -69,6 +70,8 @@ pub(crate) struct Settings {
     pub(crate) link_ms: Millis,
     pub(crate) disk_ms: Millis,
     pub(crate) large_replies_percent: u32,
+    /// Whether the clock of any process may be up to 3 s ahead. Otherwise at most one node has a wrong clock.
+    pub(crate) has_rough_clocks: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +117,12 @@ pub(crate) enum Action {
     /// The replica takes no input, as during a long script.
     Busy,
     Disk(DiskFault),
+    /// For good. A schedule has at most one.
+    SetClock {
+        error_ms: i64,
+    },
+    /// Restarts the target with this node moved from its list to its removed nodes, and corrects that later.
+    WronglyRemove(usize),
     Cut(LinkFault, CutShape),
     /// Only a crash, if the design does not cover one more lost disk.
     Lose(Loss),
@@ -163,7 +172,7 @@ const CHANGES: [[usize; 3]; 12] = [
 ];
 const SIZES: [usize; 20] = [1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 5, 5];
 
-fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.usize(..choices.len())]
 }
 
@@ -173,7 +182,7 @@ pub(crate) fn generate(seed: u64) -> Schedule {
     let [staying, coming, going] = if story < 25 { pick(rng, &CHANGES) } else { [pick(rng, &SIZES), 0, 0] };
     let mut nodes: [usize; MACHINES] = std::array::from_fn(|node| node);
     rng.shuffle(&mut nodes);
-    let settings = Settings {
+    let mut settings = Settings {
         first_list: nodes[..going + staying].iter().copied().collect(),
         last_list: nodes[going..going + staying + coming].iter().copied().collect(),
         names_removed: going >= staying || rng.bool(),
@@ -185,9 +194,11 @@ pub(crate) fn generate(seed: u64) -> Schedule {
         link_ms: pick(rng, &[2, 10, 40, 80]),
         disk_ms: pick(rng, &[2, 10, 30]),
         large_replies_percent: pick(rng, &[3, 3, 3, 3, 3, 70]),
+        has_rough_clocks: rng.u32(..4) == 0,
     };
     if story >= 70 {
-        let mut steps = lone_episode(rng, settings.first_list);
+        let is_edge = story >= 92 && staying >= 3;
+        let mut steps = if is_edge { edge_episode(rng, &mut settings) } else { lone_episode(rng, settings.first_list) };
         steps.sort_by_key(|step| step.at);
         return Schedule { seed, settings, steps };
     }
@@ -197,6 +208,10 @@ pub(crate) fn generate(seed: u64) -> Schedule {
         steps.push(Step { at: rng.u64(1_000..end.max(3_000)), lasts: length(rng), target: target(rng), action });
     };
     add(rng, Action::BackUp);
+    if rng.u32(..3) == 0 {
+        let action = wrong_clock(rng);
+        add(rng, action);
+    }
     match story {
         31..38 => add(rng, Action::RestoreAll { is_fresh: story > 32 }),
         38..42 => add(rng, Action::RollBack),
@@ -249,90 +264,6 @@ fn faults(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
         }
         at = at.max(end) + rng.u64(..2_000);
     }
-    steps
-}
-
-/// Returns one episode for a cluster that is well. No later fault changes the term, which would hide a stuck primary or client.
-fn lone_episode(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
-    use LinkFault::{Answers, Calls, Large, Packets, Pushes, Refused};
-    let start = rng.u64(1_500..2_000);
-    let step = |after, lasts, target, action| Step { at: start + after, lasts, target, action };
-    let at_primary = |after, lasts, action| step(after, lasts, Target::Primary, action);
-    match rng.u32(..10) {
-        // A primary that must be replaced.
-        0..3 => {
-            let shape = pick(rng, &[CutShape::Around, CutShape::Inbound, CutShape::Outbound]);
-            let cut = Action::Cut(pick(rng, &[Packets, Calls, Answers, Large, Large, Pushes]), shape);
-            let disk = Action::Disk(pick(rng, &[DiskFault::Hung, DiskFault::Failing, DiskFault::Full]));
-            vec![at_primary(0, 7_500, pick(rng, &[cut, cut, cut, disk]))]
-        }
-        // Batches whose node does not know whether the primary has them.
-        3 => vec![
-            at_primary(0, 3_500, Action::Busy),
-            at_primary(0, 100, Action::Cut(Answers, CutShape::Outbound)),
-            at_primary(rng.u64(1_900..2_300), 400, Action::Cut(Refused, CutShape::Inbound)),
-        ],
-        // A successor that has entries left to apply.
-        4 if rng.bool() => {
-            let stall = |follower| step(0, 2_500, Target::Follower(follower), Action::Disk(DiskFault::StoreStalled));
-            (0..list.len() - 1).map(stall).chain([at_primary(200, 2_500, Action::Crash)]).collect()
-        }
-        // A primary that starts again before an election.
-        4 => vec![at_primary(0, 300, Action::Busy), at_primary(rng.u64(..400), rng.u64(20..500), Action::Crash)],
-        // A primary that comes back with work of its earlier term, or gets its late bundles.
-        5 => vec![
-            at_primary(0, 600, Action::Busy),
-            at_primary(100, 800, Action::Drain),
-            at_primary(1_500, 800, Action::Drain),
-            at_primary(2_000, 800, Action::Drain),
-            at_primary(10, pick(rng, &[0, 200]), Action::Cut(LinkFault::Flaky, CutShape::Inbound)),
-        ],
-        // A founder whose backup lacks ops.
-        6 => {
-            let founder = Target::Node(list.iter().next().unwrap_or(0));
-            vec![
-                step(0, 500, founder, Action::Disk(DiskFault::StoreStalled)),
-                step(0, 3_000, founder, Action::Cut(Pushes, CutShape::Inbound)),
-                at_primary(500, 200, Action::RestoreAll { is_fresh: true }),
-            ]
-        }
-        // Two sides that have never been a group.
-        7 if list.len() > 3 => {
-            let cut = Action::Cut(Packets, CutShape::Sides(list.iter().take(2).collect()));
-            vec![Step { at: 0, ..at_primary(0, 3_000, cut) }]
-        }
-        _ => narrow_majority(rng, start, list),
-    }
-}
-
-/// Faults that chance seldom lines up: a node lacks what the others have, and then those fail that have most of it.
-fn narrow_majority(rng: &mut Rng, at: Millis, list: NodeSet) -> Vec<Step> {
-    let choice = rng.usize(..60);
-    let (partner, bystander) = (Target::Follower(choice), Target::Follower(choice + 1));
-    let most = pick(rng, &[100, 700, 2_000]);
-    let end = at + rng.u64(50..most);
-    let (target, action) = match rng.u32(..6) {
-        0 => (Target::Primary, Action::Cut(LinkFault::Pushes, CutShape::Outbound)),
-        1 => (Target::Primary, Action::Disk(DiskFault::StoreStalled)),
-        2 | 3 => (partner, Action::Cut(LinkFault::Pushes, CutShape::Inbound)),
-        _ => (partner, Action::Disk(pick(rng, &[DiskFault::StoreStalled, DiskFault::StoreStalled, DiskFault::Hung]))),
-    };
-    let mut steps = vec![Step { at, lasts: end - at + pick(rng, &[20, 2_500]), target, action }];
-    if rng.u32(..3) > 0 && list.len() > 2 {
-        let (at, action) = (pick(rng, &[at, at.midpoint(end)]), Action::Cut(LinkFault::Packets, CutShape::Around));
-        steps.push(Step { at, lasts: end - at + 20, target: bystander, action });
-    }
-    let wipe = Action::Lose(Loss::Wiped);
-    if rng.bool() {
-        steps.push(Step {
-            at: end,
-            lasts: rng.u64(20..300),
-            target: partner,
-            action: pick(rng, &[Action::Crash, wipe]),
-        });
-    }
-    let action = pick(rng, &[Action::Crash, Action::Stop, wipe, wipe]);
-    steps.push(Step { at: end, lasts: pick(rng, &[100, 2_500]), target: Target::Primary, action });
     steps
 }
 

@@ -119,7 +119,10 @@ async fn two_sides_of_a_partition_change_their_lists_differently() {
     for id in [4, 5] {
         until_more(group.api(id), 20).await;
     }
+    // Node 3 learns of its removal when the cut heals. Its earlier writes reach the others through node 2.
+    group.close(3).await;
     group.heal();
+    group.api(3).until_status(|status| status["is_removed"] == true).await;
     for id in 0..6 {
         until_more(group.api(id), 20).await;
     }

@@ -72,6 +72,22 @@ impl Testbed {
 
     /// Starts nodes that don't run, and waits for their `/readyz`.
     pub(super) async fn run(&mut self, ids: &[u32]) {
+        self.spawn(ids);
+        for id in ids {
+            self.processes.get_mut(id).unwrap().until_ready().await;
+            self.note_up(*id);
+        }
+    }
+
+    /// Starts nodes that may never be ready, and waits until they listen.
+    pub(super) async fn run_unready(&mut self, ids: &[u32]) {
+        self.spawn(ids);
+        for node in ids.iter().map(|id| self.node(*id)) {
+            until(async || node.log_of_this_start().contains("causeway runs").then_some(()), async || node.log()).await;
+        }
+    }
+
+    fn spawn(&mut self, ids: &[u32]) {
         for id in ids {
             self.disturb(&[*id]);
             let root = self.path(&id.to_string());
@@ -83,10 +99,6 @@ impl Testbed {
                 .with_path("CAUSEWAY_DATA_DIR", &data)
                 .under(network::wrapper(*id));
             self.processes.insert(*id, with_all(with_port(launch, redis_port(*id)), &self.settings).start());
-        }
-        for id in ids {
-            self.processes.get_mut(id).unwrap().until_ready().await;
-            self.note_up(*id);
         }
     }
 
@@ -124,9 +136,9 @@ impl Testbed {
         ids.iter().for_each(|id| fs::remove_dir_all(self.volume(*id).data()).unwrap());
     }
 
-    /// Takes a node off the list for good. It still runs.
+    /// Takes a node off the list for good. It still runs, but refuses all writes once it learns of that.
     pub(super) fn remove(&mut self, id: u32) {
-        self.disturb(&[id]);
+        self.note_down(id);
         self.list.retain(|listed| *listed != id);
         self.removed.push(id);
     }

@@ -118,6 +118,7 @@ pub(super) fn identity() -> StoredIdentity {
         is_plain: false,
         is_new: false,
         peer_caches: Default::default(),
+        removals: Default::default(),
     }
 }
 
@@ -196,7 +197,7 @@ pub(super) fn rejections() -> [Rejection; 6] {
         Rejection::ReadOnly,
         Rejection::Malformed { dot: dot(0, 1, 2), problem: "it writes nothing".into() },
         Rejection::Unreadable("key record does not match its checksum".to_owned()),
-        Rejection::Removed { by: NodeId(1) },
+        Rejection::Removed { by: NodeId(1), is_agreed: false },
     ]
 }
 
@@ -273,7 +274,10 @@ pub(super) fn report_request_with_sender() -> ReportRequest {
 
 pub(super) fn report_with_members() -> NodeReport {
     let unknown = vec![UnknownMember { node: 3, heard_ms: 1_795_000_000_002 }];
-    NodeReport { members: Some(MembersReport { removed: vec![4, 5], unknown, draining: true }), ..node_report() }
+    NodeReport {
+        members: Some(MembersReport { removed: vec![4, 5], unknown, draining: true, is_removed: false }),
+        ..node_report()
+    }
 }
 
 /// The report of a node with damaged data.

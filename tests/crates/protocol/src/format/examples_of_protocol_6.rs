@@ -147,13 +147,22 @@ pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
         was_member: true,
         vector: Some(vector()),
         largest_write: 100 << 20,
+        ..VoterReport::default()
     };
     Standing::ALL.map(|it| RoleReport { voter: Some(voter(it)), ..role_report_with_peers() }).into()
 }
 
 pub(super) fn report_with_group() -> NodeReport {
     let [voters, learners, lagging] = [0, 1, 2].map(|node| vec![NodeId(node)]);
-    let group = GroupStatus { standing: Standing::Led, primary: Some(NodeId(0)), term: 3, voters, learners, lagging };
+    let group = GroupStatus {
+        standing: Standing::Led,
+        primary: Some(NodeId(0)),
+        term: 3,
+        voters,
+        learners,
+        lagging,
+        ..GroupStatus::default()
+    };
     let apart = ApartWrites { writes: 2, first_written_ms: 1_000, last_written_ms: 2_000 };
     NodeReport { group: Some(group), apart: Some(apart), ..NodeReport::default() }
 }

@@ -316,7 +316,7 @@ pub(super) fn any_rejection() -> impl Strategy<Value = Rejection> {
         any_node().prop_map(|actual| Rejection::Misdirected { actual }),
         any_text().prop_map(|actual| Rejection::WrongCluster { actual }),
         Just(Rejection::ReadOnly),
-        any_node().prop_map(|by| Rejection::Removed { by }),
+        (any_node(), any::<bool>()).prop_map(|(by, is_agreed)| Rejection::Removed { by, is_agreed }),
         (any_dot(), any::<String>()).prop_map(|(dot, text)| Rejection::Malformed { dot, problem: text.into() }),
         any::<String>().prop_map(Rejection::Unreadable),
     ]

@@ -41,7 +41,7 @@ fn removed_node_is_refused_but_forwarded_ops_are_accepted() {
     let mut node = node(Some(PEER));
     for origin in [None, Some(9)] {
         let effects = push(&mut node, 1, 9, origin);
-        assert_eq!(rejection(&effects), Some(Rejection::Removed { by: NodeId(0) }));
+        assert_eq!(rejection(&effects), Some(Rejection::Removed { by: NodeId(0), is_agreed: false }));
         assert_eq!((appends(&effects), unknown(&effects)), (0, vec![]));
     }
     let effects = push(&mut node, 2, 1, Some(9));
@@ -68,4 +68,28 @@ fn unidentified_address_defers_unknown_node_reports() {
     assert_eq!(unknown(&push(&mut node, 1, 1, None)), []);
     node.after(1).answered(statement(PEER, 7, 9, &[]));
     assert_eq!(unknown(&push(&mut node, 3, 2, None)), [NodeId(2)], "that address is node 1's");
+}
+
+#[test]
+fn removal_is_agreed_by_a_majority_of_at_least_two() {
+    for (members, naming, is_agreed) in
+        [(1, 1, false), (2, 1, false), (2, 2, true), (3, 2, true), (4, 2, false), (5, 3, true)]
+    {
+        let removed = BTreeSet::from([NodeId(9)]);
+        let mut node = TestNode::new(ReplicaOptions { removed: removed.clone(), ..options(0, members) }, 1);
+        // A node that is not in the list does not count.
+        for peer in (1..naming).chain([8]) {
+            node.heard(Statement { removed: removed.clone(), ..statement(NodeId(peer), 7, 1, &[]) }, None);
+        }
+        let expected = Rejection::Removed { by: NodeId(0), is_agreed };
+        assert_eq!(rejection(&push(&mut node, 1, 9, None)), Some(expected), "{naming} of {members}");
+    }
+}
+
+#[test]
+fn stored_removal_lasts_as_long_as_its_setting() {
+    let agreed_removals = AgreedRemovals { others: [NodeId(8), NodeId(9)].into(), ..AgreedRemovals::default() };
+    let node =
+        TestNode::new(ReplicaOptions { removed: [NodeId(7), NodeId(9)].into(), agreed_removals, ..options(0, 3) }, 1);
+    assert_eq!(node.replica.view().agreed_removals.others, [NodeId(9)].into());
 }

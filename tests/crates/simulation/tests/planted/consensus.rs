@@ -2,33 +2,40 @@
 
 use crate::bugs::{Bug, bug};
 
+const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
 const DRAFT: &str = "src/protocol/replica/draft.rs";
 const DRIVER: &str = "src/consensus/driver.rs";
-const FORMING: &str = "src/consensus/forming.rs";
+const FORMING: &str = "src/consensus/rules/forming.rs";
 const GROUP: &str = "src/consensus/group.rs";
 const INBOUND: &str = "src/consensus/inbound.rs";
 const JOURNAL: &str = "src/consensus/journal.rs";
 const LEADERSHIP: &str = "src/consensus/leadership.rs";
+const LIFECYCLE: &str = "src/consensus/lifecycle.rs";
 const MACHINE: &str = "src/consensus/machine.rs";
+const MEMBER: &str = "src/consensus/member.rs";
+const MEMBERSHIP: &str = "src/consensus/rules/membership.rs";
 const OPEN_BATCHES: &str = "src/consensus/open_batches.rs";
 const PROPOSER: &str = "src/consensus/proposer.rs";
-const SEAT: &str = "src/consensus/seat.rs";
-const STANDING: &str = "src/consensus/standing.rs";
-const STEERING: &str = "src/consensus/steering.rs";
+const REMOVALS: &str = "src/protocol/replica/members.rs";
+const SIDE: &str = "src/consensus/rules/side.rs";
+const STANDING: &str = "src/consensus/rules/standing.rs";
 const SUBMISSION: &str = "src/consensus/submission.rs";
+const TERM: &str = "src/consensus/term.rs";
 const WATCHDOG: &str = "src/consensus/watchdog.rs";
 
 pub(crate) const CONSENSUS_BUGS: &[Bug] = &[
     // Propose and apply. Two guards keep a draft in its term, and each covers the other.
-    bug("draft-proposed-in-a-later-term", PROPOSER).replace("«WriteOption::expect_leader(term)»", "WriteOption::default()"),
-    bug("draft-proposed-in-a-later-term", STEERING).replace(
-        "«term.map(|term| LedTerm { term, ..LedTerm::default() })»",
-        "self.led.iter_mut().for_each(|led| led.proposer.detach_all()); term.map(|term| LedTerm { term, ..LedTerm::default() })",
+    bug("draft-proposed-in-a-later-term", PROPOSER)
+        .replace("«WriteOption::expect_leader(term)»", "WriteOption::default()"),
+    bug("draft-proposed-in-a-later-term", TERM).replace(
+        "«*self.member.leading.lock() = None»",
+        "self.proposer.detach_all(); *self.member.leading.lock() = None",
     ),
-    bug("draft-before-the-blank-entry", STEERING).replace("«applied.is_some_and(|last| last.term == led.term)»", "true"),
+    bug("draft-before-the-blank-entry", TERM).replace("|| «!has_begun» ||", "false"),
     bug("entry-applied-before-it-is-durable", MACHINE)
         .replace("«timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok()»", "true"),
-    bug("vote-granted-before-it-is-durable", JOURNAL).replace("«self.0.flush().await»", "self.0.when_written(|| {}); Ok(())"),
+    bug("vote-granted-before-it-is-durable", JOURNAL)
+        .replace("«self.0.flush().await»", "self.0.when_written(|| {}); Ok(())"),
     bug("entry-taken-before-it-is-durable", JOURNAL).replace(
         "«self.0.when_written(move || callback.io_completed(Ok(())))»",
         "callback.io_completed(Ok(())); self.0.when_written(|| {})",
@@ -40,7 +47,7 @@ pub(crate) const CONSENSUS_BUGS: &[Bug] = &[
     bug("entry-taken-without-its-dependencies", INBOUND).replace("«has_dependencies(writes, before, view)»", "true"),
     bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_on_disk(&writes.vector).await»", "()"),
     bug("snapshot-taken-without-its-ops", INBOUND)
-        .replace("«timeout(HOLD, seat.state.context.until_on_disk(&snapshot.vector)).await.ok()?»", "()"),
+        .replace("«timeout(HOLD, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?»", "()"),
     bug("batch-runs-without-what-its-client-has-read", LEADERSHIP)
         .replace("«timeout(HOLD, self.context.until_has(&vector)).await.is_err()»", "false"),
     // Replies.
@@ -51,16 +58,29 @@ pub(crate) const CONSENSUS_BUGS: &[Bug] = &[
         .replace("self.clear(&mut self.table.lock(), &«BatchOutcome::InDoubt»)", "BatchOutcome::Declined"),
     bug("batch-sent-again-in-its-term", SUBMISSION).replace("if «attempt == 0» =>", "true"),
     bug("bundle-runs-twice", LEADERSHIP).replace("«self.is_new(first, settled_before)»", "true"),
-    bug("batch-runs-in-a-later-term", SEAT).replace("«it.term == term»", "true"),
+    bug("batch-runs-in-a-later-term", MEMBER).replace("«it.term == term»", "true"),
     // Members, and forming a group.
     bug("wiped-node-keeps-its-identity", GROUP).replace("identity: «context.random()»", "0"),
     bug("group-founded-without-the-ops-of-others", FORMING)
         .replace("«vectors.flat_map(VersionVector::entries).collect()»", "VersionVector::new()"),
-    bug("group-founded-without-all-nodes", FORMING).replace("«roll.peers.len() < roll.options.peers.len()»", "false"),
-    bug("rest-of-a-doomed-log-dropped", DRIVER).replace("if «applies_rest» {", "false"),
-    bug("majority-setting-ignored", STANDING).replace("«roll.options.needs_majority»", "false"),
+    bug("group-founded-without-all-nodes", FORMING).replace("«!reports.is_complete()»", "false"),
+    bug("rest-of-a-doomed-log-dropped", LIFECYCLE).replace("if «applies_rest» {", "false"),
+    bug("majority-setting-ignored", STANDING).replace("«reports.options.needs_majority»", "false"),
+    // Removed nodes.
+    bug("removed-node-stays-in-its-group", DRIVER).replace("«durable.agreed_removals.has_this_node()»", "false"),
+    bug("removal-agreed-by-one-node", REMOVALS).replace("«naming.len() >= needed»", "true"),
+    bug("removal-forgotten-at-a-start", REMOVALS).replace("«options.agreed_removals.clone()»", "Self::default()"),
+    bug("primary-ignores-a-voter", MEMBERSHIP)
+        .replace("«holds_for_majority(&self.living_voters(), may_have_it)»", "true"),
+    // Writes apart.
+    bug("writer-has-not-caught-up", SIDE).replace("= «has_caught_up && is_fit_enough» &&", "true"),
+    // Clocks.
+    bug("primary-keeps-its-own-clock", CLUSTER_CLOCK).replace("«own.unwrap_or(offset_ms)»", "self.time.offset_ms"),
+    bug("one-clock-moves-a-confirmed-time", CLUSTER_CLOCK)
+        .replace("wanted_ms = if «self.time.is_confirmed» {", "false"),
+    bug("primary-does-not-wait-for-the-time", MEMBERSHIP).replace("«reports.own.has_confirmed_time»", "true"),
     // Liveness.
-    bug("unreachable-primary-stays", STEERING).replace("«led.unreached_since.is_some_and(is_lasting)»", "false"),
+    bug("unreachable-primary-stays", TERM).replace("«self.unreached_since.is_none_or(is_lasting)»", "!is_unreached"),
     bug("lost-bundles-not-reported", SUBMISSION).replace("«answer == Err(CallFailure::Unanswered)»", "false"),
     bug("hung-disk-not-noticed", JOURNAL).replace("«deadline < Instant::now()»", "false"),
     bug("hung-disk-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),

@@ -2,42 +2,32 @@
 //!
 //! | the node | its [`Standing`] | its writes |
 //! |---|---|---|
+//! | is removed | `CutOff` | are refused |
 //! | is in no group, and has no peers | `Alone` | are local |
 //! | has a primary | `Led` | go to the primary, once the node has caught up |
 //! | knows of no group, and a peer lacks the setting | `Unordered` | are local |
 //! | has been awake for less than five seconds without a primary | `Searching` | wait |
 //! | needs a majority, has never caught up, or reaches a node that has a primary | `CutOff` | are refused |
-//! | otherwise | `Apart` | run at the lowest node of its side, unless a peer is still searching |
+//! | otherwise | `Apart` | run at the writer of its [side](super::side) |
 //!
 //! Only the time in which the node runs counts. After a freeze, the group may be well.
 
 use std::time::Duration;
 
-use causeway_protocol::format::group::VoterId;
-use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use causeway_protocol::format::group::reports::Standing;
 
-use crate::HostCondition;
-use crate::roll_call::RollCall;
+use crate::reports::VoterReports;
+use crate::view::{LeaderId, WriteRoute};
 
-const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
+pub(super) const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 
-/// The primary of a term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Primacy {
-    pub term: u64,
-    pub voter: VoterId,
-}
-
-/// What a node does with a new ordered write.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum WriteRoute {
-    #[default]
-    Wait,
-    Refuse,
-    Primary(Primacy),
-    /// At this node, or at a peer.
-    Apart(VoterId),
-    Local,
+/// What the reports don't say about this node.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct OwnCondition {
+    pub(crate) has_primary: bool,
+    /// Whether the node has never caught up, and a peer that answers has ops that it lacks.
+    pub(crate) is_joining: bool,
+    pub(crate) is_removed: bool,
 }
 
 #[derive(Default)]
@@ -49,35 +39,31 @@ pub(crate) struct StandingRule {
 
 impl StandingRule {
     /// `awake` is how long the node has run since the last call.
-    pub(crate) fn update(
-        &mut self,
-        awake: Duration,
-        has_primary: bool,
-        condition: HostCondition,
-        roll: &RollCall<'_>,
-    ) -> Standing {
-        let is_outside = roll.own.group.is_none();
-        let knows_group = roll.all().any(|report| report.was_member);
-        let reaches_order = roll.peers().any(|peer| matches!(peer.standing, Standing::Led | Standing::Alone));
+    pub(crate) fn update(&mut self, awake: Duration, condition: OwnCondition, reports: &VoterReports<'_>) -> Standing {
+        let is_outside = reports.own.group.is_none();
+        let knows_group = reports.all().any(|report| report.was_member);
+        let reaches_order = reports.peers().any(|peer| matches!(peer.standing, Standing::Led | Standing::Alone));
         // When a cut heals, the primary's call is on its way. So the writes of that side wait, and are not refused.
         let is_healed = self.standing == Standing::Apart && reaches_order;
         let waited = if is_healed { Duration::ZERO } else { self.without_primary + awake };
-        self.standing = if is_outside && roll.options.peers.is_empty() {
+        self.standing = if condition.is_removed {
+            Standing::CutOff
+        } else if is_outside && reports.options.peers.is_empty() {
             Standing::Alone
-        } else if has_primary {
+        } else if condition.has_primary {
             Standing::Led
-        } else if !knows_group && roll.lists_outsider {
+        } else if !knows_group && reports.lists_outsider {
             Standing::Unordered
         } else if waited < CUT_OFF_AFTER {
             Standing::Searching
-        } else if roll.options.needs_majority || condition.is_joining || reaches_order {
+        } else if reports.options.needs_majority || condition.is_joining || reaches_order {
             Standing::CutOff
         } else {
             Standing::Apart
         };
         let lacks_primary = matches!(self.standing, Standing::Searching | Standing::CutOff | Standing::Apart);
         self.without_primary = if lacks_primary { waited } else { Duration::ZERO };
-        let is_behind = self.standing == Standing::Led && !roll.own.is_current;
+        let is_behind = self.standing == Standing::Led && !reports.own.is_current;
         self.behind = if is_behind { self.behind + awake } else { Duration::ZERO };
         self.standing
     }
@@ -87,19 +73,20 @@ impl StandingRule {
     }
 }
 
-/// `followed` is the primary with which this node keeps up.
-pub(crate) fn route(followed: Option<Primacy>, roll: &RollCall<'_>) -> WriteRoute {
-    let own = &roll.own;
-    match own.standing {
+/// `followed` is the primary with which this node keeps up, and `apart` is the route that its side offers.
+pub(crate) fn route(standing: Standing, followed: Option<LeaderId>, apart: WriteRoute) -> WriteRoute {
+    match standing {
         Standing::Led => followed.map_or(WriteRoute::Wait, WriteRoute::Primary),
         Standing::CutOff => WriteRoute::Refuse,
-        Standing::Apart if roll.peers().any(|peer| peer.standing == Standing::Searching) => WriteRoute::Wait,
-        Standing::Apart => {
-            let is_of_side =
-                |peer: &&VoterReport| peer.standing == Standing::Apart && peer.reached.contains(&own.voter.node);
-            WriteRoute::Apart(roll.peers().filter(is_of_side).map(|peer| peer.voter).fold(own.voter, Ord::min))
-        }
+        Standing::Apart => apart,
         Standing::Unordered | Standing::Alone => WriteRoute::Local,
         Standing::Searching | Standing::Upgrading => WriteRoute::Wait,
     }
+}
+
+/// Whether this node reaches peers that have a primary, and all of them list it. The group could then admit it.
+pub(crate) fn is_expected(reports: &VoterReports<'_>) -> bool {
+    let mut led = reports.peers().filter(|peer| peer.standing == Standing::Led).peekable();
+    led.peek().is_some()
+        && led.all(|peer| peer.list.as_ref().is_some_and(|list| list.contains(&reports.own.voter.node)))
 }

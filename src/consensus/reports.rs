@@ -10,10 +10,15 @@ use causeway_protocol::format::group::reports::VoterReport;
 use causeway_protocol::replica::LinkId;
 use tokio::time::Instant;
 
-use crate::GroupOptions;
+use crate::options::GroupOptions;
 
 /// An older answer does not count. After a freeze of this node, all are older.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
+
+/// The timeouts of elections and heartbeats hold up to this round trip.
+pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(350);
+/// So many slower answers in a row show a long link, and not a busy moment.
+const SLOW_ANSWERS: u32 = 10;
 
 /// A peer's answer to a request for its report.
 #[derive(Clone, Debug)]
@@ -35,6 +40,8 @@ struct HeardPeer {
     last: Option<PeerNews>,
     /// When `last` was asked for; `None` if the peer has failed to answer since.
     asked: Option<Instant>,
+    /// How many of the last answers in a row took longer than [`MAX_ROUND_TRIP`].
+    slow_answers: u32,
 }
 
 /// In the configured order.
@@ -48,7 +55,8 @@ impl HeardPeers {
     pub(crate) fn hear(&mut self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
         let peer = &mut self.0[link.0];
         peer.asked = answer.as_ref().and_then(|(_, took)| Instant::now().checked_sub(*took));
-        if let Some((news, _)) = answer {
+        if let Some((news, took)) = answer {
+            peer.slow_answers = if took > MAX_ROUND_TRIP { peer.slow_answers.saturating_add(1) } else { 0 };
             peer.node = Some(match &news {
                 PeerNews::Voter(report) => report.voter.node,
                 PeerNews::Outsider(node) => *node,
@@ -81,7 +89,7 @@ impl HeardPeers {
     }
 
     /// `own` is this node's last report. The result has it with the present list and peers.
-    pub(crate) fn roll_call<'a>(&self, options: &'a GroupOptions, mut own: VoterReport) -> RollCall<'a> {
+    pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, mut own: VoterReport) -> VoterReports<'a> {
         let (mut peers, mut outsiders) = (Vec::new(), Vec::new());
         for answer in self.0.iter().filter_map(HeardPeer::answer) {
             match answer {
@@ -94,7 +102,9 @@ impl HeardPeers {
         own.reached = peers.iter().map(|peer| peer.voter.node).collect();
         let lists_outsider = self.0.iter().any(|peer| matches!(peer.last, Some(PeerNews::Outsider(_))));
         let listed = self.0.iter().filter_map(|peer| peer.node).collect();
-        RollCall { options, own, peers, outsiders, listed, lists_outsider }
+        let distant =
+            self.0.iter().filter(|peer| peer.slow_answers >= SLOW_ANSWERS).filter_map(|peer| peer.node).collect();
+        VoterReports { options, own, peers, outsiders, listed, lists_outsider, distant }
     }
 }
 
@@ -105,7 +115,7 @@ impl HeardPeer {
 }
 
 /// The reports of one moment.
-pub(crate) struct RollCall<'a> {
+pub(crate) struct VoterReports<'a> {
     pub(crate) options: &'a GroupOptions,
     pub(crate) own: VoterReport,
     /// The peers that answer, and have ordered databases.
@@ -116,9 +126,11 @@ pub(crate) struct RollCall<'a> {
     pub(crate) listed: Vec<NodeId>,
     /// Whether a peer was an outsider when it last answered.
     pub(crate) lists_outsider: bool,
+    /// The peers whose round trip is above [`MAX_ROUND_TRIP`].
+    pub(crate) distant: Vec<NodeId>,
 }
 
-impl RollCall<'_> {
+impl VoterReports<'_> {
     pub(crate) fn peers(&self) -> impl Iterator<Item = &VoterReport> {
         self.peers.iter().map(|report| &**report)
     }
@@ -130,6 +142,21 @@ impl RollCall<'_> {
 
     pub(crate) fn report_of(&self, voter: VoterId) -> Option<&VoterReport> {
         self.all().find(|report| report.voter == voter)
+    }
+
+    /// Whether all listed nodes answer, and have ordered databases.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.peers.len() == self.options.peers.len()
+    }
+
+    /// Whether this node's list has a node. One whose id is not known yet does not count.
+    pub(crate) fn lists(&self, node: NodeId) -> bool {
+        node == self.options.node || self.listed.contains(&node)
+    }
+
+    /// Whether a peer has a confirmed time that this node has not adopted yet.
+    pub(crate) fn lacks_confirmed_time(&self) -> bool {
+        !self.own.has_confirmed_time && self.peers().any(|peer| peer.has_confirmed_time)
     }
 
     /// Whether a voter of a group can never vote in it again. One that does not answer may come back.

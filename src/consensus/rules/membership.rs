@@ -2,7 +2,8 @@
 //!
 //! 1. Each listed node that answers becomes a learner: it gets the log, and forwards its writes.
 //! 2. A learner takes the place of the voter with its node id, once it has caught up. That voter was wiped or restored.
-//! 3. The voters move to the primary's list when a majority of them, and all nodes to be added, have that list.
+//! 3. The voters move to the primary's list when a majority of them, and all nodes to be added, have that list. Dead voters don't
+//!    count. So a removed voter that has left is dropped before the next restart needs its vote.
 //! 4. A learner goes if it is dead, or if no node lists it.
 //!
 //! ```text
@@ -18,18 +19,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::{Standing, VoterReport};
 use causeway_protocol::format::group::{GroupEntryId, GroupMembers, VoterId};
+use causeway_protocol::replica::majority;
 use openraft::ChangeMembers;
 
-use crate::roll_call::RollCall;
+use crate::reports::VoterReports;
 
-/// A group's members, and the reports about them.
-pub(crate) struct Roster<'a> {
-    pub(crate) group: u64,
-    pub(crate) members: &'a GroupMembers,
-    pub(crate) roll: &'a RollCall<'a>,
+/// Whether a condition holds for a majority of these voters.
+pub(crate) fn holds_for_majority(voters: &[VoterId], holds: impl Fn(VoterId) -> bool) -> bool {
+    voters.iter().filter(|voter| holds(**voter)).count() >= majority(voters.len())
 }
 
-impl Roster<'_> {
+/// A group's members, and the reports about them.
+pub(crate) struct Membership<'a> {
+    pub(crate) group: u64,
+    pub(crate) members: &'a GroupMembers,
+    pub(crate) reports: &'a VoterReports<'a>,
+}
+
+impl Membership<'_> {
     /// Returns the voters; while they change, the new ones.
     pub(crate) fn voters(&self) -> &[VoterId] {
         self.members.voters.last().map_or(&[], Vec::as_slice)
@@ -49,38 +56,61 @@ impl Roster<'_> {
 
     /// Whether a member answers, and keeps up with this group.
     pub(crate) fn is_current(&self, member: VoterId) -> bool {
-        self.roll.report_of(member).is_some_and(|it| it.is_current && it.group.is_some_and(|at| at.id == self.group))
+        self.reports.report_of(member).is_some_and(|it| it.is_current && it.group.is_some_and(|at| at.id == self.group))
+    }
+
+    fn living_voters(&self) -> Vec<VoterId> {
+        self.voters().iter().copied().filter(|voter| !self.reports.is_dead(*voter, self.group)).collect()
     }
 
     /// Whether a majority of the voters can send their writes to a member.
     pub(crate) fn is_reached_by_majority(&self, member: VoterId) -> bool {
-        2 * self.voter_reports().filter(|report| may_reach(report, member)).count() > self.voters().len()
+        let reaches = |voter| self.reports.report_of(voter).is_some_and(|report| may_reach(report, member));
+        holds_for_majority(self.voters(), reaches)
     }
 
-    /// Whether a voter has this primary, but gets no answer to its bundles.
-    pub(crate) fn loses_bundles(&self) -> bool {
-        self.voter_reports().any(|report| report.standing == Standing::Led && !may_reach(report, self.roll.own.voter))
+    /// Whether a voter gets no answer to its bundles for this term.
+    pub(crate) fn loses_bundles(&self, term: u64) -> bool {
+        self.voter_reports().any(|report| report.unanswered_term == Some(term))
     }
 
     /// Whether another voter reaches a majority without this node.
     pub(crate) fn has_other_majority(&self) -> bool {
-        let others = || self.voters().iter().filter(|voter| **voter != self.roll.own.voter);
-        let mut reports = self.voter_reports().filter(|report| report.voter != self.roll.own.voter);
-        reports.any(|report| 2 * others().filter(|voter| may_reach(report, **voter)).count() > self.voters().len())
+        let own = self.reports.own.voter;
+        let mut others = self.voter_reports().filter(|report| report.voter != own);
+        others.any(|report| holds_for_majority(self.voters(), |voter| voter != own && may_reach(report, voter)))
+    }
+
+    /// Whether this node's cluster time may decide expiries: it is confirmed, or a majority has no better one.
+    pub(crate) fn has_best_time(&self) -> bool {
+        let reports = self.reports;
+        let is_unlisted = |voter: VoterId| reports.own.list.is_some() && !reports.lists(voter.node);
+        let has_told = |voter| reports.report_of(voter).is_some() || is_unlisted(voter);
+        reports.own.has_confirmed_time
+            || (!reports.lacks_confirmed_time() && holds_for_majority(self.voters(), has_told))
+    }
+
+    /// Returns the voters that this node neither lists nor names as removed, if there is no majority without them.
+    pub(crate) fn forgotten_voters(&self) -> Vec<NodeId> {
+        let reports = self.reports;
+        let lives = |voter| !reports.is_dead(voter, self.group);
+        let is_listed = |voter: VoterId| reports.own.list.is_none() || reports.lists(voter.node);
+        let lacks_majority =
+            |voters: &&Vec<VoterId>| !holds_for_majority(voters, |voter| lives(voter) && is_listed(voter));
+        let voters = self.members.voters.iter().find(lacks_majority).into_iter().flatten();
+        voters.filter(|voter| lives(**voter) && !is_listed(**voter)).map(|voter| voter.node).collect()
     }
 
     fn voter_reports(&self) -> impl Iterator<Item = &VoterReport> {
-        self.voters().iter().filter_map(|voter| self.roll.report_of(*voter))
+        self.voters().iter().filter_map(|voter| self.reports.report_of(*voter))
     }
 
     /// Whether so many voters are dead that the group can't have a majority again.
     /// A member whose log goes beyond this node's `last` entry may know other voters, so its word counts, too.
     pub(crate) fn is_doomed(&self, last: Option<GroupEntryId>) -> bool {
-        let lacks_majority = |voters: &Vec<VoterId>| {
-            let living = voters.iter().filter(|voter| !self.roll.is_dead(**voter, self.group));
-            2 * living.count() <= voters.len()
-        };
-        let mut positions = self.roll.peers().filter_map(|peer| peer.group);
+        let lacks_majority =
+            |voters: &Vec<VoterId>| !holds_for_majority(voters, |voter| !self.reports.is_dead(voter, self.group));
+        let mut positions = self.reports.peers().filter_map(|peer| peer.group);
         self.members.voters.iter().any(lacks_majority)
             || positions.any(|at| at.id == self.group && at.is_doomed && at.last > last)
     }
@@ -88,22 +118,42 @@ impl Roster<'_> {
     /// Iterates over the nodes that answer and may be members.
     fn candidates(&self) -> impl Iterator<Item = &VoterReport> {
         let may_join = |it: &&VoterReport| it.group.map_or(it.standing != Standing::Alone, |at| at.id == self.group);
-        self.roll.all().filter(may_join)
+        self.reports.all().filter(may_join)
     }
 
-    /// Returns the list that a majority of the voters have, if it differs from the voters.
-    pub(crate) fn wanted_list(&self) -> Option<&[NodeId]> {
-        let lists = || self.voter_reports().filter_map(|report| report.list.as_deref());
-        let list = lists().find(|list| 2 * lists().filter(|other| other == list).count() > self.voters().len())?;
+    /// Returns the list that a majority of the living voters have, if it differs from the voters.
+    fn wanted_list(&self) -> Option<&[NodeId]> {
+        let living = self.living_voters();
+        let list_of = |voter| self.reports.report_of(voter)?.list.as_deref();
+        let mut lists = living.iter().copied().filter_map(list_of);
+        let list = lists.find(|list| holds_for_majority(&living, |voter| list_of(voter) == Some(list)))?;
         (list != self.voter_nodes()).then_some(list)
+    }
+
+    /// Whether a node's list suits a primary. It must be the wanted one, if there is one. Otherwise it must have all voters, because a
+    /// primary does not serve one that it names as removed. A list that most voters may have, unknown to this node, suits, too.
+    pub(crate) fn has_suitable_list(&self, report: &VoterReport) -> bool {
+        if let Some(wanted) = self.wanted_list() {
+            return report.list.as_deref() == Some(wanted);
+        }
+        let Some(list) = &report.list else { return true };
+        let may_have_it = |voter: VoterId| {
+            list.contains(&voter.node)
+                && self
+                    .reports
+                    .report_of(voter)
+                    .is_none_or(|other| other.list.as_ref().is_none_or(|other| other == list))
+        };
+        self.voters().iter().all(|voter| list.contains(&voter.node))
+            || holds_for_majority(&self.living_voters(), may_have_it)
     }
 
     /// Returns the nodes that are to be the voters, by rule 3.
     pub(crate) fn goal(&self) -> Vec<NodeId> {
         let present = self.voter_nodes();
         let has_list =
-            |node: &NodeId| self.candidates().any(|it| it.voter.node == *node && it.list == self.roll.own.list);
-        match self.wanted_list().filter(|list| self.roll.own.list.as_deref() == Some(list)) {
+            |node: &NodeId| self.candidates().any(|it| it.voter.node == *node && it.list == self.reports.own.list);
+        match self.wanted_list().filter(|list| self.reports.own.list.as_deref() == Some(list)) {
             Some(list) if list.iter().all(|node| present.contains(node) || has_list(node)) => list.to_vec(),
             _ => present,
         }
@@ -133,8 +183,8 @@ impl Roster<'_> {
         if let Some(wanted) = wanted.filter(|wanted| *wanted != present) {
             return Some(ChangeMembers::ReplaceAllVoters(wanted));
         }
-        let is_listed = |node| self.roll.all().any(|it| it.list.as_ref().is_none_or(|list| list.contains(&node)));
-        let gone = self.learners().filter(|it| self.roll.is_dead(*it, self.group) || !is_listed(it.node));
+        let is_listed = |node| self.reports.all().any(|it| it.list.as_ref().is_none_or(|list| list.contains(&node)));
+        let gone = self.learners().filter(|it| self.reports.is_dead(*it, self.group) || !is_listed(it.node));
         let gone: BTreeSet<_> = gone.collect();
         (!gone.is_empty()).then_some(ChangeMembers::RemoveNodes(gone))
     }

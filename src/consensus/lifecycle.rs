@@ -1,0 +1,191 @@
+//! Joins, founds and leaves groups by the [rule for forming](crate::rules::forming), and ends a member whose Raft has failed.
+//!
+//! After a failure, the journal stays as it is, and the node takes no part in any group until a restart. A bug could hit all voters at
+//! once. If they dropped their journals, they would lose what they have promised.
+
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::calls::{GroupAnswer, GroupCall};
+use causeway_protocol::format::group::journal::{JournalRecord, NO_GROUP};
+use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use crate::context::CALL_TIMEOUT;
+use crate::group::ConsensusGroup;
+use crate::member::{RaftFailure, RaftMember};
+use crate::reports::VoterReports;
+use crate::rules::diagnosis;
+use crate::rules::forming::{self, AwaitedOps, FormingStep};
+use crate::rules::membership::holds_for_majority;
+use crate::tasks::{MemberStatus, MemberTasks};
+use crate::{journal, machine};
+
+pub(crate) struct MemberLifecycle<'a> {
+    group: &'a ConsensusGroup,
+    /// `None` outside of a group, and after a failure.
+    tasks: Option<MemberTasks>,
+    failure: Option<RaftFailure>,
+    awaited: Option<AwaitedOps>,
+    /// Whether this node's group goes on without the listed nodes. A new group would then be a second one.
+    is_outlived: bool,
+    /// Whether the journal has this node's voter id.
+    has_identity: bool,
+}
+
+impl<'a> MemberLifecycle<'a> {
+    pub(crate) async fn start(group: &'a ConsensusGroup) -> Self {
+        let stored = group.stored.lock().take();
+        let has_identity = stored.is_some();
+        let mut lifecycle = Self { group, tasks: None, failure: None, awaited: None, is_outlived: false, has_identity };
+        if let Some(stored) = stored.filter(|stored| stored.group != NO_GROUP) {
+            lifecycle.start_member(stored).await;
+        }
+        lifecycle
+    }
+
+    fn fail(&mut self, failure: RaftFailure) {
+        tracing::error!(error = failure.0, "Raft has ended, and this node keeps its journal");
+        self.failure = Some(failure);
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// Whether a new group could begin with this node.
+    pub(crate) fn may_form(&self) -> bool {
+        (self.has_identity || self.tasks.is_some()) && !self.has_failed() && !self.group.context.is_suspended()
+    }
+
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        match &self.failure {
+            Some(RaftFailure(error)) => Some(diagnosis::raft_failure(error)),
+            None => self.is_outlived.then(|| diagnosis::OUTLIVED.to_owned()),
+        }
+    }
+
+    /// Joins the group of a member that has called this node.
+    pub(crate) async fn accept_invitation(&mut self) {
+        let invitation = self.group.invitation.lock().take();
+        let is_free = self.tasks.is_none() && !self.has_failed();
+        if let Some(joining) = invitation.filter(|joining| is_free && joining.own == self.group.own()) {
+            tracing::info!("this node joins the group of node {} for the ordered databases", joining.inviter.node);
+            self.start_member(joining).await;
+        }
+    }
+
+    pub(crate) async fn tick_member(&mut self, reports: &VoterReports<'_>) -> MemberStatus {
+        if let Some(tasks) = &mut self.tasks {
+            match tasks.tick(reports).await {
+                Ok(status) => return status,
+                Err(failure) => self.fail(failure),
+            }
+        }
+        if let Some(tasks) = self.tasks.take() {
+            self.group.member.send_replace(None);
+            // The stop waits for the disk, and the driver must not.
+            tokio::spawn(tasks.stop());
+        }
+        // A member that has failed may vote again after a restart.
+        MemberStatus { position: reports.own.group, ..MemberStatus::default() }
+    }
+
+    pub(crate) async fn form(&mut self, reports: &VoterReports<'_>) {
+        let context = &self.group.context;
+        let earlier = self.awaited.take();
+        self.is_outlived = false;
+        if self.has_failed() || context.is_suspended() {
+            return;
+        }
+        self.store_identity(reports).await;
+        let Some(step) = forming::next_step(reports) else { return };
+        let awaited = AwaitedOps::of(reports, earlier);
+        if let Some(tasks) = &self.tasks {
+            self.is_outlived = has_unlisted_majority(&tasks.member, reports).await;
+        }
+        match step {
+            _ if self.is_outlived => {}
+            FormingStep::Leave => self.leave_doomed(false).await,
+            _ if !context.durable().includes(&awaited.vector) => self.awaited = Some(awaited),
+            FormingStep::ApplyRestAndLeave => self.leave_doomed(true).await,
+            FormingStep::Found => {
+                tracing::info!("this node founds a group for the ordered databases");
+                self.start_member(forming::founding(context.random().max(NO_GROUP + 1), reports, awaited.vector)).await;
+                if let Some(tasks) = &self.tasks {
+                    let _ = tasks.member.raft.trigger().elect(false).await;
+                }
+            }
+        }
+    }
+
+    /// A founder makes a voter of each node, before that has joined. A restart then must not look like a lost disk.
+    /// The write comes only when a group can form, because a node that starts with a journal never writes unordered.
+    async fn store_identity(&mut self, reports: &VoterReports<'_>) {
+        let lacks_primary = matches!(reports.own.standing, Standing::Searching | Standing::CutOff | Standing::Apart);
+        if lacks_primary && reports.is_complete() && !self.has_identity && self.tasks.is_none() {
+            self.has_identity = journal::write_identity(&*self.group.context.host, reports.own.voter).await.is_ok();
+        }
+    }
+
+    async fn start_member(&mut self, stored: JournalRecord) {
+        match MemberTasks::start(&self.group.context, stored).await {
+            Ok(tasks) => _ = self.group.member.send_replace(Some(self.tasks.insert(tasks).member.clone())),
+            Err(failure) => self.fail(failure),
+        }
+    }
+
+    /// The others count a removed voter as dead, and may have formed a new group. The old one must not return if they list it again.
+    pub(crate) async fn leave_as_removed(&mut self) {
+        if self.tasks.is_some() {
+            self.leave(false).await;
+        }
+    }
+
+    async fn leave_doomed(&mut self, applies_rest: bool) {
+        tracing::warn!(
+            "this node leaves its group for the ordered databases, which can't go on: writes that only lost voters had are gone"
+        );
+        self.leave(applies_rest).await;
+    }
+
+    /// Leaves the group, and becomes another voter.
+    async fn leave(&mut self, applies_rest: bool) {
+        let ConsensusGroup { context, member, report, .. } = self.group;
+        if let Some(tasks) = self.tasks.take() {
+            let rest = tasks.stop().await;
+            if applies_rest {
+                machine::apply_rest(context, rest).await;
+            }
+        }
+        // The others take the old voter for dead when they hear of the new one. So no restart may bring it back then.
+        let voter = VoterId { node: context.options.node, identity: context.random() };
+        while journal::write_identity(&*context.host, voter).await.is_err() {
+            sleep(journal::RETRY_PAUSE).await;
+        }
+        self.has_identity = true;
+        let mut report = report.lock();
+        *report = VoterReport { voter, group: None, is_current: false, vector: None, ..report.clone() };
+        member.send_replace(None);
+    }
+}
+
+/// Whether the voters that this node does not list could be a majority. A removed one counts only if it answers.
+async fn has_unlisted_majority(member: &RaftMember, reports: &VoterReports<'_>) -> bool {
+    let context = &member.state.context;
+    let if_voting = async |voter: &VoterId| {
+        let may_vote = if context.options.removed.contains(&voter.node) {
+            let ping = member.state.request(*voter, GroupCall::Ping);
+            context.call(&member.url_of(*voter), ping, 0, CALL_TIMEOUT).await == Ok(GroupAnswer::Accepted)
+        } else {
+            !reports.lists(voter.node)
+        };
+        may_vote.then_some(*voter)
+    };
+    for voters in member.members().voters {
+        let voting = join_all(voters.iter().map(if_voting)).await;
+        if holds_for_majority(&voters, |voter| voting.contains(&Some(voter))) {
+            return true;
+        }
+    }
+    false
+}

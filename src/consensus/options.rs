@@ -1,0 +1,44 @@
+//! The settings of a node's part in the group.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use causeway_protocol::causality::NodeId;
+use causeway_util::budget::Account;
+
+#[derive(Clone, Debug)]
+pub struct GroupOptions {
+    pub node: NodeId,
+    /// This node's URL. Only members whose own list lacks this node use it.
+    pub address: String,
+    /// The other configured nodes, in order: the id if it is known, and the URL.
+    pub peers: Vec<(Option<NodeId>, String)>,
+    pub removed: BTreeSet<NodeId>,
+    /// Whether a node that is cut off refuses writes.
+    pub needs_majority: bool,
+    /// The log keeps the entries of one to two such periods, or of this many bytes each.
+    pub log_period: Duration,
+    pub log_bytes: usize,
+    /// Committed ops claim their memory here.
+    pub account: Arc<Account>,
+    /// Random bits, new for every start.
+    pub seed: u64,
+}
+
+impl GroupOptions {
+    /// Returns the defaults for a node without peers.
+    pub fn new(node: NodeId, seed: u64) -> Self {
+        Self {
+            node,
+            address: String::new(),
+            peers: Vec::new(),
+            removed: BTreeSet::new(),
+            needs_majority: false,
+            log_period: Duration::from_secs(30),
+            log_bytes: 32 << 20,
+            account: Account::unlimited(),
+            seed,
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! [`Proposal`]: how a batch at the primary hands its steps to the [proposer](crate::proposer).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use causeway_protocol::format::forwarding::BatchOutcome;
+use causeway_protocol::format::group::BatchId;
+use causeway_protocol::replica::EntryDraft;
+use tokio::sync::{mpsc, oneshot};
+
+/// Tells the task that has asked for a step.
+pub(crate) type StepCompletion = Box<dyn FnOnce() + Send>;
+type DraftStep = Box<dyn FnOnce(&mut EntryDraft<'_>) -> (Option<BatchOutcome>, StepCompletion) + Send>;
+
+pub(crate) struct DraftJob {
+    pub(crate) batch: Option<BatchId>,
+    pub(crate) step: DraftStep,
+}
+
+/// The right of one batch to write to the drafts of one term.
+#[derive(Clone)]
+pub struct Proposal {
+    /// `None` for a write that has no client.
+    batch: Option<BatchId>,
+    jobs: mpsc::UnboundedSender<DraftJob>,
+    has_outcome: Arc<AtomicBool>,
+}
+
+impl Proposal {
+    pub(crate) fn new(batch: Option<BatchId>, jobs: mpsc::UnboundedSender<DraftJob>) -> Self {
+        Self { batch, jobs, has_outcome: Arc::default() }
+    }
+
+    /// Runs `step` on the draft of the next entry, and waits until that is applied. Returns `None` if the term ends first.
+    ///
+    /// A step that ends the batch also returns its outcome, which then commits together with the ops. The outcome that
+    /// [`GroupHost::run`](crate::GroupHost::run) returns counts only if no step has had one.
+    /// A step that neither writes nor has an outcome returns at once.
+    pub async fn draft<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut EntryDraft<'_>) -> (T, Option<BatchOutcome>) + Send + 'static,
+    ) -> Option<T> {
+        let (done, result) = oneshot::channel();
+        let has_outcome = self.has_outcome.clone();
+        self.send(Box::new(move |draft| {
+            let (value, outcome) = step(draft);
+            has_outcome.fetch_or(outcome.is_some(), Ordering::Relaxed);
+            (outcome, Box::new(move || _ = done.send(value)))
+        }));
+        result.await.ok()
+    }
+
+    pub(crate) fn finish(self, outcome: BatchOutcome) {
+        if !self.has_outcome.load(Ordering::Relaxed) {
+            self.send(Box::new(|_| (Some(outcome), Box::new(|| {}))));
+        }
+    }
+
+    fn send(&self, step: DraftStep) {
+        // After the end of the term, the client's node learns from the log what has run.
+        let _ = self.jobs.send(DraftJob { batch: self.batch, step });
+    }
+}

@@ -1,0 +1,87 @@
+//! Tells the operator what is wrong with the group, and what to do. The log, `causeway status` and the console show these texts.
+
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::group::reports::{Standing, VoterReport};
+
+use super::forming::is_in_living_group;
+use crate::reports::{MAX_ROUND_TRIP, VoterReports};
+
+pub(crate) const REMOVED: &str =
+    "the other nodes have this one in CAUSEWAY_REMOVED, so it takes no part in their group";
+
+pub(crate) const OUTLIVED: &str =
+    "most voters are in CAUSEWAY_REMOVED, but still run: stop them, so that the others can take ordered writes";
+
+pub(crate) fn raft_failure(error: &str) -> String {
+    format!(
+        "Raft has ended, and this node does not vote: restart it. If Raft ends again, and the others have a primary, stop this node, \
+         move the file 'group' out of its data directory, and start it. The error was: {error}"
+    )
+}
+
+/// Returns why a node that is cut off stays so, even if no link has a fault.
+/// `forgotten` are the [forgotten voters](super::membership::Membership::forgotten_voters) of its group.
+pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Option<String> {
+    let own = &reports.own;
+    if !matches!(own.standing, Standing::CutOff | Standing::Apart) {
+        return None;
+    }
+    let has_other_list = |peer: &&VoterReport| own.list.is_some() && peer.list.is_some() && peer.list != own.list;
+    if is_in_living_group(own) {
+        (!forgotten.is_empty()).then(|| {
+            format!(
+                "the group has no majority without the voters {}, which are not in CAUSEWAY_PEERS. If they are gone for good, add them to \
+                 CAUSEWAY_REMOVED on all nodes",
+                ids(forgotten)
+            )
+        })
+    } else if let Some(peer) = reports.peers().find(has_other_list) {
+        Some(format!(
+            "this node can't form or join a group, because CAUSEWAY_PEERS has {} here, and {} at node {}. Give all nodes the same list",
+            ids(own.list.as_ref()?),
+            ids(peer.list.as_ref()?),
+            peer.voter.node
+        ))
+    } else if reports.peers().any(|peer| peer.standing == Standing::Led) {
+        None
+    } else if let Some(peer) = reports.peers().find(|peer| is_in_living_group(peer)) {
+        Some(format!(
+            "the group of node {} has no majority, and can't admit this node. Start its voters, or add those that are gone for good to \
+             CAUSEWAY_REMOVED on all nodes",
+            peer.voter.node
+        ))
+    } else if !reports.outsiders.is_empty() {
+        Some(format!(
+            "no group can form, because CAUSEWAY_REDIS_ORDERED or the Redis port is missing at the nodes {}",
+            ids(&reports.outsiders)
+        ))
+    } else if !reports.is_complete() {
+        Some("no group can form until all nodes in CAUSEWAY_PEERS answer. Move those that are gone for good to CAUSEWAY_REMOVED".to_owned())
+    } else {
+        None
+    }
+}
+
+pub(crate) fn warnings(reports: &VoterReports<'_>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let takes_writes = matches!(reports.own.standing, Standing::Led | Standing::Apart);
+    if takes_writes && !reports.all().any(|report| report.has_confirmed_time) {
+        warnings.push(
+            "expiries in ordered databases may be wrong, because the clocks of no majority have agreed within a second. Check the time \
+             service of all nodes"
+                .to_owned(),
+        );
+    }
+    for node in &reports.distant {
+        warnings.push(format!(
+            "a round trip to node {node} takes more than {} ms, which is the limit for ordered databases. Their writes can pause or be \
+             refused",
+            MAX_ROUND_TRIP.as_millis()
+        ));
+    }
+    warnings
+}
+
+fn ids(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(",")
+}

@@ -1,0 +1,92 @@
+//! When nodes form a group, and when they leave one that can't have a majority again.
+//!
+//! A group is *doomed* if half of its voters are dead: wiped, restored, removed, or started without the setting. Nothing happens until
+//! all listed nodes answer with the same list, and none of them is in a group that is not doomed. Then:
+//!
+//! 1. The members of a doomed group leave it, except for the one with the most advanced log.
+//! 2. That one gets all ops of the others, applies the rest of its log, and leaves, too. The rest may have been acknowledged.
+//! 3. The node with the lowest id gets all ops of the others, and founds a group of all. They join it at its first call.
+//!
+//! An operator can remove voters that still run. So no node leaves while a majority of the voters answer outside of its list.
+
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::group::journal::JournalRecord;
+use causeway_protocol::format::group::reports::{Standing, VoterReport};
+use causeway_protocol::format::group::{GroupEntryId, GroupMembers, GroupSnapshot, VoterId};
+
+use crate::log::joining;
+use crate::reports::VoterReports;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FormingStep {
+    Leave,
+    /// Like [`Found`](Self::Found), only with all ops of the others.
+    ApplyRestAndLeave,
+    Found,
+}
+
+pub(super) fn is_in_living_group(report: &VoterReport) -> bool {
+    report.group.is_some_and(|position| !position.is_doomed)
+}
+
+pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingStep> {
+    let own = &reports.own;
+    if is_in_living_group(own) {
+        return None;
+    }
+    let group_of = |report: &VoterReport| report.group.map(|position| position.id);
+    if own.group.is_some()
+        && reports.peers().any(|peer| peer.standing == Standing::Led && group_of(peer) != group_of(own))
+    {
+        // The others have formed a group without this node.
+        return Some(FormingStep::Leave);
+    }
+    let agrees =
+        |report: &VoterReport| report.list == own.list && report.vector.is_some() && !is_in_living_group(report);
+    if !reports.is_complete() || !reports.all().all(agrees) {
+        return None;
+    }
+    if own.group.is_none() {
+        let follows = |peer: &VoterReport| peer.group.is_none() && peer.voter.node > own.voter.node;
+        return (!reports.peers.is_empty() && reports.peers().all(follows)).then_some(FormingStep::Found);
+    }
+    let rank = |report: &VoterReport| (report.group.and_then(|position| position.last), report.voter.node);
+    match reports.peers().filter(|peer| group_of(peer) == group_of(own)).map(rank).max() {
+        None => Some(FormingStep::ApplyRestAndLeave),
+        Some(best) => (best > rank(own)).then_some(FormingStep::Leave),
+    }
+}
+
+/// Whether a node that has joined a group, and has not got its members yet, will not get them from the member that invited it.
+pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, group: u64) -> bool {
+    let has_lost_group = reports.report_of(inviter).is_some_and(|report| !is_in_living_group(report));
+    let is_unlisted = reports.own.list.is_some() && !reports.lists(inviter.node);
+    has_lost_group || is_unlisted || reports.is_dead(inviter, group)
+}
+
+/// The ops that a node awaits before step 2 or 3. Later reports don't move it: under load, the newest is always ahead.
+pub(crate) struct AwaitedOps {
+    /// A node that has become another voter may have lost its ops.
+    voters: Vec<VoterId>,
+    pub(crate) vector: VersionVector,
+}
+
+impl AwaitedOps {
+    pub(crate) fn of(reports: &VoterReports<'_>, earlier: Option<Self>) -> Self {
+        let voters: Vec<_> = reports.all().map(|report| report.voter).collect();
+        earlier.filter(|earlier| earlier.voters == voters).unwrap_or_else(|| {
+            let vectors = reports.all().filter_map(|report| report.vector.as_ref());
+            Self { voters, vector: vectors.flat_map(VersionVector::entries).collect() }
+        })
+    }
+}
+
+/// Returns the state of a founder. The first entry of its log is a snapshot, which no node takes without these ops.
+pub(crate) fn founding(group: u64, reports: &VoterReports<'_>, vector: VersionVector) -> JournalRecord {
+    let mut addresses: Vec<_> = reports.all().map(|report| (report.voter, report.address.clone())).collect();
+    addresses.sort();
+    let members = GroupMembers { voters: vec![addresses.iter().map(|(voter, _)| *voter).collect()], addresses };
+    let first = Some(GroupEntryId::default());
+    let applied = GroupSnapshot { last: first, members_since: first, members, vector };
+    JournalRecord { applied, ..joining(group, reports.own.voter, reports.own.voter) }
+}

@@ -1,0 +1,8 @@
+//! The decisions that a node makes from its own and its peers' [reports](crate::reports). They use no clock, disk or network.
+
+pub(crate) mod diagnosis;
+pub(crate) mod forming;
+pub(crate) mod membership;
+pub(crate) mod side;
+pub(crate) mod standing;
+pub(crate) mod transfer;

@@ -1,0 +1,144 @@
+//! Which node runs the writes of a side that writes apart: its *writer*.
+//!
+//! Each node that is cut off reports the ops that it had at that moment. A node that has these ops of all its peers *claims* the role,
+//! and writes run once all nodes of the side support the same claim. A node supports the claim under which writes have run, or else that
+//! of the lowest node. When it stops supporting a claim, it lets its writes end, and then reports the ops that it has by then. So the
+//! next writer has the last write, and nobody chases the writes to other databases.
+//!
+//! ```text
+//! node 0 lacks ops of node 1      1 claims, 0 supports it, and 1 writes. The writes of node 0's clients wait until it has caught up
+//! node 0 has caught up            the role stays at 1
+//! node 1 stops                    1 withdraws, and reports its ops. 0 claims when it has them
+//! two writers meet                the higher one withdraws, and reports its ops. The lower one lacks these, and withdraws, too
+//! ```
+
+use std::time::Duration;
+
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::reports::{SideReport, Standing, VoterReport, WriterClaim};
+use causeway_protocol::replica::View;
+
+use super::standing::CUT_OFF_AFTER;
+use crate::reports::{MAX_AGE, VoterReports};
+use crate::view::WriteRoute;
+
+#[derive(Default)]
+pub(crate) struct SideRule {
+    pub(crate) report: Option<SideReport>,
+    /// The number of this node's next claim.
+    next_number: u64,
+    /// The ops that the supported node had when this one began to support it. A reply would have to wait for them.
+    awaited: VersionVector,
+    /// For how long the node has not been cut off; `None` while it is.
+    since_cut_off: Option<Duration>,
+    without_writer: Duration,
+    has_searching_peer: bool,
+}
+
+impl SideRule {
+    /// Returns the route for a node that writes apart. `is_idle` says that no write runs by the route of an earlier call.
+    pub(crate) fn update(
+        &mut self,
+        awake: Duration,
+        durable: &View,
+        is_idle: bool,
+        reports: &VoterReports<'_>,
+    ) -> WriteRoute {
+        self.keep_report(awake, durable, is_idle, reports.own.standing);
+        let is_apart = reports.own.standing == Standing::Apart;
+        self.support(is_apart.then(|| self.best_claim(durable, reports)).flatten(), reports);
+
+        // A peer that searches may bring a majority. It is cut off, too, within five seconds.
+        let has_searching_peer = reports.peers().any(|peer| peer.standing == Standing::Searching);
+        let patience = if has_searching_peer { 2 * CUT_OFF_AFTER } else { CUT_OFF_AFTER };
+        let has_changed = std::mem::replace(&mut self.has_searching_peer, has_searching_peer) != has_searching_peer;
+        let writer = (is_apart && !has_searching_peer).then(|| self.writer(durable, reports)).flatten();
+        let still_waits = is_apart && writer.is_none() && !has_changed;
+        self.without_writer = if still_waits { self.without_writer + awake } else { Duration::ZERO };
+        match writer {
+            Some(writer) => WriteRoute::Apart(writer),
+            None if self.without_writer < patience => WriteRoute::Wait,
+            None => WriteRoute::Refuse,
+        }
+    }
+
+    /// Whether this node, as a new primary, should wait for the last writes of its side. It waits only for a moment, because the
+    /// majority must not depend on the others.
+    pub(crate) fn awaits_last_writes(&self, durable: &View, reports: &VoterReports<'_>) -> bool {
+        let Some(own) = self.report.as_ref().filter(|_| !reports.options.needs_majority) else { return false };
+        let is_open = |side: &SideReport| side.has_written || !durable.includes(&side.needed);
+        self.since_cut_off.is_none_or(|since| since < MAX_AGE && side_reports(reports).chain([own]).any(is_open))
+    }
+
+    /// Begins and ends the report, and notes in it the ops that a writer needs.
+    fn keep_report(&mut self, awake: Duration, durable: &View, is_idle: bool, standing: Standing) {
+        if !matches!(standing, Standing::CutOff | Standing::Apart) {
+            let since = self.since_cut_off.unwrap_or_default() + awake;
+            self.since_cut_off = Some(since);
+            self.report.take_if(|_| since >= 2 * MAX_AGE);
+        } else if self.since_cut_off.take().is_some() || self.report.is_none() {
+            self.report.get_or_insert_default().needed = durable.vector.clone();
+        }
+        if let Some(report) =
+            self.report.as_mut().filter(|report| report.has_written && report.supported.is_none() && is_idle)
+        {
+            report.needed = durable.vector.clone();
+            report.has_written = false;
+        }
+    }
+
+    fn best_claim(&self, durable: &View, reports: &VoterReports<'_>) -> Option<WriterClaim> {
+        let own = &reports.own;
+        let has_caught_up = side_reports(reports).all(|side| durable.includes(&side.needed));
+        let is_fit_enough = own.is_fit || !apart_peers(reports).any(|peer| peer.is_fit);
+        let may_claim = has_caught_up && is_fit_enough && !reports.lacks_confirmed_time();
+
+        let own_side = self.report.as_ref().filter(|_| may_claim).map(|side| (own.voter, side));
+        let sides = apart_peers(reports).filter_map(|peer| Some((peer.voter, peer.side.as_ref()?))).chain(own_side);
+        let claiming = sides.filter(|(voter, side)| side.supported.is_some_and(|claim| claim.voter == *voter));
+        match claiming.min_by_key(|(voter, side)| (!side.has_written, *voter)) {
+            Some((_, side)) => side.supported,
+            None => may_claim.then_some(WriterClaim { voter: own.voter, number: self.next_number }),
+        }
+    }
+
+    fn support(&mut self, claim: Option<WriterClaim>, reports: &VoterReports<'_>) {
+        let Some(report) = self.report.as_mut().filter(|report| report.supported != claim) else { return };
+        report.supported = claim.filter(|_| !report.has_written);
+        self.next_number += 1;
+        let claimant = claim.and_then(|claim| reports.report_of(claim.voter));
+        let ops =
+            claimant.and_then(|claimant| claimant.vector.as_ref().or(claimant.side.as_ref().map(|side| &side.needed)));
+        self.awaited = ops.cloned().unwrap_or_default();
+    }
+
+    fn writer(&mut self, durable: &View, reports: &VoterReports<'_>) -> Option<VoterId> {
+        if apart_peers(reports).any(|peer| peer.side.is_none()) {
+            // A node of release 0.5.0 sends its writes to the lowest node.
+            return Some(apart_peers(reports).map(|peer| peer.voter).fold(reports.own.voter, Ord::min));
+        }
+        let report = self.report.as_mut()?;
+        let claim = report.supported?;
+        let is_unanimous =
+            apart_peers(reports).filter_map(|peer| peer.side.as_ref()).all(|side| side.supported == Some(claim));
+        let claimant = reports.report_of(claim.voter)?;
+        let has_begun = claim.voter == reports.own.voter || claimant.side.as_ref()?.has_written;
+        report.has_written |= is_unanimous && has_begun;
+        (is_unanimous && has_begun && durable.includes(&self.awaited)).then_some(claim.voter)
+    }
+}
+
+/// Iterates over the peers that this node reaches, and that reach it.
+fn linked_peers<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a VoterReport> {
+    reports.peers().filter(|peer| peer.reached.contains(&reports.options.node))
+}
+
+fn apart_peers<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a VoterReport> {
+    linked_peers(reports).filter(|peer| peer.standing == Standing::Apart)
+}
+
+/// Also has those of peers that refuse their writes.
+fn side_reports<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a SideReport> {
+    linked_peers(reports).filter_map(|peer| peer.side.as_ref())
+}

@@ -1,0 +1,80 @@
+//! Leadership transfer: when the primary hands its role over, and to which voter. The first row that applies counts:
+//!
+//! | the primary | its successor |
+//! |---|---|
+//! | is [sick](crate::watchdog) | any other voter |
+//! | stops | keeps up with it |
+//! | is not fit | also is fit |
+//! | is not reached by a majority | also is reached |
+//! | has a list that [does not suit](Membership::has_suitable_list) | also has one that suits |
+//!
+//! A voter that stops is never a successor. A report from before the term may not say so yet, as that of the last primary. So only a
+//! sick primary, which can't wait, goes by such a report.
+
+use std::cmp::Reverse;
+
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::reports::VoterReport;
+
+use super::membership::Membership;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TransferReason {
+    Sick(&'static str),
+    Stopping,
+    Unfit,
+    Unreached,
+    OtherList,
+}
+
+impl TransferReason {
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::Sick(sickness) => sickness,
+            Self::Stopping => "it stops",
+            Self::Unfit => "it drains, catches up, or lacks room on its disk",
+            Self::Unreached => "the calls of most voters don't reach it",
+            Self::OtherList => "most voters have another CAUSEWAY_PEERS",
+        }
+    }
+}
+
+/// Returns the successor that the primary of `term` should have, if any.
+pub(crate) fn successor(
+    membership: &Membership<'_>,
+    term: u64,
+    sickness: Option<&'static str>,
+) -> Option<(VoterId, TransferReason)> {
+    let reports = membership.reports;
+    let own = &reports.own;
+    let stays = |voter: &VoterId| reports.report_of(*voter).is_none_or(|report| !report.is_stopping);
+    let others = || membership.voters().iter().copied().filter(|voter| *voter != own.voter).filter(stays);
+    let current = others().filter(|voter| membership.is_current(*voter)).filter_map(|voter| reports.report_of(voter));
+
+    let is_reached = |report: &VoterReport| membership.is_reached_by_majority(report.voter);
+    let last_entry = |report: &VoterReport| report.group.and_then(|position| position.last);
+    let rank = |report: &&VoterReport| {
+        (!report.is_fit, !is_reached(report), !membership.has_suitable_list(report), Reverse(last_entry(report)))
+    };
+    if let Some(sickness) = sickness {
+        let voter = current.min_by_key(rank).map(|best| best.voter).or(others().next())?;
+        return Some((voter, TransferReason::Sick(sickness)));
+    }
+    let best = current.filter(|report| last_entry(report).is_some_and(|last| last.term == term)).min_by_key(rank)?;
+    let reason = if own.is_stopping {
+        TransferReason::Stopping
+    } else if !best.is_fit {
+        return None;
+    } else if !own.is_fit {
+        TransferReason::Unfit
+    } else if !is_reached(best) {
+        return None;
+    } else if !is_reached(own) {
+        TransferReason::Unreached
+    } else if membership.has_suitable_list(best) && !membership.has_suitable_list(own) {
+        TransferReason::OtherList
+    } else {
+        return None;
+    };
+    Some((best.voter, reason))
+}

@@ -1,0 +1,200 @@
+//! Starts and stops the tasks of a [member](crate::member), and passes each tick of the driver on: to the [term](crate::term) that it
+//! leads or to the [follower](crate::follower), and to the [compaction](crate::compaction). It never waits for the library.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::group::journal::JournalRecord;
+use causeway_protocol::format::group::reports::{GroupPosition, GroupStatus};
+use causeway_protocol::format::group::{GroupEntry, VoterId};
+use openraft::{Instant as _, RaftMetrics, ServerState};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use crate::compaction::LogCompaction;
+use crate::context::{FRESH, GroupContext};
+use crate::follower::FollowerProgress;
+use crate::member::{RaftFailure, RaftMember};
+use crate::raft::{self, RaftTypes};
+use crate::reports::{MAX_AGE, VoterReports};
+use crate::rules::forming;
+use crate::rules::membership::Membership;
+use crate::submission;
+use crate::term::{LedTerm, UNREACHED_FOR};
+use crate::view::LeaderId;
+use crate::watchdog::REST;
+
+/// What the driver learns of the group at a tick.
+#[derive(Default)]
+pub(crate) struct MemberStatus {
+    pub(crate) position: Option<GroupPosition>,
+    pub(crate) has_primary: bool,
+    /// The primary, if this node keeps up with it.
+    pub(crate) followed: Option<LeaderId>,
+    /// Whether this node is a voter, or no primary would make it one.
+    pub(crate) is_settled: bool,
+    pub(crate) is_resting: bool,
+    pub(crate) has_hung_disk: bool,
+    /// A primary that has just left a bundle of this node without an answer.
+    pub(crate) unanswered: Option<LeaderId>,
+    pub(crate) forgotten_voters: Vec<NodeId>,
+    /// Has the primary, the term and the members.
+    pub(crate) group: GroupStatus,
+}
+
+pub(crate) struct MemberTasks {
+    pub(crate) member: Arc<RaftMember>,
+    journal_writer: JoinHandle<()>,
+    bundle_sender: JoinHandle<()>,
+    led: Option<LedTerm>,
+    /// When this node last handed the role to a majority of others. The library would campaign at once if that fails, and win.
+    stepped_down: Option<Instant>,
+    follower: FollowerProgress,
+    compaction: LogCompaction,
+    began: Instant,
+    /// As they were last logged.
+    voters: Vec<VoterId>,
+}
+
+impl MemberTasks {
+    pub(crate) async fn start(context: &Arc<GroupContext>, stored: JournalRecord) -> Result<Self, RaftFailure> {
+        let (waiting, batches) = mpsc::unbounded_channel();
+        let member = Arc::new(RaftMember::start(context.clone(), stored, waiting).await?);
+        let state = member.state.clone();
+        Ok(Self {
+            journal_writer: tokio::spawn(async move { state.journal.keep_writing(&*state.context.host).await }),
+            bundle_sender: tokio::spawn(submission::keep_sending(member.clone(), batches)),
+            member,
+            led: None,
+            stepped_down: None,
+            follower: FollowerProgress::default(),
+            compaction: LogCompaction::new(),
+            began: Instant::now(),
+            voters: Vec::new(),
+        })
+    }
+
+    /// Ends all tasks, and returns the entries that were not applied.
+    pub(crate) async fn stop(self) -> Vec<GroupEntry> {
+        let Self { member, journal_writer, bundle_sender, led, .. } = self;
+        drop(led);
+        bundle_sender.abort();
+        member.state.has_ended.send_replace(true);
+        member.state.open.give_up();
+        let _ = member.raft.shutdown().await;
+        member.state.journal.close();
+        let _ = journal_writer.await;
+        member.state.journal.log.lock().unapplied().cloned().collect()
+    }
+
+    pub(crate) async fn tick(&mut self, reports: &VoterReports<'_>) -> Result<MemberStatus, RaftFailure> {
+        let member = self.member.clone();
+        let metrics = member.metrics()?;
+        let members = raft::members(metrics.membership_config.membership());
+        let membership = Membership { group: member.state.group, members: &members, reports };
+        let takes_batches = self.lead(&membership, &metrics).await;
+        self.allow_campaigns(reports);
+        self.compaction.tick(&member).await;
+        member.state.kept.drop_old();
+        self.log_voters();
+
+        let mut status = self.describe(&membership, &metrics);
+        if takes_batches {
+            status.has_primary = true;
+            status.followed = Some(LeaderId { term: metrics.current_term, voter: member.state.own });
+            status.group.primary = Some(member.state.own.node);
+        } else if let Some(primary) = self.follower.tick(&member, reports, metrics.current_term) {
+            status.has_primary = primary.is_usable;
+            status.followed = primary.is_followed.then_some(primary.leader);
+            status.group.primary = Some(primary.leader.voter.node);
+        }
+        Ok(status)
+    }
+
+    /// Returns whether this node is the primary, and takes batches.
+    async fn lead(&mut self, membership: &Membership<'_>, metrics: &RaftMetrics<RaftTypes>) -> bool {
+        let state = &self.member.state;
+        let is_leader = metrics.state == ServerState::Leader;
+        let has_majority = is_leader && has_majority(metrics);
+        let is_read_only = state.context.durable().read_only;
+        let sickness =
+            state.watchdog.check(&state.journal, is_read_only, has_majority, membership.has_other_majority());
+        self.led.take_if(|led| !is_leader || led.term != metrics.current_term);
+        state.watchdog.set_deposed(self.led.as_ref().is_some_and(LedTerm::has_transfer_failed));
+        if !is_leader {
+            return false;
+        }
+        let led = self.led.get_or_insert_with(|| LedTerm::begin(self.member.clone(), metrics.current_term));
+        led.start_proposer();
+        if led.transfer(membership, sickness).await {
+            self.stepped_down = membership.has_other_majority().then(Instant::now);
+        }
+        led.change_members(membership);
+        let is_active = !state.watchdog.is_resting() && !state.context.is_suspended();
+        led.set_open(has_majority && is_active && membership.has_best_time())
+    }
+
+    fn allow_campaigns(&mut self, reports: &VoterReports<'_>) {
+        let member = &self.member;
+        let has_successor = |since: Instant| member.contact().is_some_and(|contact| contact.at > since);
+        self.stepped_down.take_if(|since| since.elapsed() >= REST || has_successor(*since));
+        let is_active = !member.state.watchdog.is_resting() && !member.state.context.is_suspended();
+        member.raft.runtime_config().elect(is_active && !reports.own.is_stopping && self.stepped_down.is_none());
+    }
+
+    fn log_voters(&mut self) {
+        if let [voters] = &self.member.state.journal.log.lock().applied.members.voters[..]
+            && *voters != self.voters
+        {
+            self.voters.clone_from(voters);
+            let ids: Vec<_> = voters.iter().map(|voter| voter.node.to_string()).collect();
+            tracing::info!("the voters of the ordered databases are the nodes {}", ids.join(", "));
+        }
+    }
+
+    /// Returns the status without the primary.
+    fn describe(&self, membership: &Membership<'_>, metrics: &RaftMetrics<RaftTypes>) -> MemberStatus {
+        let state = &self.member.state;
+        let log = state.journal.log.lock();
+        let last = log.last().max(log.applied.last);
+        let is_doomed = if last.is_none() {
+            // At first, the inviter's report may be older than its call.
+            self.began.elapsed() > MAX_AGE && forming::is_inviter_lost(membership.reports, log.inviter, state.group)
+        } else {
+            membership.is_doomed(last)
+        };
+        let is_voter =
+            self.voters.contains(&state.own) && metrics.membership_config == metrics.committed_membership_config;
+        let term = log.applied.last.map_or(0, |last| last.term);
+        drop(log);
+        let unanswered = self.member.unanswered.lock().filter(|(_, at)| at.elapsed() < 2 * UNREACHED_FOR);
+        MemberStatus {
+            position: Some(GroupPosition { id: state.group, last, is_doomed }),
+            is_settled: is_voter || !membership.goal().contains(&state.own.node),
+            is_resting: state.watchdog.is_resting(),
+            has_hung_disk: state.journal.is_hung(),
+            unanswered: unanswered.map(|(leader, _)| leader),
+            forgotten_voters: membership.forgotten_voters(),
+            group: GroupStatus {
+                term,
+                voters: nodes(membership.members.voters.iter().flatten().copied()),
+                learners: nodes(membership.learners()),
+                lagging: nodes(membership.all().filter(|member| !membership.is_current(*member))),
+                ..GroupStatus::default()
+            },
+            ..MemberStatus::default()
+        }
+    }
+}
+
+fn has_majority(metrics: &RaftMetrics<RaftTypes>) -> bool {
+    let is_only_voter = metrics.membership_config.voter_ids().eq([metrics.id]);
+    is_only_voter || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < FRESH)
+}
+
+/// Returns the node ids in order, each once.
+fn nodes(members: impl Iterator<Item = VoterId>) -> Vec<NodeId> {
+    Vec::from_iter(members.map(|member| member.node).collect::<BTreeSet<_>>())
+}

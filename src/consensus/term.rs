@@ -1,0 +1,111 @@
+//! A term that this node leads: it starts the proposer, and carries out the rules for [transfers](crate::rules::transfer) and for
+//! [changes of the members](crate::rules::membership).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::leadership::Leadership;
+use crate::member::RaftMember;
+use crate::proposer;
+use crate::rules::membership::Membership;
+use crate::rules::transfer::{self, TransferReason};
+
+/// After a cut or a restart, the reports can take so long to say that the voters reach the primary again. A lost bundle
+/// needs no such wait, because its sender has waited already.
+pub(crate) const UNREACHED_FOR: Duration = Duration::from_millis(1_500);
+
+/// A successor has so long to get the last entries. Further calls would keep the others from electing another one.
+const TRANSFER_TIME: Duration = Duration::from_millis(500);
+
+/// Dropping it ends the leadership, and its tasks.
+pub(crate) struct LedTerm {
+    member: Arc<RaftMember>,
+    pub(crate) term: u64,
+    transfer_began: Option<Instant>,
+    /// Since when a majority reaches another voter, and not this node.
+    unreached_since: Option<Instant>,
+    proposer: JoinSet<Option<()>>,
+    member_change: JoinSet<()>,
+}
+
+impl Drop for LedTerm {
+    fn drop(&mut self) {
+        *self.member.leading.lock() = None;
+        self.member.state.watchdog.note_committed();
+    }
+}
+
+impl LedTerm {
+    pub(crate) fn begin(member: Arc<RaftMember>, term: u64) -> Self {
+        let unapplied_bytes = member.state.journal.log.lock().unapplied_bytes();
+        member.state.watchdog.note_proposed(unapplied_bytes);
+        Self {
+            member,
+            term,
+            transfer_began: None,
+            unreached_since: None,
+            proposer: JoinSet::new(),
+            member_change: JoinSet::new(),
+        }
+    }
+
+    /// Starts the proposer, once this node has applied the term's blank entry.
+    pub(crate) fn start_proposer(&mut self) {
+        let state = &self.member.state;
+        let has_begun = state.journal.log.lock().applied.last.is_some_and(|last| last.term == self.term);
+        // A start drops a damaged last commit of the store. Replication brings its ops again.
+        let has_ops = || state.context.durable().includes(&state.journal.log.lock().applied.vector);
+        if !self.proposer.is_empty() || !has_begun || !has_ops() {
+            return;
+        }
+        let (jobs, queue) = mpsc::unbounded_channel();
+        let member = self.member.clone();
+        let term = self.term;
+        state.watchdog.note_committed();
+        *member.leading.lock() = Some(Arc::new(Leadership::new(state.context.clone(), term, jobs)));
+        self.proposer.spawn(async move { proposer::keep_proposing(&member, term, queue).await });
+    }
+
+    /// Returns whether the primary takes batches from here on.
+    pub(crate) fn set_open(&self, may_write: bool) -> bool {
+        let Some(leadership) = &*self.member.leading.lock() else { return false };
+        let is_open = may_write && self.transfer_began.is_none();
+        leadership.is_open.store(is_open, Ordering::Relaxed);
+        is_open
+    }
+
+    /// Hands the role over if that is due, and returns whether it was. The term ends even if the successor does not take it.
+    pub(crate) async fn transfer(&mut self, membership: &Membership<'_>, sickness: Option<&'static str>) -> bool {
+        let wanted = transfer::successor(membership, self.term, sickness).filter(|_| self.transfer_began.is_none());
+        let is_unreached = matches!(wanted, Some((_, TransferReason::Unreached)));
+        self.unreached_since = self.unreached_since.or(Some(Instant::now())).filter(|_| is_unreached);
+        let is_lasting = |since: Instant| since.elapsed() >= UNREACHED_FOR || membership.loses_bundles(self.term);
+        let Some((successor, reason)) = wanted.filter(|_| self.unreached_since.is_none_or(is_lasting)) else {
+            return false;
+        };
+        tracing::info!("this node hands the role of the primary to node {}, because {}", successor.node, reason.text());
+        self.transfer_began = Some(Instant::now());
+        let _ = self.member.raft.trigger().transfer_leader(successor).await;
+        true
+    }
+
+    pub(crate) fn has_transfer_failed(&self) -> bool {
+        self.transfer_began.is_some_and(|began| began.elapsed() >= TRANSFER_TIME)
+    }
+
+    pub(crate) fn change_members(&mut self, membership: &Membership<'_>) {
+        // The membership may be older than a change that has just ended.
+        let is_busy = !self.member_change.is_empty() || self.transfer_began.is_some();
+        self.member_change.try_join_next();
+        if !is_busy && let Some(change) = membership.next_change() {
+            let raft = self.member.raft.clone();
+            // After a failure, the next tick decides again.
+            self.member_change.spawn(async move { drop(raft.change_membership(change, false).await) });
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Changes of the members, and of the primary.
+
+use causeway_protocol::format::group::{GroupEntryId, VoterId};
+use openraft::ChangeMembers::{self, AddNodes, RemoveNodes, ReplaceAllVoters};
+
+use super::{Row, Scene, TERM, ids, voter};
+use crate::rules::transfer::TransferReason::{self, OtherList, Stopping, Unfit, Unreached};
+use crate::rules::transfer::successor;
+
+const FOUR: [u32; 4] = [0, 1, 2, 3];
+
+fn with_learner(scene: &mut Scene, node: usize) -> &mut Scene {
+    scene.members.addresses.push((scene.nodes[node].voter, String::new()));
+    scene
+}
+
+/// Nodes 0 and 1 don't list voter 3 any more.
+fn shrinking_from_four(scene: &mut Scene) -> &mut Scene {
+    scene.members.voters[0].push(voter(3));
+    with_learner(scene, 3).list(&[2, 3], &FOUR)
+}
+
+#[test]
+fn members_change_one_step_at_a_time() {
+    let voters = |nodes: &[u32]| Some(ReplaceAllVoters(nodes.iter().copied().map(voter).collect()));
+    let wiped = VoterId { identity: 1, ..voter(2) };
+    let rows: &[Row<Option<ChangeMembers<VoterId, String>>>] = &[
+        ("all is well", |_| {}, None),
+        ("a voter is away", |s| s.away = vec![2], None),
+        ("a new node", |s| _ = s.list(&[0], &FOUR), Some(AddNodes([(voter(3), String::new())].into()))),
+        ("a minority lists it", |s| _ = with_learner(s, 3).list(&[0, 3], &FOUR), None),
+        ("a majority lists it", |s| _ = with_learner(s, 3).list(&[0, 1, 3], &FOUR), voters(&FOUR)),
+        ("it has another list", |s| _ = with_learner(s, 3).list(&[0, 1], &FOUR), None),
+        ("it lags", |s| with_learner(s, 3).list(&[0, 1, 3], &FOUR).nodes[3].is_current = false, None),
+        ("nobody lists it", |s| _ = with_learner(s, 3), Some(RemoveNodes([voter(3)].into()))),
+        ("a minority drops a voter", |s| s.list(&[0], &[0, 1]).removed = vec![2], None),
+        ("a majority drops it", |s| _ = s.list(&[0, 1], &[0, 1]), voters(&[0, 1])),
+        ("two of four drop a voter", |s| _ = shrinking_from_four(s), None),
+        ("they name it as removed", |s| shrinking_from_four(s).removed = vec![3], voters(&[0, 1, 2])),
+        ("a voter is wiped", |s| _ = s.wipe(&[2]), Some(AddNodes([(wiped, String::new())].into()))),
+        (
+            "it has caught up",
+            |s| _ = with_learner(s.change(&[2], |it| it.voter.identity = 1), 2),
+            Some(ReplaceAllVoters([voter(0), voter(1), wiped].into())),
+        ),
+        ("a change has begun", |s| s.members.voters.push(vec![voter(0)]), voters(&[0])),
+    ];
+    for (name, change, expected) in rows {
+        assert_eq!(Scene::with(change).judge_members(|members| members.next_change()), *expected, "{name}");
+    }
+}
+
+#[test]
+fn group_is_doomed_when_half_of_its_voters_are_dead() {
+    let rows: &[Row<bool>] = &[
+        ("two are away", |s| s.away = vec![1, 2], false),
+        ("one is wiped", |s| _ = s.wipe(&[1]), false),
+        ("two are wiped", |s| _ = s.wipe(&[1, 2]), true),
+        ("wiped and removed", |s| s.wipe(&[1]).removed = vec![2], true),
+        ("wiped and without the setting", |s| s.wipe(&[1]).outsiders = vec![2], true),
+        ("one of two new voters", |s| s.wipe(&[1]).members.voters.push(vec![voter(0), voter(1)]), true),
+        ("a longer log says so", |s| s.position(1).is_doomed = true, true),
+    ];
+    for (name, change, expected) in rows {
+        assert_eq!(Scene::with(change).judge_members(|members| members.is_doomed(None)), *expected, "{name}");
+    }
+}
+
+#[test]
+fn primary_needs_the_best_time_of_a_majority() {
+    fn unconfirmed<'a>(scene: &'a mut Scene, nodes: &[usize]) -> &'a mut Scene {
+        scene.change(nodes, |report| report.has_confirmed_time = false)
+    }
+    let rows: &[Row<bool>] = &[
+        ("its time is confirmed", |s| s.away = vec![1, 2], true),
+        ("only a peer's is", |s| _ = unconfirmed(s, &[0, 1]), false),
+        ("that peer is away", |s| unconfirmed(s, &[0, 1]).away = vec![2], true),
+        ("no majority has told", |s| unconfirmed(s, &[0]).away = vec![1, 2], false),
+    ];
+    for (name, change, expected) in rows {
+        assert_eq!(Scene::with(change).judge_members(|members| members.has_best_time()), *expected, "{name}");
+    }
+}
+
+fn unfit<'a>(scene: &'a mut Scene, nodes: &[usize]) -> &'a mut Scene {
+    scene.change(nodes, |report| report.is_fit = false)
+}
+
+fn stopping<'a>(scene: &'a mut Scene, nodes: &[usize]) -> &'a mut Scene {
+    unfit(scene, nodes).change(nodes, |report| report.is_stopping = true)
+}
+
+#[test]
+fn role_goes_to_the_best_voter_that_stays() {
+    const EARLIER: Option<GroupEntryId> = Some(GroupEntryId { term: TERM - 1, index: 8 });
+    let rows: &[Row<Option<(u32, TransferReason)>>] = &[
+        ("all is well", |_| {}, None),
+        ("it stops", |s| _ = stopping(s, &[0]), Some((1, Stopping))),
+        ("only an unfit one stays", |s| _ = unfit(stopping(s, &[0, 1]), &[2]), Some((2, Stopping))),
+        ("all stop", |s| _ = stopping(s, &[0, 1, 2]), None),
+        ("it drains", |s| _ = unfit(s, &[0, 1]), Some((2, Unfit))),
+        ("all drain", |s| _ = unfit(s, &[0, 1, 2]), None),
+        ("the fit one lags", |s| unfit(s, &[0, 1]).nodes[2].is_current = false, None),
+        ("it was fit before this term", |s| unfit(s, &[0, 1]).position(2).last = EARLIER, None),
+        ("one does not reach it", |s| s.nodes[1].reached = ids(&[2]), None),
+        ("two don't", |s| _ = s.change(&[1, 2], |it| it.reached = ids(&[1, 2])), Some((1, Unreached))),
+        ("most have a new list", |s| _ = s.list(&[1, 2], &FOUR), Some((1, OtherList))),
+        ("only it has added a node", |s| _ = s.list(&[0], &FOUR), None),
+        ("only it has dropped a voter", |s| _ = s.list(&[0], &[0, 1]), Some((1, OtherList))),
+        ("only a successor has", |s| _ = stopping(s, &[0]).list(&[1], &[0, 1]), Some((2, Stopping))),
+    ];
+    for (name, change, expected) in rows {
+        let found = Scene::with(change).judge_members(|members| successor(members, TERM, None));
+        assert_eq!(found, expected.map(|(node, reason)| (voter(node), reason)), "{name}");
+    }
+    let of_sick = Scene::with(|s| stopping(s, &[1]).away = vec![2])
+        .judge_members(|members| successor(members, TERM, Some("sick")));
+    assert_eq!(of_sick, Some((voter(2), TransferReason::Sick("sick"))));
+}
+
+#[test]
+fn only_a_bundle_of_this_term_counts_as_lost() {
+    let rows: &[Row<bool>] = &[
+        ("a voter has not asked since the restart", |s| s.nodes[1].reached = ids(&[2]), false),
+        ("an earlier term", |s| s.nodes[1].unanswered_term = Some(TERM - 1), false),
+        ("this term", |s| s.nodes[1].unanswered_term = Some(TERM), true),
+    ];
+    for (name, change, expected) in rows {
+        assert_eq!(Scene::with(change).judge_members(|members| members.loses_bundles(TERM)), *expected, "{name}");
+    }
+}

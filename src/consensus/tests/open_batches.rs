@@ -1,0 +1,54 @@
+//! What the log says about a batch.
+
+use causeway_protocol::format::forwarding::BatchOutcome::{self, Declined, InDoubt};
+use causeway_protocol::format::group::{BatchId, LoggedOutcome};
+use tokio::sync::oneshot;
+
+use super::TERM;
+use crate::open_batches::OpenBatches;
+
+const OWN: u64 = 1;
+const OUTCOME: BatchOutcome = BatchOutcome::NeedsReplyRoom(1);
+
+#[derive(Debug)]
+enum Event {
+    /// Has the outcome of the first batch of this sender.
+    Outcome(u64),
+    HalfDone,
+    LaterTerm,
+    Snapshot,
+    CutOff,
+}
+
+#[test]
+fn batch_is_declined_only_if_nothing_of_it_has_run() {
+    use Event::{CutOff, HalfDone, LaterTerm, Outcome, Snapshot};
+    let rows: [(u64, &[Event], Option<BatchOutcome>); 9] = [
+        (TERM, &[Outcome(OWN), LaterTerm], Some(OUTCOME)),
+        (TERM, &[Outcome(2)], None),
+        (TERM, &[LaterTerm], Some(Declined)),
+        (TERM - 1, &[], Some(Declined)),
+        (TERM, &[HalfDone], None),
+        (TERM, &[HalfDone, Outcome(OWN)], Some(OUTCOME)),
+        (TERM, &[HalfDone, LaterTerm], Some(InDoubt)),
+        (TERM, &[Snapshot], Some(InDoubt)),
+        (TERM, &[CutOff], Some(InDoubt)),
+    ];
+    for (term, events, expected) in rows {
+        let batches = OpenBatches::new(OWN, TERM);
+        let (sender, mut outcome) = oneshot::channel();
+        batches.open(term, [sender]);
+        let first_of = |sender| BatchId { sender, number: 0 };
+        for event in events {
+            match event {
+                Outcome(sender) => batches.note_entry(TERM, &[(first_of(*sender), LoggedOutcome::Final(OUTCOME))]),
+                HalfDone => batches.note_entry(TERM, &[(first_of(OWN), LoggedOutcome::HalfDone)]),
+                LaterTerm => batches.note_entry(TERM + 1, &[]),
+                Snapshot => batches.skip_to(TERM),
+                CutOff => batches.give_up(),
+            }
+        }
+        assert_eq!(batches.settled_before(), u64::from(expected.is_some()), "{events:?}");
+        assert_eq!(outcome.try_recv().ok().map(|(_, logged)| logged), expected.map(LoggedOutcome::Final), "{events:?}");
+    }
+}

@@ -1,0 +1,130 @@
+//! The choice of the writer between nodes 0 and 1, while node 2 is away.
+
+use std::time::Duration;
+
+use causeway_protocol::causality::{Dot, Incarnation, NodeId, Origin};
+use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::replica::View;
+
+use super::{Scene, voter};
+use crate::rules::side::SideRule;
+use crate::view::WriteRoute::{self, Refuse, Wait};
+
+struct Side {
+    scene: Scene,
+    rules: [SideRule; 2],
+    /// For each node, how many ops of each node it has.
+    ops: [[u64; 2]; 2],
+    is_idle: bool,
+}
+
+/// What happens, and the routes of both nodes a second later.
+type Step = (&'static str, fn(&mut Side), [WriteRoute; 2]);
+
+impl Side {
+    fn new() -> Self {
+        let scene = Scene::with(|s| s.change(&[0, 1], |report| report.standing = Standing::Apart).away = vec![2]);
+        Self { scene, rules: Default::default(), ops: [[1; 2]; 2], is_idle: true }
+    }
+
+    fn view(&self, node: usize) -> View {
+        let origin = |node| Origin { node: NodeId(node), incarnation: Incarnation(1) };
+        let dots = (0..).zip(self.ops[node]).map(|(node, counter)| Dot { origin: origin(node), counter });
+        View { vector: dots.collect(), ..View::default() }
+    }
+
+    /// Both nodes decide by the reports of the last tick.
+    fn tick(&mut self) -> [WriteRoute; 2] {
+        let routes = [0, 1].map(|node| {
+            let view = self.view(node);
+            self.scene.own = node as u32;
+            self.scene
+                .judge(|reports| self.rules[node].update(Duration::from_millis(100), &view, self.is_idle, reports))
+        });
+        for node in [0, 1] {
+            self.scene.nodes[node].side.clone_from(&self.rules[node].report);
+        }
+        routes
+    }
+
+    fn play(steps: &[Step]) -> Self {
+        let mut side = Self::new();
+        for (name, change, expected) in steps {
+            change(&mut side);
+            let routes = [(); 10].map(|()| side.tick());
+            assert!(side.scene.away.contains(&0) || !routes.contains(&[at(0), at(1)]), "{name}: {routes:?}");
+            assert_eq!(routes[9], *expected, "{name}");
+        }
+        side
+    }
+}
+
+fn at(node: u32) -> WriteRoute {
+    WriteRoute::Apart(voter(node))
+}
+
+#[test]
+fn writer_has_caught_up_and_keeps_its_role() {
+    Side::play(&[
+        ("node 0 is behind", |s| s.ops[1] = [1, 9], [Wait, at(1)]),
+        ("for 4.9 s", |s| _ = [(); 29].map(|()| s.tick()), [Wait, at(1)]),
+        ("for longer", |_| {}, [Refuse, at(1)]),
+        ("it has what node 1 had", |s| s.ops = [[5, 9], [1, 20]], [at(1); 2]),
+        ("it has all", |s| s.ops = [[5, 20]; 2], [at(1); 2]),
+    ]);
+}
+
+#[test]
+fn role_is_handed_over_with_the_last_write() {
+    Side::play(&[
+        ("both have all", |_| {}, [at(0); 2]),
+        ("a write runs", |s| s.is_idle = false, [at(0); 2]),
+        ("the writer drains", |s| s.scene.nodes[0].is_fit = false, [Wait; 2]),
+        ("the write ends", |s| (s.ops[0], s.is_idle) = ([2, 1], true), [Wait; 2]),
+        ("it arrives", |s| s.ops[1] = [2, 1], [at(1); 2]),
+        ("both drain", |s| s.scene.nodes[1].is_fit = false, [at(1); 2]),
+    ]);
+}
+
+#[test]
+fn of_two_writers_the_first_to_catch_up_goes_on() {
+    Side::play(&[
+        ("they are cut", |s| s.scene.away = vec![0, 1, 2], [at(0), at(1)]),
+        ("both write", |s| s.ops = [[2, 1], [1, 9]], [at(0), at(1)]),
+        ("they meet", |s| s.scene.away = vec![2], [Wait; 2]),
+        ("the few ops arrive", |s| s.ops[1] = [2, 9], [Wait, at(1)]),
+    ]);
+}
+
+#[test]
+fn writer_needs_the_time_and_the_ops_of_each_peer() {
+    Side::play(&[("node 0 lacks the time", |s| s.scene.nodes[0].has_confirmed_time = false, [at(1); 2])]);
+    Side::play(&[
+        ("node 1 searches", |s| s.scene.nodes[1].standing = Standing::Searching, [Wait; 2]),
+        ("it gets ops", |s| s.ops[1] = [1, 9], [Wait; 2]),
+        ("it has the majority setting", |s| s.scene.nodes[1].standing = Standing::CutOff, [Wait; 2]),
+        ("its ops arrive", |s| s.ops[0] = [1, 9], [at(0), Wait]),
+    ]);
+}
+
+#[test]
+fn side_with_release_0_5_writes_at_its_lowest_node() {
+    assert_eq!(Side::new().tick(), [at(0); 2], "no report has a side yet");
+}
+
+#[test]
+fn new_primary_awaits_the_last_write_for_two_seconds() {
+    let mut side = Side::play(&[
+        ("node 0 writes", |_| {}, [at(0); 2]),
+        ("again", |s| s.ops[0] = [2, 1], [at(0); 2]),
+        ("node 1 is elected", |s| _ = s.scene.change(&[0, 1], |it| it.standing = Standing::Led), [Wait; 2]),
+    ]);
+    let awaits =
+        |side: &Side, ops_of| side.scene.judge(|reports| side.rules[1].awaits_last_writes(&side.view(ops_of), reports));
+    assert!(awaits(&side, 1) && !awaits(&side, 0));
+    let later = [(); 10].map(|()| {
+        side.tick();
+        awaits(&side, 1)
+    });
+    assert_eq!(later[8..], [true, false]);
+}

@@ -1,0 +1,34 @@
+//! What the group tells the rest of its node.
+
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::reports::GroupStatus;
+
+/// The decisions that the rest of the node follows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupView {
+    pub route: WriteRoute,
+    pub status: GroupStatus,
+    /// Whether the node has voted and caught up since its start, or has found that no primary admits it.
+    pub is_ready: bool,
+    /// Whether clients should use another node: this one refuses ordered writes, or has been behind its primary for five seconds.
+    pub is_unavailable: bool,
+}
+
+/// The primary of a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderId {
+    pub term: u64,
+    pub voter: VoterId,
+}
+
+/// What a node does with a new ordered write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WriteRoute {
+    #[default]
+    Wait,
+    Refuse,
+    Primary(LeaderId),
+    /// At this node, or at a peer.
+    Apart(VoterId),
+    Local,
+}
