@@ -6,6 +6,7 @@ use std::io::Write;
 use causeway_protocol::format::group::journal::{self, JournalRecord};
 use causeway_protocol::format::group::{GroupEntry, GroupEntryId, GroupPayload};
 use causeway_testkit::ask;
+use causeway_testkit::redis::number;
 use serde_json::json;
 
 use super::network::http_port;
@@ -96,5 +97,5 @@ async fn follower_at_its_disk_reserve_counts_for_thousands_of_entries() {
 
     bed.settings.pop();
     bed.roll(&followers[..1]).await;
-    bed.until_reply(followers[0], "GET id", |id| *id == IDS.to_string()).await;
+    bed.until_reply(followers[0], "GET id", |id| number(id) == IDS).await;
 }
