@@ -184,8 +184,7 @@ impl NetTransferLeader<RaftTypes> for RaftLink {
         let call = HandOverCall {
             ballot: raft::ballot(*request.from_leader()),
             successor: *request.to_node_id(),
-            // The successor would wait for this entry, but a sick primary sends no more.
-            last: request.last_log_id().copied().map(raft::entry_id).filter(|_| !self.member.watchdog.is_resting()),
+            last: request.last_log_id().copied().map(raft::entry_id),
         };
         match self.call(GroupCall::HandOver(call), 0, CALL_TIMEOUT).await {
             Some(GroupAnswer::Accepted) => Ok(Ok(())),
