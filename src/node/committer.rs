@@ -1,6 +1,7 @@
 //! The committer: makes all changes of the store, one at a time.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,6 +9,7 @@ use std::time::Instant;
 use causeway_protocol::format::identity::StoredRemovals;
 use causeway_protocol::replica::Checkpoint;
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
+use parking_lot::Mutex;
 
 use super::caches::Caches;
 use super::command::{CommitEnd, WorkOutcome};
@@ -26,16 +28,22 @@ pub(super) enum Work {
     DropDamagedLog,
     /// Replace this node's state with the merge of it and a peer's.
     Install { builder: Box<StateBuilder> },
-    /// Store the versions that the peers last spoke.
-    PeerVersions(BTreeMap<String, u32>),
-    /// Store the databases that the peers last reported as caches.
-    PeerCaches(BTreeMap<String, u16>),
-    /// Store which removals of nodes are agreed.
-    AgreedRemovals(StoredRemovals),
-    /// Store that the node has caught up for the first time.
-    NoteJoined,
-    /// Check that the data directory is still there.
+    /// Change the identity file.
+    Identity(IdentityChange),
+    /// Check that the data directory is still there, and repeat the changes of the identity file that have failed.
     CheckDirectory,
+}
+
+/// Each replaces the earlier one of its kind.
+#[derive(Clone)]
+pub(super) enum IdentityChange {
+    /// The versions that the peers last spoke.
+    PeerVersions(BTreeMap<String, u32>),
+    /// The databases that the peers last reported as caches.
+    PeerCaches(BTreeMap<String, u16>),
+    AgreedRemovals(StoredRemovals),
+    /// The node has caught up for the first time.
+    Joined,
 }
 
 pub(super) struct Committer {
@@ -43,6 +51,8 @@ pub(super) struct Committer {
     pub(super) observer: Arc<dyn Observer>,
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) caches: Arc<Caches>,
+    /// The changes whose write has failed.
+    pub(super) unstored: Mutex<Vec<IdentityChange>>,
 }
 
 impl Committer {
@@ -64,15 +74,8 @@ impl Committer {
             }
             Work::Trim { through } => WorkOutcome::Trim(attempt(|| self.storage.trim(through))),
             Work::CloseLogSection => WorkOutcome::Trim(attempt(|| self.storage.disk().close_log_section())),
-            Work::PeerVersions(peers) => {
-                WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_versions(peers)))
-            }
-            Work::PeerCaches(peers) => WorkOutcome::Identity(attempt(|| self.storage.disk().store_peer_caches(peers))),
-            Work::AgreedRemovals(removals) => {
-                WorkOutcome::Identity(attempt(|| self.storage.disk().store_agreed_removals(removals)))
-            }
-            Work::NoteJoined => WorkOutcome::Identity(attempt(|| self.storage.disk().note_joined())),
-            Work::CheckDirectory => WorkOutcome::DirectoryCheck(attempt(|| self.storage.disk().check_in_place())),
+            Work::Identity(change) => WorkOutcome::Identity(self.change_identity(change)),
+            Work::CheckDirectory => WorkOutcome::DirectoryCheck(self.check_directory()),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
             Work::Install { builder } => {
                 // It may replay a large op.
@@ -84,6 +87,28 @@ impl Committer {
 
     fn commit(&self, batch: &CommitBatch, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         self.caches.follow_commit(batch, &*self.storage, || self.events.commit(batch, checkpoint))
+    }
+
+    fn change_identity(&self, change: IdentityChange) -> Result<(), StorageError> {
+        let mut unstored = self.unstored.lock();
+        unstored.retain(|earlier| discriminant(earlier) != discriminant(&change));
+        self.store(change.clone()).inspect_err(|_| unstored.push(change))
+    }
+
+    fn store(&self, change: IdentityChange) -> Result<(), StorageError> {
+        let disk = self.storage.disk();
+        attempt(|| match change {
+            IdentityChange::PeerVersions(peers) => disk.store_peer_versions(peers),
+            IdentityChange::PeerCaches(peers) => disk.store_peer_caches(peers),
+            IdentityChange::AgreedRemovals(removals) => disk.store_agreed_removals(removals),
+            IdentityChange::Joined => disk.note_joined(),
+        })
+    }
+
+    fn check_directory(&self) -> Result<(), StorageError> {
+        attempt(|| self.storage.disk().check_in_place())?;
+        self.unstored.lock().retain(|change| self.store(change.clone()).is_err());
+        Ok(())
     }
 
     /// A failure shows at the next commit.

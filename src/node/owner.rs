@@ -199,7 +199,9 @@ impl Owner {
                     WorkOutcome::Install(outcome) => self.installed(outcome),
                     WorkOutcome::DirectoryCheck(Err(error)) => self.stop_writing(&error),
                     WorkOutcome::DirectoryCheck(Ok(())) | WorkOutcome::Identity(Ok(())) => {}
-                    WorkOutcome::Identity(Err(error)) => tracing::warn!(%error, "can't store what the peers have told"),
+                    WorkOutcome::Identity(Err(error)) => {
+                        tracing::warn!(%error, "can't store what the peers have told; the node goes on trying");
+                    }
                 }
             }
             Command::Pause(begun) => self.state.backlog.is_paused = begun.send(()).is_ok(),

@@ -119,6 +119,7 @@ pub fn start(
         observer: observer.clone(),
         events: parts.events.clone(),
         caches: parts.caches.clone(),
+        unstored: Default::default(),
     };
     let owner = Owner {
         own,

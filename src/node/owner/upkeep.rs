@@ -5,22 +5,26 @@ use causeway_protocol::replica::{DiskShortage, Input};
 use causeway_storage::{Damage, StorageError};
 
 use super::Owner;
-use crate::committer::Work;
+use crate::committer::{IdentityChange, Work};
 use crate::wall_now;
 
 impl Owner {
     pub(super) fn upkeep(&mut self) -> Option<Work> {
+        let work = self.identity_change().map(Work::Identity).or_else(|| self.trim());
+        work.or_else(|| std::mem::take(&mut self.state.is_directory_check_due).then_some(Work::CheckDirectory))
+    }
+
+    fn identity_change(&mut self) -> Option<IdentityChange> {
         if self.catch_up.take_joined() {
-            return Some(Work::NoteJoined);
+            return Some(IdentityChange::Joined);
         }
         if let Some(removals) = self.removed_nodes.take_changed(&self.view.borrow().agreed_removals) {
-            return Some(Work::AgreedRemovals(removals));
+            return Some(IdentityChange::AgreedRemovals(removals));
         }
         if let Some(peers) = self.peer_versions.take_changed_caches(&self.view) {
-            return Some(Work::PeerCaches(peers));
+            return Some(IdentityChange::PeerCaches(peers));
         }
-        let work = self.peer_versions.take_changed().map(Work::PeerVersions).or_else(|| self.trim());
-        work.or_else(|| std::mem::take(&mut self.state.is_directory_check_due).then_some(Work::CheckDirectory))
+        self.peer_versions.take_changed().map(IdentityChange::PeerVersions)
     }
 
     /// Reacts to newly found damage, and to its repair.

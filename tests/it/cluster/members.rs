@@ -2,11 +2,12 @@
 //! tests/system changes the members of a cluster under load.
 
 use std::collections::BTreeSet;
+use std::fs;
 
-use causeway_protocol::format::message;
 use causeway_protocol::format::report::{self, ReportRequest};
+use causeway_protocol::format::{identity, message};
 use causeway_replication::REPORT_CALL;
-use causeway_testkit::{Answer, Api, Config, Group, ask, backup_bytes, redis, send, until};
+use causeway_testkit::{Answer, Api, Cluster, Config, Group, Process, ask, backup_bytes, redis, send, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -128,6 +129,28 @@ async fn removed_node_is_refused_and_its_earlier_writes_survive() {
     group.stop(2).await;
     group.until_equal(&kept).await;
     assert_eq!(group.api(0).read("alone").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agreed_removal_is_stored_after_a_failed_write() {
+    let mut cluster = Cluster::linked().await;
+    let data = cluster.launches[2].data_dir(2);
+    let obstacle = data.join("identity.new");
+    until(async || fs::create_dir(&obstacle).ok(), async || "the node writes its identity file".into()).await;
+    let [first, second] = [0, 1].map(|node| cluster.launches[node].port);
+    let two = format!("0=http://127.0.0.1:{first},1=http://127.0.0.1:{second}");
+    for node in [0, 1] {
+        let listing = cluster.launches[node].clone();
+        cluster.launches[node] = listing.with("CAUSEWAY_PEERS", &two).with("CAUSEWAY_REMOVED", "2");
+        cluster.restart(node).await;
+    }
+    cluster.nodes[2].until_logged("this node is REMOVED").await;
+    cluster.nodes[2].until_logged("can't store what the peers have told").await;
+    cluster.nodes[..2].iter_mut().for_each(Process::crash);
+
+    fs::remove_dir(&obstacle).unwrap();
+    let stored = || identity::decode(&fs::read(data.join("identity")).unwrap()).unwrap().removals;
+    until(async || (!stored().refusing_peers.is_empty()).then_some(()), async || cluster.nodes[2].log()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
