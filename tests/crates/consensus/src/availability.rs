@@ -119,8 +119,8 @@ impl Cluster {
             say(|| format!("in a majority: {:?}", state.in_majority));
         }
         let mut history = self.history.lock();
-        for node in (0..MACHINES).filter(|node| !state.in_majority.has(*node) || !conditions.reaches_any_primary(*node))
-        {
+        history.with_majority = state.in_majority.iter().filter(|node| conditions.reaches_any_primary(*node)).collect();
+        for node in NodeSet::ALL.without(history.with_majority).iter() {
             // A node that returns may still be cut off before it has a primary. Its first answer ends this time.
             history.apart_until[node] = now() + PRIMARY_WITHIN_MS;
         }

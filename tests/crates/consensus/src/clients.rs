@@ -42,7 +42,9 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
                 if request.is_large {
                     history.last_answer[process.node] = now();
                 }
-                history.apart_until[process.node] = history.apart_until[process.node].min(now());
+                if history.with_majority.has(process.node) {
+                    history.apart_until[process.node] = history.apart_until[process.node].min(now());
+                }
             }
         }
         (BatchOutcome::InDoubt, route, sent) => judge_doubt(&process, request.number, route, sent),

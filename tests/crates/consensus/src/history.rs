@@ -65,6 +65,8 @@ pub(crate) struct History {
     pub(crate) last_success: [Millis; MACHINES],
     /// For each node, until when it does not count as [with the majority](crate::availability).
     pub(crate) apart_until: [Millis; MACHINES],
+    /// The nodes that are with the majority at present.
+    pub(crate) with_majority: NodeSet,
     /// The nodes that were removed, and have been started again.
     pub(crate) returned: NodeSet,
     /// The nodes that must neither refuse a write nor run it apart.
