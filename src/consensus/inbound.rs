@@ -19,6 +19,7 @@ use crate::log::{GroupLog, MAX_UNAPPLIED_BYTES};
 use crate::member::{PrimaryContact, RaftMember};
 use crate::outbound::VOTE_PADDING;
 use crate::raft::{self, RaftTypes};
+use crate::state::MemberState;
 
 /// Returns `None` to decline the call.
 pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<GroupAnswer> {
@@ -33,13 +34,31 @@ pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<Group
         _ if timeout(HOLD, member.state.journal.until_rewritten()).await.is_err() => None,
         GroupCall::Append(call) => append(member, call).await,
         GroupCall::Vote(call) => member.raft.vote(vote_request(call)).await.ok().map(vote_answer),
-        GroupCall::PreVote(call) => member.raft.pre_vote(vote_request(call)).await.ok().map(vote_answer),
+        GroupCall::PreVote(call) => pre_vote(member, call).await,
         GroupCall::Snapshot(ballot, snapshot) => install(member, ballot, snapshot).await,
-        GroupCall::HandOver(HandOverCall { ballot, successor, last }) => {
-            let request = TransferLeaderRequest::new(raft::vote(ballot), successor, last.map(raft::log_id));
-            member.raft.handle_transfer_leader(request).await.ok()?.ok().map(|()| GroupAnswer::Accepted)
-        }
+        GroupCall::HandOver(call) => take_over(member, call).await,
     }
+}
+
+async fn pre_vote(member: &RaftMember, call: VoteCall) -> Option<GroupAnswer> {
+    let has_lower_id = call.ballot.candidate.node < member.state.own.node;
+    let response = member.raft.pre_vote(vote_request(call)).await.ok()?;
+    if response.vote_granted && has_lower_id {
+        *member.state.last_gave_way.lock() = Some(Instant::now());
+    }
+    Some(vote_answer(response))
+}
+
+/// The successor campaigns if it gets the primary's last entry in time. All other voters only end the primary's lease.
+async fn take_over(member: &RaftMember, HandOverCall { ballot, successor, last }: HandOverCall) -> Option<GroupAnswer> {
+    let request_for = |successor| TransferLeaderRequest::new(raft::vote(ballot), successor, last.map(raft::log_id));
+    if member.raft.handle_transfer_leader(request_for(successor)).await.ok()?.is_ok() {
+        return Some(GroupAnswer::Accepted);
+    }
+    // The library keeps the lease of a successor that lacks that entry, so this node would refuse all votes for another second.
+    // A request that names another voter ends the lease.
+    let _ = member.raft.handle_transfer_leader(request_for(ballot.candidate)).await;
+    None
 }
 
 fn vote_request(VoteCall { ballot, last, predecessor, .. }: VoteCall) -> VoteRequest<RaftTypes> {
@@ -67,6 +86,9 @@ async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
         let mut appended = journal.appended.subscribe();
         timeout_at(deadline, appended.wait_for(|()| journal.log.lock().has(previous))).await.ok()?.ok()?;
     }
+    if call.entries.iter().any(|entry| reuses_an_id(&member.state, entry)) {
+        member.state.open.give_up();
+    }
     let count_ready = |view: &View| ready_entries(&call.entries, &journal.log.lock(), view);
     let (mut previous, mut passed) = (call.previous, 0);
     loop {
@@ -79,6 +101,16 @@ async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
         {
             return Some(answer);
         }
+    }
+}
+
+/// A primary whose directory was replaced by an older copy can win its term again, and give new entries the ids of old ones. Raft
+/// ignores these entries, so the open batches would wait for their outcomes for ever.
+fn reuses_an_id(member: &MemberState, entry: &GroupEntry) -> bool {
+    let log = member.journal.log.lock();
+    match log.get(entry.id) {
+        Some(stored) => stored != entry,
+        None => log.has(entry.id) && entry.writes().is_some_and(|writes| member.open.awaits_any(&writes.outcomes)),
     }
 }
 

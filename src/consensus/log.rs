@@ -105,9 +105,13 @@ impl GroupLog {
         self.range(next_index(self.applied.last)..u64::MAX)
     }
 
+    pub(crate) fn get(&self, id: GroupEntryId) -> Option<&GroupEntry> {
+        self.range(id.index..u64::MAX).next().filter(|found| found.id == id)
+    }
+
     /// Whether the log has this entry, or has dropped it.
     pub(crate) fn has(&self, id: GroupEntryId) -> bool {
-        id.index < next_index(self.purged) || self.range(id.index..u64::MAX).next().is_some_and(|found| found.id == id)
+        id.index < next_index(self.purged) || self.get(id).is_some()
     }
 
     /// Returns the last entry with writes before an index.

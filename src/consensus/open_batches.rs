@@ -102,6 +102,13 @@ impl OpenBatches {
         }
     }
 
+    /// Whether one of these outcomes would end the wait of a batch.
+    pub(crate) fn awaits_any(&self, outcomes: &[(BatchId, LoggedOutcome)]) -> bool {
+        let table = self.table.lock();
+        let is_open = |id: &BatchId| id.sender == self.sender && table.open.contains_key(&id.number);
+        outcomes.iter().any(|(id, outcome)| is_open(id) && *outcome != LoggedOutcome::HalfDone)
+    }
+
     /// Notes a snapshot that ends in this term.
     pub(crate) fn skip_to(&self, term: u64) {
         let mut table = self.table.lock();

@@ -20,6 +20,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::VoteOf;
+use tokio::time::Instant;
 
 use crate::context::{CALL_TIMEOUT, FRESH, disk_timeout};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
@@ -147,12 +148,17 @@ impl NetVote<RaftTypes> for RaftLink {
         self.ask_for_vote(GroupCall::Vote, request).await
     }
 
+    /// Two voters that ask each other at the same time would both campaign, and split the votes. So the one with the higher node id
+    /// ignores the pre-votes that it gets.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<RaftTypes>,
         _: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask_for_vote(GroupCall::PreVote, request).await
+        let asked = Instant::now();
+        let mut response = self.ask_for_vote(GroupCall::PreVote, request).await?;
+        response.vote_granted &= self.member.last_gave_way.lock().is_none_or(|gave_way| gave_way < asked);
+        Ok(response)
     }
 }
 

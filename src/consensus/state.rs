@@ -6,7 +6,9 @@ use std::sync::atomic::AtomicBool;
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::calls::{GroupCall, GroupRequest};
 use causeway_protocol::format::group::journal::JournalRecord;
+use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::context::GroupContext;
 use crate::journal::Journal;
@@ -24,6 +26,8 @@ pub(crate) struct MemberState {
     pub(crate) watchdog: Watchdog,
     /// Whether the replica works on committed ops.
     pub(crate) is_applying: AtomicBool,
+    /// When this voter last granted a pre-vote to a node with a lower id.
+    pub(crate) last_gave_way: Mutex<Option<Instant>>,
     pub(crate) has_ended: watch::Sender<bool>,
 }
 
@@ -37,6 +41,7 @@ impl MemberState {
             kept: KeptReplies::default(),
             watchdog: Watchdog::default(),
             is_applying: AtomicBool::new(false),
+            last_gave_way: Mutex::default(),
             has_ended: watch::Sender::new(false),
             context,
         }
@@ -44,6 +49,10 @@ impl MemberState {
 
     pub(crate) fn request(&self, to: VoterId, call: GroupCall) -> GroupRequest {
         GroupRequest { from: self.own, to, group: Some(self.group), call }
+    }
+
+    pub(crate) fn may_lead(&self) -> bool {
+        !self.watchdog.is_resting() && !self.context.is_suspended()
     }
 
     pub(crate) async fn until_ended(&self) {

@@ -132,16 +132,15 @@ impl MemberTasks {
             self.stepped_down = membership.has_other_majority().then(Instant::now);
         }
         led.change_members(membership);
-        let is_active = !state.watchdog.is_resting() && !state.context.is_suspended();
-        led.set_open(has_majority && is_active && membership.has_best_time())
+        led.set_open(has_majority && state.may_lead() && membership.has_best_time())
     }
 
     fn allow_campaigns(&mut self, reports: &VoterReports<'_>) {
         let member = &self.member;
         let has_successor = |since: Instant| member.contact().is_some_and(|contact| contact.at > since);
         self.stepped_down.take_if(|since| since.elapsed() >= REST || has_successor(*since));
-        let is_active = !member.state.watchdog.is_resting() && !member.state.context.is_suspended();
-        member.raft.runtime_config().elect(is_active && !reports.own.is_stopping && self.stepped_down.is_none());
+        let may_campaign = member.state.may_lead() && !reports.own.is_stopping && self.stepped_down.is_none();
+        member.raft.runtime_config().elect(may_campaign);
     }
 
     fn log_voters(&mut self) {

@@ -74,11 +74,12 @@ impl Membership<'_> {
         self.voter_reports().any(|report| report.unanswered_term == Some(term))
     }
 
-    /// Whether another voter reaches a majority without this node.
+    /// Whether another voter reaches a majority without this node. A wiped node answers, but its voter is dead.
     pub(crate) fn has_other_majority(&self) -> bool {
         let own = self.reports.own.voter;
-        let mut others = self.voter_reports().filter(|report| report.voter != own);
-        others.any(|report| holds_for_majority(self.voters(), |voter| voter != own && may_reach(report, voter)))
+        let may_vote = |voter| voter != own && !self.reports.is_dead(voter, self.group);
+        let mut others = self.voter_reports().filter(|report| may_vote(report.voter));
+        others.any(|report| holds_for_majority(self.voters(), |voter| may_vote(voter) && may_reach(report, voter)))
     }
 
     /// Whether this node's cluster time may decide expiries: it is confirmed, or a majority has no better one.

@@ -129,3 +129,16 @@ fn only_a_bundle_of_this_term_counts_as_lost() {
         assert_eq!(Scene::with(change).judge_members(|members| members.loses_bundles(TERM)), *expected, "{name}");
     }
 }
+
+#[test]
+fn only_living_voters_make_a_majority_without_the_primary() {
+    let rows: &[Row<bool>] = &[
+        ("all is well", |_| {}, true),
+        ("the others don't reach each other", |s| _ = s.change(&[1, 2], |it| it.reached = ids(&[0])), false),
+        ("one is wiped", |s| _ = s.wipe(&[2]), false),
+        ("one is removed", |s| s.removed = vec![2], false),
+    ];
+    for (name, change, expected) in rows {
+        assert_eq!(Scene::with(change).judge_members(|members| members.has_other_majority()), *expected, "{name}");
+    }
+}
