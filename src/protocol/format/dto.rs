@@ -107,6 +107,19 @@ pub(super) fn read<'a, T: Decode<'a, ()>>(what: &'static str, payload: &'a [u8])
     }
 }
 
+/// Decodes a field that is often null. The library passes a null with its code for any item, which takes ten times as long.
+pub(super) fn optional<'b, C, T: Decode<'b, C>>(
+    from: &mut Decoder<'b>,
+    context: &mut C,
+) -> Result<Option<T>, decode::Error> {
+    const NULL: u8 = 0xf6;
+    if from.input().get(from.position()) == Some(&NULL) {
+        from.set_position(from.position() + 1);
+        return Ok(None);
+    }
+    T::decode(from, context).map(Some)
+}
+
 /// Whether `payload` is the encoding of `value` that this program writes. CBOR has many for the same value.
 pub(super) fn is_written_as<T: Encode<()>>(value: &T, payload: &[u8]) -> bool {
     let mut rest = Expected(payload);

@@ -134,6 +134,7 @@ struct SiblingDto<'a> {
     #[n(3)]
     value: Option<Cow<'a, Value>>,
     #[n(4)]
+    #[cbor(decode_with = "dto::optional")]
     expiry: Option<Expiry>,
     #[n(5)]
     meta: Option<Cow<'a, Meta>>,

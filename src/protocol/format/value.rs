@@ -183,10 +183,13 @@ struct MetaDto<'a> {
     written: WallMs,
     /// Part, run, total, time.
     #[n(2)]
+    #[cbor(decode_with = "super::dto::optional")]
     resets: Option<Vec<(Dot, u64, Number, WallMs)>>,
     #[b(3)]
+    #[cbor(decode_with = "super::dto::optional")]
     name: Option<&'a ByteSlice>,
     #[n(4)]
+    #[cbor(decode_with = "super::dto::optional")]
     is_apart: Option<bool>,
     #[n(5)]
     over: Option<u64>,

@@ -138,7 +138,15 @@ impl Lease {
         self.overdraft.is_some()
     }
 
+    #[inline]
     pub fn resize(&mut self, bytes: usize) {
+        // Most buffers never leave their allowance.
+        if bytes > self.allowance || self.counted > 0 || self.is_overdraft() {
+            self.recount(bytes);
+        }
+    }
+
+    fn recount(&mut self, bytes: usize) {
         let before = self.charged();
         self.counted = bytes.saturating_sub(self.allowance);
         self.overdraft.take_if(|_| self.counted == 0);

@@ -269,7 +269,7 @@ impl<'a> Keyspace<'a> {
 
     pub(super) fn draft(&mut self, key: &str, item: Option<Item>, edit: Edit) -> Result<()> {
         // A longer key may have come from another node, and can be deleted.
-        if item.is_some() {
+        if item.is_some() && key.len() > self.limits.key_bytes {
             self.check(Limit::KeyBytes, counted_bytes(key))?;
         }
         let mut size = OpSize { bytes: key.len(), keys: 1, elements: 0 };

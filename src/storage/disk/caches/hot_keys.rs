@@ -14,7 +14,7 @@ use causeway_protocol::types::{Key, Sibling, Siblings};
 use foldhash::quality::RandomState;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
-use quick_cache::unsync::Cache;
+use quick_cache::unsync::{Cache, DefaultLifecycle};
 
 /// With the default settings, a shard has room for the largest value.
 const SHARDS: u64 = 32;
@@ -41,7 +41,7 @@ pub(crate) struct HotKeyCache<V = Siblings> {
 struct CacheShard<V> {
     /// The position of the last commit that wrote a key of this shard, cached or not.
     changed: u64,
-    entries: Cache<Key, VersionedEntry<V>, StateWeighter>,
+    entries: Cache<Key, VersionedEntry<V>, StateWeighter, RandomState>,
 }
 
 struct VersionedEntry<V> {
@@ -61,8 +61,10 @@ impl<V: Cached> Weighter<Key, VersionedEntry<V>> for StateWeighter {
 impl<V: Cached> HotKeyCache<V> {
     pub(crate) fn new(bytes: u64) -> Self {
         let estimate = usize::try_from(bytes / SHARDS).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
-        let shard =
-            |_| CacheShard { changed: 0, entries: Cache::with_weighter(estimate, bytes / SHARDS, StateWeighter) };
+        let entries = || {
+            Cache::with(estimate, bytes / SHARDS, StateWeighter, RandomState::default(), DefaultLifecycle::default())
+        };
+        let shard = |_| CacheShard { changed: 0, entries: entries() };
         Self { shards: (0..SHARDS).map(shard).map(Mutex::new).collect(), hasher: RandomState::default() }
     }
 
