@@ -156,38 +156,39 @@ impl Views {
         holders(&self.latest(), self.own, dot)
     }
 
-    /// Returns how many other nodes have the op on disk; without an op, how many answer.
-    pub fn peers_with(view: &View, dot: Option<Dot>) -> usize {
-        let has = |link: &&LinkView| match (&link.vector, dot) {
-            (Some(vector), Some(dot)) => view.ancestry.covers(vector, dot),
-            (vector, _) => vector.is_some() && link.away_since.is_none(),
+    /// Returns how many other nodes have the ops on disk; without ops, how many answer.
+    pub fn peers_with(view: &View, ops: &[Dot]) -> usize {
+        let has = |link: &&LinkView| match &link.vector {
+            Some(_) if ops.is_empty() => link.away_since.is_none(),
+            Some(vector) => covers_all(view, vector, ops),
+            None => false,
         };
         view.links.iter().filter(has).count()
     }
 
     /// Waits until [`Self::peers_with`] is at least `count`.
-    pub async fn until_peers_have(&self, dot: Option<Dot>, count: usize, wait: Duration) {
+    pub async fn until_peers_have(&self, ops: &[Dot], count: usize, wait: Duration) {
         let deadline = Instant::now() + wait;
         let left = || deadline.saturating_duration_since(Instant::now());
-        let is_reached = |view: &View| Self::peers_with(view, dot) >= count;
+        let is_reached = |view: &View| Self::peers_with(view, ops) >= count;
         self.hurry();
         // Peers acknowledge an op only to the node that pushes it, so any other node must ask them.
-        if let Some(dot) = dot.filter(|dot| dot.origin.node != self.own) {
+        if ops.iter().any(|dot| dot.origin.node != self.own) {
             for pause in ASK_PAUSES_MS.map(Duration::from_millis) {
                 if is_reached(&self.latest()) || left().is_zero() {
                     return;
                 }
-                self.ask_peers_without(dot);
+                self.ask_peers_without(ops);
                 self.until(pause.min(left()), is_reached).await;
             }
         }
         self.until(left(), is_reached).await;
     }
 
-    fn ask_peers_without(&self, dot: Dot) {
+    fn ask_peers_without(&self, ops: &[Dot]) {
         let view = self.latest().clone();
         for (index, link) in view.links.iter().enumerate() {
-            if link.vector.as_ref().is_some_and(|vector| !view.ancestry.covers(vector, dot)) {
+            if link.vector.as_ref().is_some_and(|vector| !covers_all(&view, vector, ops)) {
                 self.inbox.feed(Input::Ask { link: LinkId(index) });
             }
         }
@@ -223,6 +224,10 @@ pub(super) fn allows(view: &View, effect: &Effect) -> bool {
         Effect::Send(order) => order.push.sender.vector == view.vector,
         _ => true,
     }
+}
+
+fn covers_all(view: &View, vector: &VersionVector, ops: &[Dot]) -> bool {
+    ops.iter().all(|dot| view.ancestry.covers(vector, *dot))
 }
 
 fn holders(view: &View, own: NodeId, dot: Dot) -> BTreeSet<NodeId> {

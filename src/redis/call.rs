@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -13,7 +14,7 @@ use causeway_protocol::types::{Key, KeyVersion, Keyspace, Span};
 use causeway_util::budget::Lease;
 
 use super::ServerState;
-use super::commands::BlockedPop;
+use super::commands::{BlockedPop, CommandSpec, Flag};
 use super::error::{NOT_AN_INTEGER, Result, SYNTAX, error, refusal, shown, within, wrong_arity};
 use super::framing::Words;
 use super::numbers::integer;
@@ -21,7 +22,37 @@ use super::reply::Resp;
 use super::tracking::TrackingOptions;
 use super::turn::Turn;
 
-/// The state of a connection that commands change. Cheap to clone.
+/// A session that is copied when it is changed. So a batch that is refused leaves no trace, and most batches copy nothing.
+#[derive(Clone, Default)]
+pub(super) struct SharedSession(Arc<ClientSession>);
+
+impl SharedSession {
+    pub(super) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl From<ClientSession> for SharedSession {
+    fn from(session: ClientSession) -> Self {
+        Self(session.into())
+    }
+}
+
+impl Deref for SharedSession {
+    type Target = ClientSession;
+
+    fn deref(&self) -> &ClientSession {
+        &self.0
+    }
+}
+
+impl DerefMut for SharedSession {
+    fn deref_mut(&mut self) -> &mut ClientSession {
+        Arc::make_mut(&mut self.0)
+    }
+}
+
+/// The state of a connection that commands change.
 #[derive(Clone, Default)]
 pub(super) struct ClientSession {
     pub(super) id: u64,
@@ -35,7 +66,8 @@ pub(super) struct ClientSession {
     pub(super) watched: Option<Arc<Watchlist>>,
     /// Whether the client has asked for the debugger of scripts, whose writes Redis would undo.
     pub(super) wants_debugger: bool,
-    pub(super) last_write: Option<Dot>,
+    /// The ops for which `WAIT` waits: that of the last write, or else all that this write could read.
+    pub(super) last_write: Arc<[Dot]>,
     /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
     pub(super) subscriptions: [usize; 3],
     /// Whether the client has subscribed to a channel of Sentinel.
@@ -46,6 +78,10 @@ pub(super) struct ClientSession {
     /// Whether `CLIENT CACHING` applies to the next command or transaction.
     pub(super) has_chosen_caching: bool,
     pub(super) is_monitor: bool,
+    /// Set by `CLIENT NO-TOUCH`: the client's reads keep no key in a cache.
+    pub(super) has_no_touch: bool,
+    /// Only shown. A client that does not read is closed all the same, because others wait for its memory.
+    pub(super) has_no_evict: bool,
     /// Whether the connection ends without another reply: its client has killed it, or a write is in doubt.
     pub(super) is_killed: bool,
 }
@@ -96,6 +132,11 @@ impl ClientSession {
         self.grant.as_ref().is_none_or(|grant| grant.has(scope))
     }
 
+    /// `MONITOR` shows all keys.
+    pub(super) fn may_monitor(&self) -> bool {
+        self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(""))
+    }
+
     /// Takes what a command has left in the session if it has waited.
     pub(super) fn take_blocked(&mut self) -> Option<Arc<BlockedPop>> {
         if let UnfinishedCommand::Pop(blocked) = self.unfinished.take()? { Some(blocked) } else { None }
@@ -116,15 +157,13 @@ impl ClientSession {
         self.reply_mode == ReplyMode::SkipOne
     }
 
-    /// Returns whether the client wants the replies of the batch that has just ended.
-    pub(super) fn take_replies(&mut self) -> bool {
-        let mode = self.reply_mode;
-        match mode {
+    /// Notes the end of a batch whose replies the client does not get.
+    pub(super) fn note_skipped_replies(&mut self) {
+        match self.reply_mode {
             ReplyMode::SkipTwo => self.reply_mode = ReplyMode::SkipOne,
             ReplyMode::SkipOne => self.reply_mode = ReplyMode::On,
             ReplyMode::On | ReplyMode::Off => {}
         }
-        mode == ReplyMode::On
     }
 
     pub(super) fn is_subscribed(&self) -> bool {
@@ -138,11 +177,10 @@ impl ClientSession {
 }
 
 pub(super) struct Call<'a, 'k> {
-    /// In lower case.
-    pub(super) name: &'static str,
+    pub(super) spec: &'static CommandSpec,
     /// The arguments that the command has not taken yet.
     pub(super) args: Words<'a>,
-    pub(super) session: &'a mut ClientSession,
+    pub(super) session: &'a mut SharedSession,
     pub(super) keys: &'a mut Keyspace<'k>,
     /// For walks over many keys. It lacks the changes of this batch.
     pub(super) reader: &'a KeyReader<'a>,
@@ -212,7 +250,7 @@ impl<'a> Call<'a, '_> {
     pub(super) fn pairs(&self) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a>> {
         let mut args = self.args.clone();
         if !args.len().is_multiple_of(2) {
-            return Err(wrong_arity(self.name));
+            return Err(wrong_arity(self.spec.name));
         }
         Ok(std::iter::from_fn(move || args.next().zip(args.next())))
     }
@@ -224,7 +262,9 @@ impl<'a> Call<'a, '_> {
     pub(super) fn key_in<'n>(&self, database: usize, name: &'n [u8]) -> Result<Cow<'n, str>> {
         let key = stored_key(database, name);
         self.check_covered(&key, "the key")?;
-        self.server.node.caches().note_use(&key, self.keys.now());
+        if !self.session.has_no_touch || self.spec.has(Flag::Touches) {
+            self.server.node.caches().note_use(&key, self.keys.now());
+        }
         Ok(key)
     }
 

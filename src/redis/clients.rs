@@ -3,18 +3,19 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Instant;
 
 use causeway_net::listen::Endpoints;
 use causeway_util::budget::Budget;
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
-use super::call::ClientSession;
+use super::call::SharedSession;
 use super::notices::{Notice, NoticeQueue};
 
 #[derive(Default)]
@@ -27,8 +28,7 @@ pub(super) struct ClientEntry {
     pub(super) id: u64,
     pub(super) endpoints: Endpoints,
     pub(super) opened: Instant,
-    /// Makes the connection close, as at a stop of the node.
-    pub(super) dismissal: Notify,
+    is_closing: AtomicBool,
     pub(super) notices: NoticeQueue,
     activity: Mutex<ClientActivity>,
     /// Also set once the connection has ended in another way.
@@ -48,7 +48,7 @@ pub(super) enum Unblocking {
 #[derive(Clone)]
 pub(super) struct ClientActivity {
     /// As of the last batch.
-    pub(super) session: ClientSession,
+    pub(super) session: SharedSession,
     /// The name of the last command, and when it arrived.
     pub(super) command: Option<&'static str>,
     pub(super) active: Instant,
@@ -91,7 +91,7 @@ impl ClientRegistry {
             id,
             endpoints,
             opened,
-            dismissal: Notify::new(),
+            is_closing: false.into(),
             notices: NoticeQueue::default(),
             activity: Mutex::new(activity),
             is_killed: false.into(),
@@ -128,9 +128,9 @@ impl ClientRegistry {
         let mut clients = self.all();
         clients.retain(|client| {
             let session = &client.activity().session;
-            !(session.hears_sentinel && session.is_subscribed()) || session.last_write.is_some()
+            !(session.hears_sentinel && session.is_subscribed() && session.last_write.is_empty())
         });
-        clients.iter().for_each(|client| client.dismissal.notify_one());
+        clients.iter().for_each(|client| client.close());
         clients.len()
     }
 }
@@ -151,11 +151,26 @@ impl ClientEntry {
         fits
     }
 
-    pub(super) fn killed(&self) -> impl Future<Output = ()> {
-        poll_fn(|context| {
-            self.task.register(context.waker());
-            if self.has_ended() { Poll::Ready(()) } else { Poll::Pending }
-        })
+    /// Lets a kill, a close or a notice wake the connection's task. That task calls this first whenever it is polled.
+    pub(super) fn register_task(&self, context: &Context<'_>) {
+        self.task.register(context.waker());
+    }
+
+    /// Makes the connection end after the request under way.
+    pub(super) fn close(&self) {
+        self.is_closing.store(true, Ordering::Release);
+        self.task.wake();
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::Acquire)
+    }
+
+    /// Returns `None` if the node closes the connection first. Only the connection's own task may wait for this.
+    pub(super) fn unless_closing<F: Future>(&self, mut wait: Pin<&mut F>) -> impl Future<Output = Option<F::Output>> {
+        poll_fn(
+            move |context| if self.is_closing() { Poll::Ready(None) } else { wait.as_mut().poll(context).map(Some) },
+        )
     }
 
     /// Waits, unless another client [unblocks](Self::unblock) this one.
@@ -185,6 +200,6 @@ impl Drop for Registration<'_> {
         self.registry.kill(&self.entry);
         // The entry may outlive the connection, as the target of a redirect. It must keep neither notices nor another entry.
         self.entry.notices.take();
-        self.entry.activity().session = ClientSession::default();
+        self.entry.activity().session = SharedSession::default();
     }
 }

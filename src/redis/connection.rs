@@ -1,57 +1,49 @@
 //! One connection: waits for commands, runs them batch by batch, and sends the replies in order.
 
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::maybe_done;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
-use super::batch::{self, BatchResult};
-use super::call::{ClientSession, UnfinishedCommand};
-use super::clients::{ClientEntry, Unblocking};
-use super::commands::{BlockedPop, Flag, wait_for_peers, wait_for_primary};
+use self::waits::Wakeup;
+use super::batch::{self, Attempt, BatchResult};
+use super::call::{ClientSession, ReplyMode, SharedSession};
+use super::clients::ClientEntry;
+use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, coded, error};
-use super::executor::{Executor, Submission};
-use super::memory::{ALLOWANCE_BYTES, CommandMemory, has_room_for_pipelines};
+use super::executor::Executor;
+use super::forwarding::ClientRequester;
+use super::memory::{CommandMemory, has_room_for_pipelines};
 use super::monitor::{self, Monitoring};
 use super::pipeline::{Invocation, Pipeline, Step};
 use super::pubsub::Subscriber;
 use super::repeats::PipelineWrites;
 use super::reply::{Reply, ReplyBuffer};
 use super::socket::{ClientStream, Socket};
+use super::telemetry::BatchTelemetry;
 use super::tracking::Tracking;
 use super::{RedisOptions, ServerState};
 
-/// How long a client may take to authenticate, or to go on while its unfinished commands exceed their allowance. Other
-/// connections may be idle for ever, as pools expect.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+mod waits;
+
 /// How long a closing connection goes on with a pipeline that has written. The listener waits a little longer.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LOST_TOKEN: &str = "the token was removed or changed: connect again";
 const CLOSING: CommandError = error("the node closes this connection, and has stopped waiting");
-const UNBLOCKED: CommandError = coded("UNBLOCKED", "client unblocked via CLIENT UNBLOCK");
 
-/// Why a step stops waiting.
-enum Wakeup {
-    /// It can run. For a blocked pop, an element may be there.
-    Turn,
-    Timeout,
-    Failure(CommandError),
-    /// The client has gone or lost its token, or the node closes the connection.
-    End,
-}
-
-pub(super) struct RedisConnection<'a, S> {
+struct RedisConnection<'a> {
     server: &'a Arc<ServerState>,
     client: &'a Arc<ClientEntry>,
-    socket: Socket<'a, S>,
+    socket: Socket<'a>,
     pipeline: Pipeline,
     writes: PipelineWrites,
-    session: ClientSession,
+    session: SharedSession,
     /// While the session has subscriptions.
     subscriber: Option<Subscriber<'a>>,
     tracking: Option<Tracking<'a>>,
@@ -61,65 +53,67 @@ pub(super) struct RedisConnection<'a, S> {
     deadline: Option<Instant>,
 }
 
-impl<'a, S: ClientStream> RedisConnection<'a, S> {
-    pub(super) fn new(server: &'a Arc<ServerState>, client: &'a Arc<ClientEntry>, stream: S) -> Self {
-        let RedisOptions { limits, only_sentinel, .. } = server.options;
-        Self {
-            server,
-            client,
-            socket: Socket::new(server, client, stream),
-            pipeline: Pipeline::new(limits.request_bytes, only_sentinel, server.missing.clone()),
-            writes: PipelineWrites::None,
-            session: ClientSession::new(client.id, server),
-            subscriber: None,
-            tracking: None,
-            monitoring: None,
-            memory: CommandMemory::new(&server.options.bodies),
-            deadline: None,
-        }
-    }
+/// Serves a connection until its client ends it, or the node [closes](ClientEntry::close) it.
+pub(super) fn serve<'a>(
+    server: &'a Arc<ServerState>,
+    client: &'a Arc<ClientEntry>,
+    stream: &'a mut dyn ClientStream,
+) -> BoxFuture<'a, io::Result<()>> {
+    let RedisOptions { limits, only_sentinel, .. } = server.options;
+    let mut connection = RedisConnection {
+        server,
+        client,
+        socket: Socket::new(server, client, stream),
+        pipeline: Pipeline::new(limits.request_bytes, only_sentinel, server.missing.clone()),
+        writes: PipelineWrites::None,
+        session: ClientSession::new(client.id, server).into(),
+        subscriber: None,
+        tracking: None,
+        monitoring: None,
+        memory: CommandMemory::new(&server.options.bodies),
+        deadline: None,
+    };
+    async move { connection.keep_serving().await }.boxed()
+}
 
-    pub(super) async fn serve(mut self, closing: impl Future<Output = ()> + Send) -> io::Result<()> {
-        let mut closing = pin!(maybe_done(closing));
+impl RedisConnection<'_> {
+    async fn keep_serving(&mut self) -> io::Result<()> {
+        let client = self.client;
+        let mut executor = Executor::new(self.server, Vec::new(), None);
         self.server.node.health().wait_for_catch_up().await;
         while !self.pipeline.has_ended {
-            let steps = tokio::select! {
-                biased;
-                () = &mut closing => break,
-                steps = self.next_steps() => steps?,
-            };
-            self.run(steps, closing.as_mut()).await?;
+            let Some(is_in_time) = client.unless_closing(pin!(self.until_commands())).await else { break };
+            self.parse(executor.clear(), is_in_time?);
+            self.run(&mut executor).await?;
         }
         let last_moment = Instant::now() + CLOSING_TIMEOUT;
         while !self.pipeline.has_ended && self.writes == PipelineWrites::Ran && Instant::now() < last_moment {
-            let Ok(steps) = timeout_at(last_moment, self.next_steps()).await else { break };
-            self.run(steps?, closing.as_mut()).await?;
+            let Ok(is_in_time) = timeout_at(last_moment, self.until_commands()).await else { break };
+            self.parse(executor.clear(), is_in_time?);
+            self.run(&mut executor).await?;
         }
         self.socket.flush().await
     }
 
-    /// Waits for bytes, and returns the steps that they complete. Can be cancelled without loss.
-    async fn next_steps(&mut self) -> io::Result<Vec<Step>> {
-        let is_authenticated = self.session.is_authenticated;
-        self.socket.is_trusted = is_authenticated;
-        self.count_memory(&[]);
-        if !self.until_input().await? {
-            return Ok(vec![self.pipeline.end(error("the client took too long for AUTH or for a command"))]);
+    /// Turns the bytes that have arrived into steps.
+    fn parse(&mut self, steps: &mut Vec<Step>, is_in_time: bool) {
+        if !is_in_time {
+            return steps.push(self.pipeline.end(error("the client took too long for AUTH or for a command")));
         }
-        self.until_room_for_commands().await?;
-        let (bodies, has_lost_token) = (&self.server.options.bodies, self.has_lost_token());
+        let has_lost_token = self.has_lost_token();
         if has_lost_token && self.writes != PipelineWrites::Ran {
             // Libraries authenticate only when they connect.
-            return Ok(vec![self.pipeline.end(coded("NOAUTH", LOST_TOKEN))]);
+            return steps.push(self.pipeline.end(coded("NOAUTH", LOST_TOKEN)));
         }
-        let mut steps = self.pipeline.steps(&mut self.socket.input, is_authenticated, has_room_for_pipelines(bodies));
+        let is_authenticated = self.session.is_authenticated;
+        let has_room = has_room_for_pipelines(&self.server.options.bodies);
+        self.pipeline.parse(&mut self.socket.input, steps, is_authenticated, has_room);
         if has_lost_token {
             steps.fill_with(|| Step::Fail(coded("NOPERM", LOST_TOKEN)));
         }
         self.pipeline.has_ended |= self.socket.has_ended && self.socket.input.is_empty();
         self.deadline.take_if(|_| is_authenticated && !steps.is_empty());
-        self.count_memory(&steps);
-        Ok(steps)
+        self.count_memory(steps);
     }
 
     /// Counts the pipeline and the steps that will run, in the budget and for `CLIENT LIST`.
@@ -130,65 +124,37 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
         self.pipeline.describe(&mut activity);
         activity.buffers.running = running;
         if !steps.is_empty() {
-            activity.active = Instant::now().into_std();
+            activity.active = std::time::Instant::now();
         }
     }
 
-    /// Returns whether the client has sent something, or has ended, in time.
-    async fn until_input(&mut self) -> io::Result<bool> {
-        let watches_little = self.session.watched.as_ref().is_none_or(|it| it.memory_bytes <= ALLOWANCE_BYTES);
-        let may_idle = self.session.is_authenticated && self.memory.is_within_allowance() && watches_little;
-        self.deadline = (!may_idle).then(|| self.deadline.unwrap_or_else(|| Instant::now() + STALL_TIMEOUT));
-        let arrival = async {
-            match &self.subscriber {
-                None => self.socket.until(|socket| socket.has_ended || !socket.input.is_empty()).await,
-                Some(subscriber) => Box::pin(subscriber.send_until_input(&mut self.socket, &self.session)).await,
-            }
-        };
-        match self.deadline {
-            None => arrival.await.map(|()| true),
-            Some(deadline) => timeout_at(deadline, arrival).await.map_or(Ok(false), |arrived| arrived.map(|()| true)),
-        }
+    fn has_lost_token(&self) -> bool {
+        self.session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant))
     }
 
-    async fn until_room_for_commands(&mut self) -> io::Result<()> {
-        let bytes = self.pipeline.memory_bytes() + self.pipeline.announced_bytes();
-        if !self.socket.input.is_empty() && !self.memory.admit(bytes) {
-            self.server.options.metrics.shared.delayed_bodies.inc();
-            let began = Instant::now();
-            Box::pin(self.socket.beside(self.memory.wait_for(bytes))).await?;
-            // This wait is not the client's fault.
-            self.deadline = self.deadline.map(|deadline| deadline + began.elapsed());
-        }
-        Ok(())
-    }
-
-    async fn run(
-        &mut self,
-        steps: Vec<Step>,
-        mut closing: Pin<&mut (impl Future<Output = ()> + Send)>,
-    ) -> io::Result<()> {
-        let mut executor = Executor::new(self.server, steps);
-        let (mut next, mut monitored) = (0, 0);
-        while let Some(step) = executor.steps.get(next..=next) {
+    /// Runs the executor's steps, and drops them.
+    async fn run(&mut self, executor: &mut Executor<'_>) -> io::Result<()> {
+        let mut next = 0;
+        let mut monitored = 0;
+        while let Some(step) = executor.steps.get(next..=next).filter(|_| !self.session.is_killed) {
             if next >= monitored && self.server.monitors.is_any() {
                 monitored = next + self.show_to_monitors(&executor.steps[next..]);
             }
-            next += match self.wait_before(&step[0], closing.as_mut()).await? {
-                Wakeup::Turn => self.run_batch(&mut executor, next, closing.as_mut()).await?,
+            let must_wait = self.must_wait_before(&step[0]);
+            next += match if must_wait { Box::pin(self.wait_before(&step[0])).await? } else { Wakeup::Turn } {
+                Wakeup::Turn => self.run_batch(executor, next).await?,
                 Wakeup::Timeout => self.time_out(step),
                 Wakeup::Failure(error) => self.refuse(step, error),
                 Wakeup::End => break,
             };
-            if self.session.is_killed {
-                break;
-            }
-            if next < executor.steps.len() {
+            if next < executor.steps.len() && !self.session.is_killed {
                 yield_now().await;
             }
         }
         // Like Redis, the node neither answers nor runs the later commands. Libraries then connect again.
-        if next < executor.steps.len() || self.session.is_killed {
+        let has_ended = next < executor.steps.len() || self.session.is_killed;
+        executor.clear();
+        if has_ended {
             self.pipeline.has_ended = true;
             return Ok(());
         }
@@ -208,146 +174,96 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
         steps.len()
     }
 
-    /// Waits for what the step asks for.
-    async fn wait_before(&mut self, step: &Step, closing: Pin<&mut impl Future<Output = ()>>) -> io::Result<Wakeup> {
-        if let Some(subscriber) = &self.subscriber {
-            Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
-        }
-        let client = self.client;
-        if let Some(UnfinishedCommand::Pop(pop)) = self.session.unfinished.clone() {
-            let wakeup = match Box::pin(client.blocked(self.wait_for_element(&pop, closing))).await {
-                Ok(wakeup) => wakeup?,
-                Err(Unblocking::Timeout) => Wakeup::Timeout,
-                Err(Unblocking::Error) => Wakeup::Failure(UNBLOCKED),
-            };
-            if let Wakeup::End = wakeup {
-                pop.waiter.leave();
-            } else if let Some(subscriber) = &self.subscriber {
-                // The wait may have ended in the middle of a message.
-                Box::pin(subscriber.send_arrived(&mut self.socket, &self.session)).await?;
-            }
-            return Ok(wakeup);
-        }
-        self.socket.until_room_for_replies().await?;
-        match step {
-            Step::Command(command) if command.spec.has(Flag::WaitsForPeers) => {
-                match Box::pin(client.blocked(self.wait_for_peers(command, closing))).await {
-                    Ok(wakeup) => wakeup,
-                    Err(Unblocking::Timeout) => Ok(Wakeup::Turn),
-                    Err(Unblocking::Error) => Ok(Wakeup::Failure(UNBLOCKED)),
-                }
-            }
-            Step::Command(command) if command.spec.has(Flag::WaitsForPrimary) => {
-                self.socket.beside(Box::pin(wait_for_primary(self.server, command.raw.words()))).await?;
-                Ok(Wakeup::Turn)
-            }
-            _ => Ok(Wakeup::Turn),
-        }
-    }
-
-    async fn wait_for_peers(
-        &mut self,
-        command: &Invocation,
-        closing: Pin<&mut impl Future<Output = ()>>,
-    ) -> io::Result<Wakeup> {
-        tokio::select! {
-            biased;
-            () = wait_for_peers(&self.server.node, &self.session, command.raw.words()) => Ok(Wakeup::Turn),
-            ended = self.socket.until(|socket| socket.has_ended) => ended.map(|()| Wakeup::Turn),
-            () = closing => Ok(Wakeup::Failure(CLOSING)),
-        }
-    }
-
-    async fn wait_for_element(
-        &mut self,
-        pop: &BlockedPop,
-        closing: Pin<&mut impl Future<Output = ()>>,
-    ) -> io::Result<Wakeup> {
-        let until_gone = async {
-            if let Some(subscriber) = &self.subscriber {
-                subscriber.send_until_input(&mut self.socket, &self.session).await?;
-            }
-            self.socket.until(|socket| socket.has_ended).await
-        };
-        // The socket comes first, so that a client that has gone takes no element.
-        let wakeup = tokio::select! {
-            biased;
-            gone = until_gone => gone.map(|()| Wakeup::End),
-            () = closing => Ok(Wakeup::End),
-            () = sleep_until(pop.deadline) => Ok(Wakeup::Timeout),
-            () = pop.waiter.woken() => Ok(Wakeup::Turn),
-        };
-        if self.has_lost_token() { Ok(Wakeup::End) } else { wakeup }
-    }
-
-    fn has_lost_token(&self) -> bool {
-        self.session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant))
-    }
-
     /// This method and the following ones return how many steps are finished.
-    async fn run_batch(
-        &mut self,
-        executor: &mut Executor<'_>,
-        first: usize,
-        closing: Pin<&mut (impl Future<Output = ()> + Send)>,
-    ) -> io::Result<usize> {
-        let most_steps = self.tracking.as_ref().map_or(0, |_| batch::length(&executor.steps[first..]));
-        if let Some(tracking) = &self.tracking {
-            tracking.before_batch(&executor.steps[first..][..most_steps], &self.session);
+    async fn run_batch(&mut self, executor: &mut Executor<'_>, first: usize) -> io::Result<usize> {
+        executor.begin(first, &self.session);
+        executor.spare_bytes = self.socket.output.take_spare();
+        let planned = executor.plan.range.clone();
+        let telemetry = BatchTelemetry::begin(&self.server.options, executor.planned(), self.session.database);
+        executor.plan.trace = telemetry.trace();
+        if let Some(tracking) = &mut self.tracking {
+            tracking.before_batch(executor.planned(), &self.session);
         }
-        let standing_refusal = self.writes.standing_refusal();
-        let submission = Submission { socket: &mut self.socket, session: &self.session, standing_refusal, closing };
-        let outcome = executor.execute(first, submission).await?;
-        if let Some(tracking) = &self.tracking {
-            let own = outcome.as_ref().ok().and_then(|result| result.dot);
-            Box::pin(tracking.before_replies(&executor.steps[first..][..most_steps], own)).await;
+        let mut outcome = match executor.attempt(&self.session) {
+            Attempt::Done(result) => Ok(result),
+            Attempt::Refused(error) => Err(error),
+            Attempt::Needs(need) => {
+                let mut requester = ClientRequester::new(self.server, &mut self.socket);
+                executor.finish(need, &self.session, self.writes.standing_refusal(), &mut requester).await?
+            }
+        };
+        let own_op = outcome.as_ref().ok().and_then(|result| result.dot);
+        telemetry.end(outcome.as_ref().map(|_| own_op));
+        if let Some(tracking) = &mut self.tracking {
+            Box::pin(tracking.before_replies(&executor.steps[planned], own_op)).await;
         }
         self.socket.send_notices()?;
-        let finished = match outcome {
-            Ok(result) => self.answer(&executor.steps[first..][..result.finished], result).await?,
-            Err(error) => self.refuse(executor.refused_steps(&error), error),
+        let finished = match &mut outcome {
+            Ok(result) => {
+                let steps = &executor.steps[first..][..result.finished];
+                self.take_over(steps, result);
+                if self.changes_subscriptions(steps, result) {
+                    Box::pin(self.change_subscriptions(steps, &mut result.replies)).await?;
+                }
+                self.send(steps, &mut result.replies)
+            }
+            Err(error) => self.refuse(executor.refused_steps(error), error.clone()),
         };
-        self.tracking.iter().for_each(Tracking::after_replies);
-        self.follow_session();
+        self.follow_session()?;
         Ok(finished)
     }
 
-    /// Begins or ends what the client has asked for.
-    fn follow_session(&mut self) {
-        Tracking::follow(&mut self.tracking, self.server, self.client, &self.session);
-        if self.session.is_monitor != self.monitoring.is_some() {
-            self.monitoring = self.session.is_monitor.then(|| self.server.monitors.add(self.client));
+    /// Takes the session of a batch that is done, and the memory of its replies.
+    fn take_over(&mut self, steps: &[Step], result: &mut BatchResult) {
+        std::mem::swap(&mut self.session, &mut result.session);
+        if let Some(dot) = result.dot {
+            self.writes = PipelineWrites::Ran;
+            self.session.last_write = [dot].into();
+        } else if steps.iter().any(|step| step.has(CommandSpec::writes_keys)) {
+            // A write that has changed nothing rests on what it has read, such as another client's delete.
+            self.session.last_write = self.server.node.view().vector.entries().collect();
         }
+        self.socket.output.large_lease = result.reply_memory.take_large_lease();
     }
 
-    async fn answer(&mut self, steps: &[Step], result: BatchResult) -> io::Result<usize> {
-        let BatchResult { mut replies, mut reply_memory, session, dot, .. } = result;
-        self.session = ClientSession { last_write: dot.or(session.last_write), ..session };
-        if dot.is_some() {
-            self.writes = PipelineWrites::Ran;
-        }
-        if let [Step::Command(command)] = steps
-            && command.spec.has(Flag::Subscribes)
-            && replies.errors.is_empty()
-        {
+    fn changes_subscriptions(&self, steps: &[Step], result: &BatchResult) -> bool {
+        let has_ended_all = self.subscriber.is_some() && !self.session.is_subscribed();
+        has_ended_all || subscribing(steps, &result.replies).is_some()
+    }
+
+    async fn change_subscriptions(&mut self, steps: &[Step], replies: &mut ReplyBuffer) -> io::Result<()> {
+        if let Some(command) = subscribing(steps, replies) {
             let subscriber = self.subscriber.get_or_insert_with(|| Subscriber::new(self.server, &self.session));
-            replies = Box::pin(subscriber.change(command, &mut self.socket, &mut self.session)).await?;
+            *replies = subscriber.change(command, &mut self.socket, &mut self.session).await?;
             // Like messages, these are sent in every reply mode.
             self.socket.output.push(std::mem::take(&mut replies.bytes));
         }
         if let Some(subscriber) = self.subscriber.take_if(|_| !self.session.is_subscribed()) {
             subscriber.end().await;
         }
+        Ok(())
+    }
+
+    /// Begins or ends what the client has asked for. Call it after the replies of a batch.
+    fn follow_session(&mut self) -> io::Result<()> {
         self.pipeline.only_listens = self.session.only_listens();
-        self.socket.output.large_lease = reply_memory.take_large_lease();
-        Ok(self.send(steps, replies))
+        if let Some(tracking) = &self.tracking {
+            tracking.after_replies();
+            // They leave in the same packet as the replies.
+            self.socket.send_notices()?;
+        }
+        Tracking::follow(&mut self.tracking, self.server, self.client, &self.session);
+        if self.session.is_monitor != self.monitoring.is_some() {
+            self.monitoring = self.session.is_monitor.then(|| self.server.monitors.add(self.client));
+        }
+        Ok(())
     }
 
     fn time_out(&mut self, step: &[Step]) -> usize {
         let mut replies = ReplyBuffer::new();
         replies.push(&Reply::NullArray, self.session.resp);
         self.session.unfinished = None;
-        self.send(step, replies)
+        self.send(step, &mut replies)
     }
 
     fn refuse(&mut self, steps: &[Step], error: CommandError) -> usize {
@@ -355,22 +271,40 @@ impl<'a, S: ClientStream> RedisConnection<'a, S> {
             // After a lost connection, libraries would repeat the earlier writes of the pipeline.
             ErrorScope::Abandoned if self.writes == PipelineWrites::Ran && !self.socket.has_ended => CLOSING,
             ErrorScope::Abandoned | ErrorScope::InDoubt => {
-                (self.session.is_killed, self.session.unfinished) = (true, None);
-                return self.send(&[], ReplyBuffer::new());
+                self.session.is_killed = true;
+                self.session.unfinished = None;
+                return self.send(&[], &mut ReplyBuffer::default());
             }
             _ => self.writes.refuse(error),
         };
-        let BatchResult { replies, session, .. } = BatchResult::refusal(steps, &error, self.session.clone());
+        let BatchResult { mut replies, session, .. } = BatchResult::refusal(steps, &error, self.session.clone());
         self.session = session;
-        self.send(steps, replies)
+        self.send(steps, &mut replies)
     }
 
-    fn send(&mut self, steps: &[Step], replies: ReplyBuffer) -> usize {
-        self.session.has_chosen_caching &= steps.iter().all(Step::keeps_choice_of_caching);
-        self.client.activity().session.clone_from(&self.session);
-        self.server.options.metrics.answered(steps, &replies);
-        let is_wanted = !steps.is_empty() && self.session.take_replies();
-        self.socket.output.push(if is_wanted { replies.bytes } else { Vec::new() });
+    fn send(&mut self, steps: &[Step], replies: &mut ReplyBuffer) -> usize {
+        if self.session.has_chosen_caching && !steps.iter().all(Step::keeps_choice_of_caching) {
+            self.session.has_chosen_caching = false;
+        }
+        self.server.options.metrics.answered(steps, replies);
+        let mut bytes = std::mem::take(&mut replies.bytes);
+        if steps.is_empty() {
+            bytes.clear();
+        } else if self.session.reply_mode != ReplyMode::On {
+            self.session.note_skipped_replies();
+            bytes.clear();
+        }
+        self.socket.output.push(bytes);
+        let mut activity = self.client.activity();
+        if !activity.session.is(&self.session) {
+            activity.session = self.session.clone();
+        }
         steps.len()
     }
+}
+
+/// Returns the command of a batch that changes subscriptions, if its arguments are valid.
+fn subscribing<'s>(steps: &'s [Step], replies: &ReplyBuffer) -> Option<&'s Invocation> {
+    let [Step::Command(command)] = steps else { return None };
+    (command.spec.subscription.is_some() && replies.errors.is_empty()).then_some(command)
 }

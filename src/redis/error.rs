@@ -1,4 +1,4 @@
-//! Errors of commands. Where Redis has the same error, the text is that of Redis 7.0, because libraries compare it.
+//! Errors of commands. Where Redis has the same error, the text is that of Redis 7.2, because libraries compare it.
 
 use std::borrow::Cow;
 
@@ -8,6 +8,7 @@ use causeway_protocol::types::{Interruption, KeyspaceError, Limit};
 use causeway_storage::StorageError;
 
 use super::limits::{MEMORY_SETTING, NO_SETTING, RESULT_SETTING};
+use super::need::Need;
 
 pub(super) type Result<T, E = CommandError> = std::result::Result<T, E>;
 
@@ -27,43 +28,20 @@ pub(super) enum ErrorScope {
     Command,
     /// A refusal: nothing of the batch is written. It may occur in the middle of a command.
     Batch,
+    /// Like `Batch`, because this node takes no writes. Another node might.
+    Unwritable,
+    /// Like `Batch`, because this node's disk or caches are full.
+    NoSpace,
     /// The batch may or may not have been written.
     OutcomeUnknown,
-    /// Nothing of the batch is written. The executor runs it again, so no client sees this error.
-    Retry(Need),
+    /// No error for a client: it ends the running command, and the attempt [needs](super::batch::Attempt::Needs) this.
+    Lacks(Need),
     /// The time of the script or the transaction is over. That turns the error into its own.
     Deadline,
     /// Nothing has run, because the connection ends.
     Abandoned,
     /// The steps may have run at a primary that has not answered. The connection ends without a reply.
     InDoubt,
-}
-
-/// What an attempt to run a batch lacks. Steps are named by their index among those that were parsed together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need {
-    /// Room for so many bytes among the writes that wait for the disk.
-    Admission(usize),
-    /// Room for so many bytes among the replies.
-    Replies(usize),
-    /// Room in the cache databases.
-    CacheRoom,
-    LongTurn,
-    LargeTurn,
-    /// This step needs a turn or the primary, and the earlier ones don't.
-    EndBefore(usize),
-    /// The batch was refused. Single steps show which of them the refusal is about.
-    SingleSteps,
-    /// This transaction has run for too long. The earlier steps must run again, but it must not.
-    Discard(usize),
-    /// It can't [share its op](super::shared_op) with other clients.
-    OwnOp,
-    /// It may write to an ordered database, or the primary has not taken it yet.
-    Primary,
-    /// It takes several ops in an ordered database, and no other write may come between them.
-    PartsLock,
-    /// Another batch has that lock.
-    EndOfParts,
 }
 
 /// What the log says about a refusal by a limit.
@@ -148,7 +126,7 @@ impl From<PatternTooLong> for CommandError {
 
 impl From<Need> for CommandError {
     fn from(need: Need) -> Self {
-        Self { scope: ErrorScope::Retry(need), ..error("the node has no room for the command") }
+        Self { scope: ErrorScope::Lacks(need), ..error("the node has no room for the command") }
     }
 }
 
@@ -205,14 +183,16 @@ impl From<SubmitError> for CommandError {
         match error {
             SubmitError::Overloaded(overloaded) => Need::Admission(overloaded.own_bytes).into(),
             // Not `READONLY`: a full node still deletes, and libraries would repeat that.
-            SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => refusal("OOM", message),
+            SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => {
+                Self { scope: ErrorScope::NoSpace, ..refusal("OOM", message) }
+            }
             SubmitError::Stopping | SubmitError::Refused(WriteError::OutcomeUnknown) => {
                 Self { scope: ErrorScope::OutcomeUnknown, ..refusal("ERR", message) }
             }
             SubmitError::Draining(_)
             | SubmitError::Removed(_)
             | SubmitError::Refused(WriteError::ReadOnly | WriteError::TooManyIncarnations { .. }) => {
-                refusal("READONLY", message)
+                Self { scope: ErrorScope::Unwritable, ..refusal("READONLY", message) }
             }
             SubmitError::Refused(WriteError::OpTooLarge { .. }) => refusal("ERR", message).by_limit(RESULT_SETTING),
             SubmitError::Refused(_) | SubmitError::OlderPeer(_) => refusal("ERR", message),

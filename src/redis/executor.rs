@@ -1,44 +1,50 @@
-//! The executor: runs the next batch of a connection, on the thread and in the [turn](super::turn) that it needs.
+//! The executor: runs the next batch of some steps, and gets it what it needs.
 //!
-//! What a batch needs shows only while it runs. So the executor makes [attempts](Attempt). One that lacks something leaves no
-//! trace; the [`Plan`] provides for that [`Need`], and the next attempt waits for it.
+//! What a batch needs shows only while it runs. So the executor makes [attempts](Attempt), and one that lacks something writes
+//! nothing. A connection makes the [first](Executor::attempt) by a plain call, and most reads end there. All other batches enter
+//! [one loop](Executor::finish), at the client's node and at the primary: the [`Plan`] notes the [`Need`], the executor waits for
+//! all that the plan has, and the batch runs again.
 
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use causeway_net::security::auth::Scope;
 use causeway_node::{RunMode, SubmitError};
-use tokio::sync::OwnedRwLockWriteGuard;
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard};
 use tokio::task::spawn_blocking;
 
 use super::ServerState;
-use super::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, PartsRight, bug};
-use super::call::ClientSession;
+use super::batch::{Attempt, BatchOrder, BatchResult, CommandBatch, bug};
+use super::call::SharedSession;
 use super::commands::{Access, CommandSpec, Flag};
-use super::error::{CommandError, ErrorScope, Need, Result};
-use super::forwarding::{self, Forwarder};
+use super::error::{CommandError, ErrorScope, Result};
+use super::forwarding::{self, PartsRight};
 use super::memory::ReplyMemory;
+use super::need::Need;
 use super::pipeline::Step;
 use super::plan::Plan;
 use super::shared_op;
-use super::socket::{ClientStream, Socket};
-use super::telemetry::BatchTelemetry;
 use super::turn::{TurnPermits, large_turn_bytes};
 
-/// How an attempt to run a batch ends.
-#[expect(clippy::large_enum_variant, reason = "the large one is the usual one")]
-pub(super) enum Attempt {
-    Done(BatchResult),
-    /// Nothing has run.
-    Needs(Need),
-    Refused(CommandError),
+/// An idle connection keeps room for so many steps.
+const KEPT_STEPS: usize = 4;
+
+/// Whoever has brought the steps: a connection, or at the primary the client's node. It provides what only it can.
+pub(super) trait Requester {
+    /// Why it stops asking.
+    type End;
+
+    /// Returns room for replies of so many bytes. The first attempts ask for 0.
+    async fn room_for_replies(&mut self, bytes: usize) -> Result<ReplyMemory, Self::End>;
+
+    /// Makes an attempt at the primary.
+    async fn forward(&mut self, steps: &[Step], plan: &mut Plan, session: &SharedSession)
+    -> Result<Attempt, Self::End>;
 }
 
 /// Where a batch runs.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
-    /// On a snapshot, on the thread that serves the connection.
+    /// On a snapshot, on the present thread.
     Here,
     /// On a snapshot, on a thread of its own.
     Reader,
@@ -48,179 +54,210 @@ enum Place {
     Writer,
 }
 
-/// Runs the steps that a connection has parsed together.
+/// A connection has one for its whole life. The primary has one for each forwarded batch.
 pub(super) struct Executor<'a> {
     server: &'a Arc<ServerState>,
+    /// They were parsed together.
     pub(super) steps: Arc<Vec<Step>>,
     pub(super) plan: Plan,
-    /// Set at the primary, which runs the steps for a client of any node.
-    pub(super) mode: Option<RunMode>,
+    /// Set at the primary.
+    mode: Option<RunMode>,
+    /// Makes all other ordered writes wait until this executor ends.
     parts_lock: Option<OwnedRwLockWriteGuard<()>>,
-}
-
-/// What the executor needs of a connection.
-pub(super) struct Submission<'c, 'a, S> {
-    pub(super) socket: &'c mut Socket<'a, S>,
-    pub(super) session: &'c ClientSession,
-    /// The refusal that all writes get.
-    pub(super) standing_refusal: Option<CommandError>,
-    /// Is ready when the node closes the connection.
-    pub(super) closing: Pin<&'c mut (dyn Future<Output = ()> + Send + 'c)>,
+    /// An empty buffer for the next replies.
+    pub(super) spare_bytes: Vec<u8>,
 }
 
 impl<'a> Executor<'a> {
-    pub(super) fn new(server: &'a Arc<ServerState>, steps: Vec<Step>) -> Self {
-        Self { server, steps: steps.into(), plan: Plan::default(), mode: None, parts_lock: None }
+    pub(super) fn new(server: &'a Arc<ServerState>, steps: Vec<Step>, mode: Option<RunMode>) -> Self {
+        Self { server, steps: steps.into(), plan: Plan::default(), mode, parts_lock: None, spare_bytes: Vec::new() }
     }
 
-    /// Makes all other ordered writes wait until this executor ends. Returns `false` if another one goes on doing so.
-    pub(super) async fn take_parts_lock(&mut self) -> bool {
-        let order = BatchOrder::of(self.mode.as_ref());
-        self.parts_lock = self.server.forwarding.parts_lock(order).take().await;
-        self.parts_lock.is_some()
+    /// Drops the steps, and returns the room for the next ones.
+    pub(super) fn clear(&mut self) -> &mut Vec<Step> {
+        self.plan.forget_lessons();
+        if Arc::strong_count(&self.steps) > 1 {
+            // Another thread has not dropped a failed attempt yet.
+            self.steps = Arc::default();
+        }
+        let steps = Arc::get_mut(&mut self.steps).expect("no batch has the steps");
+        steps.clear();
+        steps.shrink_to(KEPT_STEPS);
+        steps
     }
 
-    /// Runs the batch that begins with a step, here or at the primary, and waits until the effect is durable. The inner error is
-    /// a [refusal](Self::refused_steps).
-    pub(super) async fn execute(
-        &mut self,
-        first: usize,
-        mut client: Submission<'_, '_, impl ClientStream>,
-    ) -> io::Result<Result<BatchResult>> {
-        let (server, session) = (self.server, client.session);
+    /// Plans a connection's batch that begins with a step.
+    pub(super) fn begin(&mut self, first: usize, session: &SharedSession) {
         let range = if session.skips_reply() { first..first + 1 } else { self.plan.batch_at(first, &self.steps) };
-        let (range, is_forwarded) = forwarding::split(server, &self.steps, range, session);
-        let telemetry = BatchTelemetry::begin(&server.options, &self.steps[range.clone()], session.database);
-        self.plan.trace = telemetry.trace();
+        let (range, is_forwarded) = forwarding::split(self.server, &self.steps, range, session);
         self.plan.begin(range, is_forwarded);
-        let mut forwarder = None;
-        let outcome = loop {
-            let attempt = if self.plan.is_forwarded {
-                let new = || Box::new(Forwarder::new(server, &self.steps[self.plan.range.clone()], session));
-                Box::pin(forwarder.get_or_insert_with(new).attempt(&mut self.plan, &mut client)).await?
-            } else {
-                self.attempt_for(&mut client).await?
-            };
-            match attempt {
-                Attempt::Done(result) => break Ok(result),
-                Attempt::Needs(need) => self.plan.provide(need, &self.steps, server),
-                Attempt::Refused(error) => break Err(error),
-            }
-        };
-        telemetry.end(outcome.as_ref().map(|result| result.dot));
-        Ok(outcome)
+    }
+
+    pub(super) fn planned(&self) -> &[Step] {
+        &self.steps[self.plan.range.clone()]
     }
 
     /// Returns the steps that get the last batch's refusal. The others run in the next batch, unless they may have run already.
     pub(super) fn refused_steps(&self, error: &CommandError) -> &[Step] {
-        let steps = &self.steps[self.plan.range.clone()];
+        let steps = self.planned();
         if error.scope == ErrorScope::OutcomeUnknown && !self.plan.is_forwarded { steps } else { &steps[..1] }
     }
 
-    async fn attempt_for(&self, client: &mut Submission<'_, '_, impl ClientStream>) -> io::Result<Attempt> {
-        if let Some(refusal) = client.standing_refusal.clone().filter(|_| self.has(|spec| spec.access.writes())) {
-            return Ok(self.judge(Err(refusal)));
+    /// Makes the first attempt of a batch, without a wait.
+    pub(super) fn attempt(&mut self, session: &SharedSession) -> Attempt {
+        if self.plan.is_forwarded || self.place(session) != Place::Here {
+            return Attempt::Needs(Need::OtherPlace);
         }
-        let mut reply_memory = ReplyMemory::default();
-        if self.plan.reply_bytes > 0 {
-            // Its own unread replies must not keep a connection first on the list.
-            client.socket.until_room_for_replies().await?;
-            reply_memory =
-                Box::pin(client.socket.beside(ReplyMemory::wait_for(self.plan.reply_bytes, self.server))).await?;
+        let mut batch = self.batch(session, ReplyMemory::default());
+        match batch.read(false) {
+            Ok(()) => Attempt::Done(batch.end()),
+            Err(error) => Attempt::failed(error, self.plan.range.len()),
         }
-        Ok(self.attempt(client.session, reply_memory).await)
     }
 
-    /// Runs the planned steps once, at this node.
-    pub(super) async fn attempt(&self, session: &ClientSession, reply_memory: ReplyMemory) -> Attempt {
-        let (plan, (place, write_refusal)) = (&self.plan, self.place(session));
-        let mut batch = CommandBatch::new(self.server, &self.steps, plan.range.clone(), session, reply_memory);
-        (batch.write_refusal, batch.overdue) = (write_refusal, plan.lessons.overdue);
-        batch.order = BatchOrder::of(self.mode.as_ref());
-        self.judge(self.run(batch, place).await.map(|run| run.end(self.server, &self.steps)))
-    }
-
-    fn judge(&self, result: Result<BatchResult>) -> Attempt {
-        match result {
-            Ok(result) => Attempt::Done(result),
-            Err(CommandError { scope: ErrorScope::Retry(need), .. }) => Attempt::Needs(need),
-            Err(error) if error.scope == ErrorScope::Batch && self.plan.range.len() > 1 => {
-                Attempt::Needs(Need::SingleSteps)
+    /// Makes attempts until the batch is done and durable, or [refused](Self::refused_steps). No write runs if there is a
+    /// `standing_refusal`.
+    pub(super) async fn finish<R: Requester>(
+        &mut self,
+        mut need: Need,
+        session: &SharedSession,
+        standing_refusal: Option<&CommandError>,
+        requester: &mut R,
+    ) -> Result<Result<BatchResult>, R::End> {
+        loop {
+            if need == Need::PartsLock && !Box::pin(self.take_parts_lock()).await {
+                need = Need::Primary;
             }
-            Err(error) => Attempt::Refused(error),
+            self.plan.provide(need, &self.steps, self.server);
+            let attempt = match standing_refusal.filter(|_| self.has(|spec| spec.access.writes())) {
+                Some(refusal) => Attempt::failed(refusal.clone(), self.plan.range.len()),
+                None if self.plan.is_forwarded => {
+                    let steps = &self.steps[self.plan.range.clone()];
+                    Box::pin(requester.forward(steps, &mut self.plan, session)).await?
+                }
+                None => {
+                    let reply_memory = requester.room_for_replies(self.plan.reply_bytes).await?;
+                    let batch = Box::new(self.batch(session, reply_memory));
+                    match self.wait_and_run(batch).await {
+                        Ok(batch) => Attempt::Done(batch.end()),
+                        Err(error) => Attempt::failed(error, self.plan.range.len()),
+                    }
+                }
+            };
+            match attempt {
+                Attempt::Done(result) => return Ok(Ok(result)),
+                Attempt::Refused(error) => return Ok(Err(error)),
+                Attempt::Needs(next) => need = next,
+            }
         }
+    }
+
+    fn order(&self) -> BatchOrder {
+        BatchOrder::of(self.mode.as_ref())
     }
 
     fn has(&self, is_wanted: impl Fn(&CommandSpec) -> bool) -> bool {
-        self.steps[self.plan.range.clone()].iter().any(|step| step.has(&is_wanted))
+        self.planned().iter().any(|step| step.has(&is_wanted))
     }
 
-    /// Also returns why the node takes no writes, if scripts run on a snapshot for that reason.
-    fn place(&self, session: &ClientSession) -> (Place, Option<CommandError>) {
+    fn batch(&mut self, session: &SharedSession, reply_memory: ReplyMemory) -> CommandBatch {
+        let mut result = BatchResult { reply_memory, ..BatchResult::empty(session.clone()) };
+        result.replies.bytes = std::mem::take(&mut self.spare_bytes);
+        let mut batch = CommandBatch::new(self.server, &self.steps, self.plan.range.clone(), result);
+        batch.overdue = self.plan.lessons.overdue;
+        batch.order = self.order();
+        batch
+    }
+
+    fn place(&self, session: &SharedSession) -> Place {
         if !session.is_authenticated {
-            return (Place::Here, None);
-        }
-        if self.has(|spec| matches!(spec.access, Access::Write | Access::Update)) {
-            return (Place::Writer, None);
-        }
-        if !self.has(CommandSpec::is_about_scripts) {
-            // The store may have to skip many deleted keys for one step of a scan.
-            let needs_thread = self.plan.is_long || self.has(|spec| spec.access == Access::Scan);
-            return (if needs_thread { Place::Reader } else { Place::Here }, None);
-        }
-        if !session.has(Scope::Write) || !self.has(|spec| spec.access == Access::Script) {
-            return (Place::ScriptThread, None);
-        }
-        match self.server.node.health().check_writable() {
-            Ok(()) => (Place::Writer, None),
-            Err(refusal) => (Place::ScriptThread, Some(refusal.into())),
+            Place::Here
+        } else if self.has(|spec| matches!(spec.access, Access::Write | Access::Update)) {
+            Place::Writer
+        } else if self.has(CommandSpec::is_about_scripts) {
+            let may_write = session.has(Scope::Write) && self.has(|spec| spec.access == Access::Script);
+            if may_write { Place::Writer } else { Place::ScriptThread }
+        } else if self.plan.is_long || self.has(|spec| spec.has(Flag::Walks)) {
+            Place::Reader
+        } else {
+            Place::Here
         }
     }
 
-    async fn run(&self, mut batch: CommandBatch, place: Place) -> Result<BatchRun> {
-        if self.plan.awaits_caches {
-            Box::pin(self.server.node.caches().until_room()).await.map_err(SubmitError::from)?;
-        }
-        let _without_parts;
-        if self.parts_lock.is_some() {
-            batch.parts = PartsRight::Exclusive;
-        } else if self.plan.awaits_parts {
-            // The forwarder notices a client that goes. But the first of several local steps may be one that it can't take.
-            let has_local_steps = self.mode.is_none() && self.plan.range.len() > 1;
-            let need = if has_local_steps { Need::SingleSteps } else { Need::Primary };
-            _without_parts = Box::pin(self.server.forwarding.parts_lock(batch.order).until_free()).await.ok_or(need)?;
-            batch.parts = PartsRight::Shared;
+    /// Returns the batch when all that it has read or written is durable.
+    async fn wait_and_run(&self, mut batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
+        let mut place = self.place(&batch.result.session);
+        // A script may turn out to only read, which a node does even if it takes no writes.
+        if place == Place::Writer
+            && !self.has(|spec| matches!(spec.access, Access::Write | Access::Update))
+            && let Err(refusal) = self.server.node.health().check_writable()
+        {
+            batch.write_refusal = Some(Box::new(refusal.into()));
+            place = Place::ScriptThread;
         }
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
-        if self.plan.is_long || self.plan.is_large || place == Place::Reader || counts_keys {
-            batch.permits = Box::pin(self.wait_for_turn(place, counts_keys)).await?;
+        let mut _without_parts = None;
+        if self.parts_lock.is_some() {
+            batch.parts = PartsRight::Exclusive;
         }
+        if self.plan.waits() || place == Place::Reader || counts_keys {
+            _without_parts = Box::pin(self.wait_for_plan(&mut batch, place, counts_keys)).await?;
+        }
+        let read = move |mut batch: Box<CommandBatch>| batch.read(counts_keys).map(|()| batch);
         let run = match place {
-            Place::Here => Some(batch.read(counts_keys)),
-            Place::Reader => spawn_blocking(move || batch.read(counts_keys)).await.ok(),
-            Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || batch.read(counts_keys))).await,
+            Place::Here => Some(read(batch)),
+            Place::Reader => spawn_blocking(move || read(batch)).await.ok(),
+            Place::ScriptThread => Box::pin(self.server.scripts.thread.run(move || read(batch))).await,
             Place::Writer => Some(self.write(batch).await),
         };
         run.ok_or_else(bug)?
     }
 
+    /// Returns `false` if another executor keeps the lock.
+    async fn take_parts_lock(&mut self) -> bool {
+        self.parts_lock = self.server.forwarding.parts_lock(self.order()).take().await;
+        self.parts_lock.is_some()
+    }
+
+    /// Returns the guard that keeps commands of several ops away, if the plan has asked for it.
+    async fn wait_for_plan(
+        &self,
+        batch: &mut CommandBatch,
+        place: Place,
+        counts_keys: bool,
+    ) -> Result<Option<OwnedRwLockReadGuard<()>>> {
+        if self.plan.awaits_caches {
+            self.server.node.caches().until_room().await.map_err(SubmitError::from)?;
+        }
+        let mut without_parts = None;
+        if self.plan.awaits_parts && batch.parts == PartsRight::None {
+            // The forwarder notices a client that goes. But the first of several local steps may be one that it can't take.
+            let has_local_steps = self.mode.is_none() && self.plan.range.len() > 1;
+            let need = if has_local_steps { Need::SingleSteps } else { Need::Primary };
+            without_parts = Some(self.server.forwarding.parts_lock(batch.order).until_free().await.ok_or(need)?);
+            batch.parts = PartsRight::Shared;
+        }
+        batch.permits = self.wait_for_turn(place, counts_keys).await?;
+        Ok(without_parts)
+    }
+
     async fn wait_for_turn(&self, place: Place, counts_keys: bool) -> Result<TurnPermits> {
         let ServerState { node, turns, options, .. } = &**self.server;
-        let (plan, mut permits) = (&self.plan, TurnPermits::default());
+        let mut permits = TurnPermits::default();
         if counts_keys {
             // If the keys must be read for that, other writes must not wait for it.
             let mut counting = TurnPermits::default();
             turns.wait_for_reader(&mut counting).await;
             node.key_counter().until_counted().await?;
         }
-        permits.is_long = plan.is_long;
-        if plan.is_large {
+        permits.is_long = self.plan.is_long;
+        if self.plan.is_large {
             turns.wait_for_large(&mut permits, large_turn_bytes(&options.limits, place == Place::Writer)).await;
         }
         if place == Place::Reader {
             turns.wait_for_reader(&mut permits).await;
-        } else if plan.is_long {
-            let is_drafted = place == Place::Writer && matches!(self.mode, Some(RunMode::Proposed(_)));
+        } else if self.plan.is_long {
+            let is_drafted = place == Place::Writer && self.order() == BatchOrder::Drafted;
             turns.wait_for_long_script(&mut permits, options.limits.scripts.time, is_drafted).await?;
             // Only `DBSIZE` needs this, and it reports an error itself.
             let _ = node.key_counter().until_counted().await;
@@ -228,20 +265,32 @@ impl<'a> Executor<'a> {
         Ok(permits)
     }
 
-    async fn write(&self, batch: CommandBatch) -> Result<BatchRun> {
-        self.server.broker.until_room().await;
+    async fn write(&self, batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
+        if !self.server.broker.has_room() {
+            Box::pin(self.server.broker.until_room()).await;
+        }
         if let Some(RunMode::Proposed(proposal)) = &self.mode {
             return Box::pin(forwarding::write_to_draft(proposal, batch, self.plan.clone())).await;
         }
-        let (steps, trace) = (&self.steps[self.plan.range.clone()], self.plan.trace);
         // An op continues only one trace.
-        let may_share =
-            self.mode.is_none() && trace.is_none() && !self.plan.is_repeated && !batch.session.needs_own_op();
-        if let Some(key) = may_share.then(|| shared_op::joining_key(self.server, steps)).flatten() {
-            return shared_op::join(self.server, key, batch).await;
+        let may_share = self.mode.is_none()
+            && self.plan.trace.is_none()
+            && !self.plan.is_repeated
+            && !batch.result.session.needs_own_op();
+        match may_share.then(|| shared_op::joining_key(self.server, self.planned())).flatten() {
+            Some(key) => shared_op::join(self.server, key, batch).await,
+            None => Box::pin(self.write_own_op(batch)).await,
         }
-        let bytes = self.plan.op_bytes.max(steps.iter().map(Step::memory_bytes).sum());
-        let (run, op) = Box::pin(self.server.node.transact(bytes, trace, move |reader| batch.run(reader))).await?;
-        Ok(run.with_op(op, true))
+    }
+
+    async fn write_own_op(&self, mut batch: Box<CommandBatch>) -> Result<Box<CommandBatch>> {
+        let bytes = self.plan.op_bytes.max(self.planned().iter().map(Step::memory_bytes).sum());
+        let transaction = self
+            .server
+            .node
+            .transact(bytes, self.plan.trace, move |reader| batch.write(reader).map(|write| (batch, write)));
+        let (mut batch, op) = transaction.await?;
+        batch.note_op(op, true);
+        Ok(batch)
     }
 }

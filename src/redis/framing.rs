@@ -146,7 +146,7 @@ impl Parser {
         while !input.is_empty() {
             if self.missing_bytes > 0 {
                 self.take_word(input)?;
-            } else {
+            } else if !self.take_short_words(input, limit) {
                 self.take_line(input, limit)?;
             }
             if self.announced_bytes() > 0 {
@@ -180,6 +180,22 @@ impl Parser {
     pub(super) fn memory_bytes(&self) -> usize {
         let bytes = &self.command.bytes;
         self.line.len() + if bytes.len() >= FIRST_BYTES { bytes.capacity() } else { bytes.len() }
+    }
+
+    /// Takes the next words of an array for as long as they are short, whole and valid. Returns whether there was one.
+    fn take_short_words(&mut self, input: &mut &[u8], limit: SizeLimit) -> bool {
+        let before = self.missing_words;
+        while self.missing_words > 0
+            && self.line.is_empty()
+            && !self.is_skipping
+            && let Some((word, rest)) = split_short_word(input)
+            && self.command.size() + word.len() <= limit.bytes.min(FIRST_BYTES)
+        {
+            self.command.push_word(word);
+            self.missing_words -= 1;
+            *input = rest;
+        }
+        self.missing_words < before
     }
 
     fn take_word(&mut self, input: &mut &[u8]) -> Result<()> {
@@ -269,6 +285,19 @@ impl Parser {
         self.missing_bytes = length + 2;
         Ok(())
     }
+}
+
+/// Splits a bulk string of less than 100 bytes from the bytes after it.
+fn split_short_word(input: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = match input {
+        [b'$', ones @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => (ones - b'0', rest),
+        [b'$', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => {
+            (10 * (tens - b'0') + (ones - b'0'), rest)
+        }
+        _ => return None,
+    };
+    let (word, rest) = rest.split_at_checked(length.into())?;
+    Some((word, rest.strip_prefix(b"\r\n")?))
 }
 
 fn protocol_error(problem: &str) -> CommandError {

@@ -2,14 +2,18 @@
 //!
 //! A [`connection`] reads bytes from its [`socket`], and [`framing`] cuts them into requests. The [`pipeline`] looks each
 //! up in the table of [`commands`], and queues those between `MULTI` and `EXEC`. Commands that arrived together run as one
-//! [`batch`], on a [`Keyspace`](causeway_protocol::types::Keyspace) that collects their net effect. A batch that only reads uses a snapshot. Any other is a
-//! transaction of the node, and becomes one op, or a part of a [`shared_op`]. The [`executor`] chooses its thread and its [`turn`].
-//! [`forwarding`] takes the writes of ordered databases to the primary.
+//! [`batch`], on a [`Keyspace`](causeway_protocol::types::Keyspace) that collects their net effect. Only waiting is async: parsing, running and
+//! encoding are plain functions.
+//!
+//! A batch that only reads uses a snapshot, and most are done in one call. Any other [needs](need) something first, which the
+//! [`executor`] gets for it: a thread, a [`turn`], memory, or the primary. A batch that may write is a transaction of the node, and becomes
+//! one op, or a part of a [`shared_op`]. [`forwarding`] takes the writes of ordered databases to the primary.
+//!
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`]. [`tracking`] and [`monitor`] send [`notices`].
 //! The port also answers as a Redis Sentinel ([`sentinel`]). A second server can be only that.
 //!
 //! Invariants:
-//! - A reply is sent only when all that its command read or wrote is durable.
+//! - A reply is sent only when all that its command read or wrote is durable, or stored in a cache.
 //! - A command writes only to its keyspace and to a copy of its session, so a batch can be refused or run again. The few others
 //!   (`SCRIPT`, `CLIENT KILL`, …) do no harm if they run twice.
 //! - No long read runs on a thread that serves connections, nor on a writer unless its transaction writes.
@@ -18,6 +22,7 @@
 //! - This crate does not decide anything about causality.
 
 mod batch;
+mod byte_queue;
 mod call;
 mod clients;
 mod commands;
@@ -32,6 +37,7 @@ mod limits;
 mod memory;
 mod missing;
 mod monitor;
+mod need;
 mod notices;
 mod numbers;
 mod pipeline;
@@ -46,6 +52,7 @@ mod slow_log;
 mod slow_readers;
 mod socket;
 mod stats;
+mod step_runner;
 mod telemetry;
 #[cfg(test)]
 mod tests;
@@ -53,7 +60,6 @@ mod tracking;
 mod turn;
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
@@ -62,6 +68,8 @@ use causeway_net::listen::{ConnectionRefusal, Endpoints, ListenOptions, Listener
 use causeway_net::security::auth::ClientAccess;
 use causeway_node::NodeHandle;
 use causeway_util::budget::{Budget, Lease};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 pub use limits::RedisLimits;
 use opentelemetry_sdk::trace::Sampler;
 pub use sentinel::MasterNames;
@@ -69,7 +77,6 @@ pub use telemetry::RedisMetrics;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use self::clients::ClientRegistry;
-use self::connection::RedisConnection;
 use self::cursors::ScanCursors;
 use self::forwarding::Forwarding;
 use self::memory::ALLOWANCE_BYTES;
@@ -201,22 +208,23 @@ impl WireProtocol for RedisServer {
 
     async fn serve(
         &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin + Send,
         endpoints: Endpoints,
         closing: impl Future<Output = ()> + Send,
     ) {
         let registration = self.0.clients.register(endpoints);
-        // Each call that takes a future keeps a copy of it, for every connection. Pinned, these are only references.
-        let (mut closing, mut dismissal) = (pin!(closing), pin!(registration.entry.dismissal.notified()));
-        let closing = poll_fn(|cx| match closing.as_mut().poll(cx) {
-            Poll::Pending => dismissal.as_mut().poll(cx),
-            ready => ready,
-        });
-        tokio::select! {
-            biased;
-            () = registration.entry.killed() => {}
+        let client = &registration.entry;
+        // This polls the signal only after it has woken the task, and not for each command.
+        let mut closing = FuturesUnordered::from_iter([closing]);
+        let mut serving = connection::serve(&self.0, client, &mut stream);
+        poll_fn(|context| {
+            client.register_task(context);
+            if closing.poll_next_unpin(context) == Poll::Ready(Some(())) {
+                client.close();
+            }
             // An error means that the client is gone or too slow. A log line for each would flood the log.
-            _ = RedisConnection::new(&self.0, &registration.entry, stream).serve(closing) => {}
-        }
+            if client.has_ended() { Poll::Ready(()) } else { serving.poll_unpin(context).map(drop) }
+        })
+        .await;
     }
 }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use causeway_util::budget::{Budget, Lease, ORDINARY_BYTES};
 
 use super::ServerState;
-use super::error::{Need, Result};
+use super::error::Result;
+use super::need::Need;
 
 pub(super) const ALLOWANCE_BYTES: usize = 16 << 10;
 

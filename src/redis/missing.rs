@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 const MAX_NAMES: usize = 100;
 /// No command of Redis or of its usual modules has a longer word. A token is longer.
 const MAX_WORD_BYTES: usize = 32;
+/// Libraries send these at each connect, and do without them.
+const PROBES: [&str; 2] = ["CLIENT CAPA", "CLIENT MAINT_NOTIFICATIONS"];
 
 #[derive(Default)]
 pub(super) struct MissingNames {
@@ -22,6 +24,9 @@ impl MissingNames {
             return;
         }
         let command = String::from_utf8_lossy(&words.join(&b' ')).to_ascii_uppercase();
+        if PROBES.contains(&&*command) {
+            return;
+        }
         log_once(&self.commands, &command, "missing commands", || {
             tracing::warn!(command, "a Redis client sent a command that this node lacks: see docs/redis/programs.md");
         });

@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 
 use super::ServerState;
 use super::clients::ClientEntry;
+use super::commands::{Access, Flag};
 use super::notices::Notice;
 use super::pipeline::{Invocation, Step};
 
@@ -71,13 +72,12 @@ pub(super) fn show(server: &ServerState, sender: &ClientEntry, database: usize, 
 
 /// Returns the words of a command without passwords. Like Redis, the node leaves out the commands that administer it.
 fn public_words(Invocation { spec, raw }: &Invocation) -> Option<Vec<&[u8]>> {
-    let public = match spec.name {
-        "config" | "sentinel" | "slowlog" | "monitor" => return None,
-        "auth" => 1,
-        // A password in a malformed command is a password, too.
-        "hello" => 1 + usize::from(matches!(raw.words().nth(1), Some(b"2" | b"3"))),
-        _ => usize::MAX,
-    };
+    if spec.has(Flag::Unmonitored) {
+        return None;
+    }
+    // A password in a malformed command is a password, too.
+    let has_version = spec.has(Flag::NamesProtocol) && matches!(raw.words().nth(1), Some(b"2" | b"3"));
+    let public = if spec.access == Access::Open { 1 + usize::from(has_version) } else { usize::MAX };
     Some(raw.words().enumerate().map(|(index, word)| if index < public { word } else { REDACTED }).collect())
 }
 

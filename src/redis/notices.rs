@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use causeway_net::security::auth::Grant;
 use causeway_util::budget::{Budget, Lease};
 use parking_lot::Mutex;
 
@@ -17,8 +18,9 @@ use super::reply::{Reply, ReplyBuffer, Resp};
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
 pub(super) enum Notice {
-    /// The names of keys; `None` stands for all keys.
-    Invalidation(Option<Vec<Arc<[u8]>>>),
+    /// The names of keys, and the token that may hear of them.
+    Invalidation(Vec<Arc<[u8]>>, Option<Arc<Grant>>),
+    InvalidationOfAll,
     /// The connection with this id has ended, so it can't take this one's invalidations.
     BrokenRedirect(u64),
     Command(Arc<str>),
@@ -28,28 +30,45 @@ impl Notice {
     pub(super) fn memory_bytes(&self) -> usize {
         const NAME_BYTES: usize = 48;
         let content = match self {
-            Self::Invalidation(names) => names.iter().flatten().map(|name| NAME_BYTES + name.len()).sum(),
-            Self::BrokenRedirect(_) => 0,
+            Self::Invalidation(names, _) => names.iter().map(|name| NAME_BYTES + name.len()).sum(),
+            Self::InvalidationOfAll | Self::BrokenRedirect(_) => 0,
             Self::Command(line) => line.len(),
         };
         2 * size_of::<Self>() + content
     }
+}
 
-    /// As in Redis, a client that could not tell the notice from a reply gets none.
-    pub(super) fn encode(self, session: &ClientSession, to: &mut ReplyBuffer) {
-        let names = |names: Option<Vec<_>>| names.map_or(Reply::Null, Reply::array);
-        let parts: Vec<Reply> = match (self, session.resp) {
-            (Self::Command(line), _) if session.is_monitor => return to.line(b'+', line.as_bytes()),
-            (Self::Invalidation(keys), Resp::Three) => vec!["invalidate".into(), names(keys)],
-            (Self::Invalidation(keys), Resp::Two) if session.is_subscribed() => {
-                vec!["message".into(), INVALIDATIONS.into(), names(keys)]
+/// Encodes notices for a connection's present session. Its token may differ from the one for which they were made.
+pub(super) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
+    let mut to = ReplyBuffer::new();
+    for notice in notices {
+        let keys = match notice {
+            Notice::Command(line) if session.is_monitor => {
+                to.line(b'+', line.as_bytes());
+                continue;
             }
-            (Self::BrokenRedirect(id), Resp::Three) => vec!["tracking-redir-broken".into(), id.cast_signed().into()],
-            _ => return,
+            Notice::BrokenRedirect(id) if session.resp == Resp::Three => {
+                push(&mut to, &["tracking-redir-broken".into(), id.cast_signed().into()], session);
+                continue;
+            }
+            Notice::Command(_) | Notice::BrokenRedirect(_) => continue,
+            Notice::Invalidation(names, grant) if grant == session.grant => Reply::array(names),
+            // This names no key, and leaves no copy stale.
+            Notice::Invalidation(..) | Notice::InvalidationOfAll => Reply::Null,
         };
-        to.begin_push(parts.len(), session.resp);
-        parts.iter().for_each(|part| to.push(part, session.resp));
+        // As in Redis, a client that could not tell the notice from a reply gets none.
+        if session.resp == Resp::Three {
+            push(&mut to, &["invalidate".into(), keys], session);
+        } else if session.is_subscribed() {
+            push(&mut to, &["message".into(), INVALIDATIONS.into(), keys], session);
+        }
     }
+    to.bytes
+}
+
+fn push(to: &mut ReplyBuffer, parts: &[Reply], session: &ClientSession) {
+    to.begin_push(parts.len(), session.resp);
+    parts.iter().for_each(|part| to.push(part, session.resp));
 }
 
 #[derive(Default)]
@@ -78,9 +97,10 @@ impl NoticeQueue {
         fits
     }
 
-    pub(super) fn take(&self) -> Vec<Notice> {
+    /// The lease must last until the notices are sent.
+    pub(super) fn take(&self) -> Option<(Vec<Notice>, Lease)> {
         let mut content = self.content.lock();
         self.has_notices.store(false, Ordering::Release);
-        content.take().map_or_else(Vec::new, |(notices, _)| notices)
+        content.take()
     }
 }

@@ -5,25 +5,25 @@ pub(super) use causeway_protocol::types::whole_number as integer;
 
 use super::error::{Result, error};
 
-/// Returns a number as C's `%.17g` prints it.
+/// Returns the fewest digits that stand for a number, with an exponent where Redis has one.
 pub(super) fn double_text(number: f64) -> String {
-    const DIGITS: i32 = 17;
-    if number.fract() == 0.0 && (1.0..1e17).contains(&number.abs()) {
+    const LARGEST_INTEGER: f64 = (i64::MAX / 2) as f64;
+    if number.fract() == 0.0 && (1.0..=LARGEST_INTEGER).contains(&number.abs()) {
         return itoa::Buffer::new().format(number as i64).into();
     }
-    let scientific = format!("{number:.0$e}", DIGITS as usize - 1);
+    let scientific = format!("{number:e}");
     let Some((mantissa, Ok(exponent))) = scientific.split_once('e').map(|(left, right)| (left, right.parse::<i32>()))
     else {
         return scientific.to_lowercase();
     };
-    let trimmed = |text: &str| {
-        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
-    };
-    if (-4..DIGITS).contains(&exponent) {
-        trimmed(&format!("{number:.0$}", (DIGITS - 1 - exponent) as usize))
-    } else {
-        format!("{}e{exponent:+03}", trimmed(mantissa))
-    }
+    // Negative if zeros follow the digits.
+    let decimals = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32 - 1 - exponent;
+    let is_plain = (-7..7).contains(&decimals) || (decimals > 0 && exponent.abs() < 4);
+    if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+}") }
+}
+
+pub(super) fn coordinate_text(degrees: f64) -> String {
+    format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 /// Parses a number as C's `strtod` does, except in hexadecimal. NaN is no number.

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use super::byte_queue::ByteQueue;
 use super::clients::ClientActivity;
 use super::commands::{self, CommandSpec, Flag};
 use super::error::{CommandError, Result, coded, error, over_limit, within};
-use super::framing::{Parser, RawCommand, Request, SizeLimit};
+use super::framing::{Parser, RawCommand, Request, SizeLimit, Words};
 use super::memory::ALLOWANCE_BYTES;
 use super::missing::MissingNames;
-use super::sentinel;
-use super::socket::ByteQueue;
 
 /// The limits of the steps that are parsed ahead.
 const MAX_STEPS: usize = 512;
@@ -29,17 +28,20 @@ pub(super) struct Invocation {
 }
 
 impl Invocation {
-    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+    /// Returns the words after the name.
+    pub(super) fn args(&self) -> Words<'_> {
         let mut args = self.raw.words();
         args.next();
-        self.spec.keys(args)
+        args
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.spec.keys(self.args())
     }
 
     /// Names this command in a refusal by a limit.
     pub(super) fn blame(&self, error: CommandError) -> CommandError {
-        let mut args = self.raw.words();
-        args.next();
-        self.spec.blame(error, args)
+        self.spec.blame(error, self.args())
     }
 }
 
@@ -64,10 +66,18 @@ impl Step {
         self.commands().iter().any(|command| is_wanted(command.spec))
     }
 
+    /// Names the first command in a refusal of the step.
+    pub(super) fn blame(&self, error: CommandError) -> CommandError {
+        match self.commands().first() {
+            Some(command) => command.blame(error),
+            None => error,
+        }
+    }
+
     /// Whether an earlier `CLIENT CACHING` still applies after the step.
     pub(super) fn keeps_choice_of_caching(&self) -> bool {
         match self {
-            Self::Command(Invocation { spec, .. }) => spec.name == "client" || spec.has(Flag::Begins),
+            Self::Command(Invocation { spec, .. }) => spec.has(Flag::KeepsCaching),
             Self::Queued => true,
             Self::Exec(_) | Self::Fail(_) => false,
         }
@@ -114,7 +124,7 @@ impl Pipeline {
         self.parser.memory_bytes() + self.transaction.as_ref().map_or(0, |open| open.memory_bytes)
     }
 
-    /// Returns the memory that the next call of [`steps`](Self::steps) adds for a large argument.
+    /// Returns the memory that the next call of [`parse`](Self::parse) adds for a large argument.
     pub(super) fn announced_bytes(&self) -> usize {
         self.parser.announced_bytes()
     }
@@ -124,12 +134,18 @@ impl Pipeline {
         self.parser.is_inside_command() || self.transaction.is_some()
     }
 
-    /// Returns the next steps of the input. A client that is not authenticated gets one short command at a time.
-    pub(super) fn steps(&mut self, input: &mut ByteQueue, is_authenticated: bool, has_room: bool) -> Vec<Step> {
+    /// Adds the next steps of the input to `steps`. A client that is not authenticated gets one short command at a time.
+    pub(super) fn parse(
+        &mut self,
+        input: &mut ByteQueue,
+        steps: &mut Vec<Step>,
+        is_authenticated: bool,
+        has_room: bool,
+    ) {
         let (max_steps, bytes) = if is_authenticated { (MAX_STEPS, self.request_bytes) } else { (1, ALLOWANCE_BYTES) };
         let limit = SizeLimit { bytes, skips: is_authenticated };
         let max_bytes = if has_room { MAX_STEP_BYTES } else { ALLOWANCE_BYTES / 2 };
-        let (mut steps, mut bytes) = (Vec::new(), 0);
+        let mut bytes = 0;
         while !input.is_empty() && !self.has_ended && steps.len() < max_steps && bytes < max_bytes {
             let mut rest = input.front();
             let parsed = self.parser.parse(&mut rest, limit);
@@ -148,14 +164,13 @@ impl Pipeline {
                 Err(error) => self.end(error),
             };
             bytes += step.memory_bytes();
-            let changes_parsing = |spec: &CommandSpec| spec.has(Flag::LogsOut) || spec.has(Flag::Subscribes);
+            let changes_parsing = |spec: &CommandSpec| spec.has(Flag::LogsOut) || spec.subscription.is_some();
             let is_last = matches!(&step, Step::Command(command) if changes_parsing(command.spec));
             steps.push(step);
             if is_last {
                 break;
             }
         }
-        steps
     }
 
     /// Notes the state of the pipeline for `CLIENT LIST`.
@@ -175,7 +190,7 @@ impl Pipeline {
 
     fn step(&mut self, raw: RawCommand, is_authenticated: bool) -> Step {
         let spec = match commands::look_up(raw.words()) {
-            Ok(spec) if self.only_sentinel && !sentinel::has_command(spec.name) => {
+            Ok(spec) if self.only_sentinel && !spec.has(Flag::ForSentinel) => {
                 return self.fail(format!("unknown command '{}': {ONLY_SENTINEL}", spec.name).into());
             }
             Ok(spec) => spec,
@@ -200,7 +215,7 @@ impl Pipeline {
         match &mut self.transaction {
             _ if spec.has(Flag::Closes) => self.has_ended = true,
             _ if !is_authenticated => {}
-            _ if self.only_listens && !spec.has(Flag::Subscribes) && !matches!(spec.name, "ping" | "reset") => {
+            _ if self.only_listens && !spec.has(Flag::ForSubscribers) => {
                 return Step::Fail(format!("Can't execute '{}': {ONLY_LISTENS}", spec.name).into());
             }
             None if spec.has(Flag::Begins) => {

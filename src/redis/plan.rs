@@ -7,7 +7,7 @@ use causeway_protocol::replica::TraceContext;
 use super::ServerState;
 use super::batch;
 use super::commands::CommandSpec;
-use super::error::Need;
+use super::need::Need;
 use super::pipeline::Step;
 
 #[derive(Clone, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Plan {
     pub(super) is_long: bool,
     pub(super) is_large: bool,
     pub(super) is_forwarded: bool,
-    /// Only a first attempt may share its op.
+    /// Whether these steps have lacked something before. They don't share their op then.
     pub(super) is_repeated: bool,
     has_had_second_chance: bool,
     pub(super) lessons: Lessons,
@@ -53,6 +53,15 @@ impl Plan {
         *self = Self { range, is_forwarded, trace: self.trace, lessons: self.lessons, ..Self::default() };
     }
 
+    pub(super) fn forget_lessons(&mut self) {
+        self.lessons = Lessons::default();
+    }
+
+    /// Whether the attempt must first wait for something, wherever it runs.
+    pub(super) fn waits(&self) -> bool {
+        self.awaits_caches || self.awaits_parts || self.is_long || self.is_large
+    }
+
     /// Notes how many of the steps the primary has finished.
     pub(super) fn adapt_window(&mut self, finished: usize) {
         let (sent, window) = (self.range.len(), &mut self.lessons.window);
@@ -62,9 +71,9 @@ impl Plan {
     /// Gives the next attempt what the last one has lacked. A step that needs another turn, or the primary, gets it for itself.
     pub(super) fn provide(&mut self, need: Need, steps: &[Step], server: &ServerState) {
         let first = self.range.start;
-        self.is_repeated = true;
+        self.is_repeated |= need != Need::OtherPlace;
         match need {
-            Need::OwnOp | Need::PartsLock => {}
+            Need::OtherPlace | Need::OwnOp | Need::PartsLock => {}
             Need::Admission(bytes) => self.op_bytes = bytes,
             Need::Replies(bytes) => self.reply_bytes = bytes,
             Need::CacheRoom => self.awaits_caches = true,

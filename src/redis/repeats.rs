@@ -10,8 +10,8 @@
 //! | ioredis, Lettuce | the commands without a reply | a lost connection |
 //!
 //! So a node never answers `TRYAGAIN` or `LOADING`, answers `READONLY` only in a pipeline of which no write runs, and does
-//! not close a connection in a pipeline that has written. The protocol does not mark the end of a pipeline. A node takes
-//! it to end when a reply is ready, and the client has sent nothing more.
+//! not close a connection in a pipeline that has written, unless a write is in doubt. The protocol does not mark the end of a
+//! pipeline. A node takes it to end when a reply is ready, and the client has sent nothing more.
 
 use super::error::{CommandError, ErrorScope};
 
@@ -27,16 +27,16 @@ pub(super) enum PipelineWrites {
 }
 
 impl PipelineWrites {
-    pub(super) fn standing_refusal(&self) -> Option<CommandError> {
-        if let Self::Refused(refusal) = self { Some(refusal.clone()) } else { None }
+    pub(super) fn standing_refusal(&self) -> Option<&CommandError> {
+        if let Self::Refused(refusal) = self { Some(refusal) } else { None }
     }
 
     /// Notes the error of a batch, and returns what the client gets.
     pub(super) fn refuse(&mut self, error: CommandError) -> CommandError {
-        match (&self, error.code) {
-            (Self::Ran, "READONLY") => return CommandError { code: "ERR", ..error },
-            (Self::None, "READONLY") => *self = Self::Refused(error.clone()),
-            _ if error.scope == ErrorScope::OutcomeUnknown => *self = Self::Ran,
+        match (&self, error.scope) {
+            (Self::Ran, ErrorScope::Unwritable) => return CommandError { code: "ERR", ..error },
+            (Self::None, ErrorScope::Unwritable) => *self = Self::Refused(error.clone()),
+            (_, ErrorScope::OutcomeUnknown) => *self = Self::Ran,
             _ => {}
         }
         error

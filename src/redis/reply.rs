@@ -7,7 +7,7 @@ use causeway_protocol::types::{EntryContent, Score, ShownValue, StreamId};
 
 use super::element_list::{ElementList, ElementPart, Grouping};
 use super::error::CommandError;
-use super::numbers::double_text;
+use super::numbers::{coordinate_text, double_text};
 
 pub(super) const OK: Reply = Reply::Status("OK");
 
@@ -23,6 +23,8 @@ pub(super) enum Reply {
     Status(&'static str),
     Integer(i64),
     Double(f64),
+    /// A double that is printed with up to 17 decimals.
+    Coordinate(f64),
     Bulk(Arc<[u8]>),
     /// Text for people.
     Verbatim(String),
@@ -57,7 +59,7 @@ impl Reply {
     pub(super) fn estimated_bytes(&self) -> usize {
         const FRAMING_BYTES: usize = 13;
         let content = match self {
-            Self::Double(_) => "-2.2250738585072014e-308".len(),
+            Self::Double(_) | Self::Coordinate(_) => "-2.2250738585072014e-308".len(),
             Self::Bulk(bytes) => bytes.len(),
             Self::Verbatim(text) => text.len(),
             Self::Elements(list, _) => list.max_encoded_bytes(),
@@ -135,7 +137,7 @@ impl<T: Into<Reply>> From<Option<T>> for Reply {
 }
 
 /// The encoded replies of a batch.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ReplyBuffer {
     pub(super) bytes: Vec<u8>,
     /// The codes of the errors among them.
@@ -146,7 +148,7 @@ pub(super) struct ReplyBuffer {
 
 impl ReplyBuffer {
     pub(super) fn new() -> Self {
-        Self { bytes: Vec::with_capacity(256), errors: Vec::new(), refusals: Vec::new() }
+        Self { bytes: Vec::with_capacity(256), ..Self::default() }
     }
 
     pub(super) fn append(&mut self, later: Self) {
@@ -165,6 +167,8 @@ impl ReplyBuffer {
             (Reply::Integer(number), _) => self.number(b':', *number),
             (Reply::Double(number), Resp::Two) => self.string(b'$', double_text(*number).as_bytes()),
             (Reply::Double(number), Resp::Three) => self.line(b',', double_text(*number).as_bytes()),
+            (Reply::Coordinate(degrees), Resp::Two) => self.string(b'$', coordinate_text(*degrees).as_bytes()),
+            (Reply::Coordinate(degrees), Resp::Three) => self.line(b',', coordinate_text(*degrees).as_bytes()),
             (Reply::Bulk(bytes), _) => self.string(b'$', bytes),
             (Reply::Verbatim(text), Resp::Two) => self.string(b'$', text.as_bytes()),
             (Reply::Verbatim(text), Resp::Three) => self.string(b'=', format!("txt:{text}").as_bytes()),

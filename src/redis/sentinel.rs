@@ -37,17 +37,6 @@ const CHANNELS: &[&str] = &[
     "+failover-end", "failover-end", "+failover-end-for-timeout", "failover-end-for-timeout",
 ];
 
-/// The commands of a port that is only a Sentinel.
-#[rustfmt::skip]
-const COMMANDS: &[&str] = &[
-    "auth", "client", "command", "hello", "info", "ping", "quit", "role", "sentinel",
-    "subscribe", "unsubscribe", "psubscribe", "punsubscribe",
-];
-
-pub(super) fn has_command(name: &str) -> bool {
-    COMMANDS.contains(&name)
-}
-
 pub(super) fn is_channel(name: &[u8]) -> bool {
     CHANNELS.iter().any(|channel| channel.as_bytes() == name)
 }

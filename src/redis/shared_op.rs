@@ -7,19 +7,22 @@
 //! with its own events. If a command turns out to write much, or the node refuses the op, the command runs again by itself.
 
 use std::cell::RefCell;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::Instant;
 
 use causeway_node::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
 use causeway_protocol::replica::Write;
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::ServerState;
-use super::batch::{BatchRun, CommandBatch, TIME_SLICE};
-use super::error::{CommandError, ErrorScope, Need, Result};
+use super::batch::CommandBatch;
+use super::error::{CommandError, ErrorScope, Result};
+use super::need::Need;
 use super::pipeline::Step;
+use super::step_runner::TIME_SLICE;
 
 const MAX_BATCHES: usize = 64;
 /// For a longer command, the cost of an op matters little.
@@ -34,11 +37,13 @@ type SharedMembers = Arc<Mutex<Option<Members>>>;
 
 #[derive(Default)]
 struct Members {
-    batches: Vec<CommandBatch>,
+    batches: Vec<MovedBatch>,
     results: Vec<ResultSender>,
 }
 
-type ResultSender = oneshot::Sender<Result<BatchRun>>;
+/// A batch goes to the writer thread and back, and is not copied on the way.
+type MovedBatch = Box<CommandBatch>;
+type ResultSender = oneshot::Sender<Result<MovedBatch>>;
 
 struct OpenOp {
     /// The `run_id` of its server.
@@ -57,8 +62,7 @@ pub(super) fn joining_key(server: &ServerState, steps: &[Step]) -> Option<Joinin
     if command.raw.size() > MAX_COMMAND_BYTES || server.node.health().is_draining() {
         return None;
     }
-    let key =
-        JoiningKey(BuildHasherDefault::<DefaultHasher>::new().hash_one(command.spec.only_key(command.raw.words())?));
+    let key = JoiningKey(FixedState::default().hash_one(command.spec.only_key(command.args())?));
     let is_taken = |open: &OpenOp| open.keys.contains(&key) && open.members.lock().is_some();
     NEWEST.with_borrow(|newest| (!newest.as_ref().is_some_and(is_taken)).then_some(key))
 }
@@ -68,8 +72,8 @@ pub(super) fn joining_key(server: &ServerState, steps: &[Step]) -> Option<Joinin
 pub(super) fn join(
     server: &ServerState,
     key: JoiningKey,
-    batch: CommandBatch,
-) -> impl Future<Output = Result<BatchRun>> + use<> {
+    batch: MovedBatch,
+) -> impl Future<Output = Result<MovedBatch>> + use<> {
     let (sender, result) = oneshot::channel();
     let has_joined = NEWEST.with_borrow_mut(|newest| {
         let most = MAX_BATCHES.min(server.options.limits.entries / 2);
@@ -108,7 +112,10 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
         Ok((runs, op)) => {
             let is_alone = runs.len() == 1;
             for (sender, run) in senders.into_iter().zip(runs) {
-                let _ = sender.send(run.map(|(run, has_written)| run.with_op(op.filter(|_| has_written), is_alone)));
+                let _ = sender.send(run.map(|(mut batch, has_written)| {
+                    batch.note_op(op.filter(|_| has_written), is_alone);
+                    batch
+                }));
             }
         }
         Err(error) => {
@@ -118,26 +125,28 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
     }
 }
 
-/// Returns each batch's run with whether it has written, and the write of all.
-fn run(batches: Vec<CommandBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(BatchRun, bool)>>, TransactionWrite) {
+/// Returns each batch with whether it has written, and the write of all.
+fn run(batches: Vec<MovedBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(MovedBatch, bool)>>, TransactionWrite) {
     let write = Write { may_skip_sync: true, ..Write::new(Vec::with_capacity(batches.len())) };
     let mut all = TransactionWrite { write, growth: Growth::None };
     let (is_alone, slice_end, mut is_late) = (batches.len() == 1, Instant::now() + TIME_SLICE, false);
-    let run_one = |batch: CommandBatch| {
+    let run_one = |mut batch: MovedBatch| {
         if is_late {
             return Err(Need::OwnOp.into());
         }
-        let outcome = batch.run(reader);
+        let outcome = batch.write(reader);
         is_late = Instant::now() > slice_end;
-        let (run, TransactionWrite { write, growth }) = outcome?;
-        if !run.is_light && !is_alone {
+        let TransactionWrite { write, growth } = outcome?;
+        if !batch.is_light && !is_alone {
             return Err(Need::OwnOp.into());
         }
         debug_assert!(write.messages.is_empty(), "a command for a key publishes nothing");
         let has_written = !write.is_empty();
         all.write.entries.extend(write.entries);
-        all.growth = all.growth.max(growth);
-        Ok((run, has_written))
+        if has_written {
+            all.growth = all.growth.max(growth);
+        }
+        Ok((batch, has_written))
     };
     let runs = batches.into_iter().map(run_one).collect();
     (runs, all)

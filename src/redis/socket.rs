@@ -1,10 +1,9 @@
 //! The bytes of a connection, in both directions.
 //!
 //! Many libraries send a whole pipeline before they read a reply. So the socket goes on reading while replies wait, as long
-//! as the budget has room. An idle connection holds no buffer.
+//! as the budget has room. An idle connection holds only two short buffers.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use causeway_util::budget::{Budget, Lease};
+use causeway_util::budget::Budget;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,15 +19,14 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::ServerState;
+use super::byte_queue::ByteQueue;
 use super::clients::ClientEntry;
-use super::memory::{ALLOWANCE_BYTES, compact, has_room_for_pipelines, until_room_for_pipelines};
-use super::reply::ReplyBuffer;
+use super::memory::{ALLOWANCE_BYTES, has_room_for_pipelines, until_room_for_pipelines};
+use super::notices;
 
 const READ_BYTES: usize = 64 << 10;
 /// After so many bytes of a large reply, the other connections of the thread get their turn.
 const WRITE_BYTES: usize = 128 << 10;
-/// Shorter chunks are joined, which saves system calls and bounds their number.
-const MIN_CHUNK_BYTES: usize = 4 << 10;
 /// A client that reads nothing for so long, while the node reads nothing from it, may wait for the node.
 const STANDSTILL: Duration = Duration::from_secs(5);
 
@@ -37,12 +35,12 @@ thread_local! {
 }
 
 /// A connection with or without TLS.
-pub(super) trait ClientStream: AsyncRead + AsyncWrite + Unpin {}
+pub(super) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin> ClientStream for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
 
-pub(super) struct Socket<'a, S> {
-    stream: S,
+pub(super) struct Socket<'a> {
+    stream: &'a mut dyn ClientStream,
     server: &'a ServerState,
     client: &'a ClientEntry,
     pub(super) input: ByteQueue,
@@ -57,8 +55,8 @@ pub(super) struct Socket<'a, S> {
     pub(super) is_inside_message: bool,
 }
 
-impl<'a, S: ClientStream> Socket<'a, S> {
-    pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: S) -> Self {
+impl<'a> Socket<'a> {
+    pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: &'a mut dyn ClientStream) -> Self {
         let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
         let (input, output) = (queue(&server.options.bodies), queue(&server.options.answers));
         Self {
@@ -72,6 +70,11 @@ impl<'a, S: ClientStream> Socket<'a, S> {
             is_trusted: false,
             is_inside_message: false,
         }
+    }
+
+    /// Whether the node closes the connection. That wakes its task, so a wait can have it as its condition.
+    pub(super) fn is_closing(&self) -> bool {
+        self.client.is_closing()
     }
 
     /// Waits until the client has read enough replies, or other connections have freed memory.
@@ -133,7 +136,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
             let poll = self.poll_until(context, &condition, &mut room);
             let buffers = &mut self.client.activity().buffers;
             (buffers.input, buffers.charged_output) = (self.input.len(), self.output.charged());
-            (buffers.output, buffers.output_chunks) = (self.output.bytes, self.output.chunks.len());
+            (buffers.output, buffers.output_chunks) = (self.output.bytes, self.output.chunks());
             poll
         })
         .await
@@ -166,16 +169,20 @@ impl<'a, S: ClientStream> Socket<'a, S> {
 
     /// Adds the client's notices to the output. Returns whether there were any.
     pub(super) fn send_notices(&mut self) -> io::Result<bool> {
-        if self.client.notices.is_empty() || self.is_inside_message {
-            return Ok(false);
-        }
-        let (session, mut encoded) = (self.client.activity().session.clone(), ReplyBuffer::new());
+        let has_notices = !self.client.notices.is_empty() && !self.is_inside_message;
+        if has_notices { self.push_notices().map(|()| true) } else { Ok(false) }
+    }
+
+    #[cold]
+    fn push_notices(&mut self) -> io::Result<()> {
+        let session = self.client.activity().session.clone();
         if session.grant.as_ref().is_some_and(|grant| !self.server.options.clients.stands(grant)) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        self.client.notices.take().into_iter().for_each(|notice| notice.encode(&session, &mut encoded));
-        self.output.push(encoded.bytes);
-        Ok(true)
+        if let Some((queued, lease)) = self.client.notices.take() {
+            self.output.push_notices(notices::encode(queued, &session), lease);
+        }
+        Ok(())
     }
 
     pub(super) async fn flush(&mut self) -> io::Result<()> {
@@ -192,7 +199,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
                 return Poll::Pending;
             }
             let next = self.output.front();
-            match ready!(Pin::new(&mut self.stream).poll_write(context, &next[..next.len().min(left)]))? {
+            match ready!(Pin::new(&mut *self.stream).poll_write(context, &next[..next.len().min(left)]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => {
                     self.server.stats.sent_bytes.add(written as u64);
@@ -202,7 +209,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
             }
         }
         if !self.is_flushed {
-            ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+            ready!(Pin::new(&mut *self.stream).poll_flush(context))?;
             self.is_flushed = true;
         }
         Poll::Ready(Ok(()))
@@ -212,76 +219,11 @@ impl<'a, S: ClientStream> Socket<'a, S> {
         let most = if self.may_read_ahead() { READ_BYTES } else { ALLOWANCE_BYTES };
         READ_BUFFER.with_borrow_mut(|buffer| {
             let mut read = ReadBuf::new(&mut buffer[..most]);
-            ready!(Pin::new(&mut self.stream).poll_read(context, &mut read))?;
+            ready!(Pin::new(&mut *self.stream).poll_read(context, &mut read))?;
             self.server.stats.received_bytes.add(read.filled().len() as u64);
             self.has_ended = read.filled().is_empty();
-            self.input.push(read.filled().to_vec());
+            self.input.push_copy(read.filled());
             Poll::Ready(Ok(()))
         })
-    }
-}
-
-pub(super) struct ByteQueue {
-    /// None is empty.
-    chunks: VecDeque<Vec<u8>>,
-    /// How much of the first chunk was taken.
-    offset: usize,
-    bytes: usize,
-    lease: Lease,
-    /// Counts a part of the bytes in place of `lease`, until the queue is empty.
-    pub(super) large_lease: Option<Lease>,
-}
-
-impl ByteQueue {
-    fn new(lease: Lease) -> Self {
-        Self { chunks: VecDeque::new(), offset: 0, bytes: 0, lease, large_lease: None }
-    }
-
-    fn count(&mut self) {
-        self.large_lease.take_if(|_| self.bytes == 0);
-        self.lease.resize(self.bytes.saturating_sub(self.large_lease.as_ref().map_or(0, Lease::counted)));
-    }
-
-    fn charged(&self) -> usize {
-        self.lease.charged() + self.large_lease.as_ref().map_or(0, Lease::charged)
-    }
-
-    fn len(&self) -> usize {
-        self.bytes - self.offset
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.chunks.is_empty()
-    }
-
-    pub(super) fn push(&mut self, chunk: Vec<u8>) {
-        self.bytes += chunk.len();
-        self.count();
-        match self.chunks.back_mut() {
-            _ if chunk.is_empty() => {}
-            Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
-            // Most short chunks leave an empty queue at once.
-            None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
-            // The lease has counted the spare capacity.
-            _ if self.large_lease.is_some() => self.chunks.push_back(chunk),
-            _ => self.chunks.push_back(compact(chunk)),
-        }
-    }
-
-    /// Returns some of the next bytes; none only if the queue is empty.
-    pub(super) fn front(&self) -> &[u8] {
-        self.chunks.front().map_or(&[], |chunk| &chunk[self.offset..])
-    }
-
-    /// Removes bytes that [`front`](Self::front) returned.
-    pub(super) fn advance(&mut self, bytes: usize) {
-        self.offset += bytes;
-        if self.chunks.pop_front_if(|chunk| chunk.len() == self.offset).is_some() {
-            self.bytes -= std::mem::take(&mut self.offset);
-            self.count();
-            if self.chunks.is_empty() {
-                self.chunks.shrink_to(4);
-            }
-        }
     }
 }

@@ -81,7 +81,7 @@ impl<'a> BatchStats<'a> {
     }
 
     /// Adds the counts to the totals, and returns the lookups. A batch that was refused midway does not get here.
-    pub(super) fn finish(self) -> Lookups {
+    pub(super) fn finish(&self) -> Lookups {
         self.add_time();
         self.totals.hits.add(self.lookups.hits);
         self.totals.misses.add(self.lookups.misses);

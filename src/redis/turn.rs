@@ -22,8 +22,9 @@ use causeway_util::budget::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
 use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
-use super::error::{CommandError, Need, Result, refusal, within};
+use super::error::{CommandError, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
+use super::need::Need;
 
 /// The steps of a read in a short turn. Each long read first takes them on a serving thread, and many can begin at once.
 pub(super) const SHORT_STEPS: u64 = 1_024;
@@ -59,7 +60,7 @@ pub(super) struct TurnPermits {
     pub(super) is_long: bool,
     reader: Option<OwnedSemaphorePermit>,
     script: Option<LongScriptPermit>,
-    large: OnceCell<(OwnedMutexGuard<()>, Claim)>,
+    pub(super) large: OnceCell<(OwnedMutexGuard<()>, Claim)>,
 }
 
 struct LongScriptPermit {
@@ -141,7 +142,7 @@ pub(super) struct Turn<'a> {
     pub(super) group: Option<&'a ConsensusGroup>,
     largest_of_members: OnceCell<usize>,
     /// Why the node takes no writes, if scripts run on a snapshot for that reason.
-    pub(super) write_refusal: Option<CommandError>,
+    pub(super) write_refusal: Option<&'a CommandError>,
     /// The number of the keyspace's steps at which the running read needs a long turn.
     pub(super) last_step: Cell<Option<u64>>,
     /// When the running script or transaction must end.

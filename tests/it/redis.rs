@@ -37,3 +37,4 @@ mod streams;
 mod telemetry;
 mod tracking;
 mod two_primaries;
+mod waits;

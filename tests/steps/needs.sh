@@ -36,10 +36,12 @@ need_python_client() {
   pip install --quiet --no-deps --no-build-isolation --force-reinstall clients/python
 }
 
-need_redis_server() { # Debian's package redis-server would start a service. Its program is only a link to one of redis-tools.
+need_redis_server() { # Debian has the tools, but its server is older than the version whose replies a node has.
+  local environment=$target/conda/redis-server-7.2.11
   need_packages redis-tools
+  install_conda_package redis-server 7.2.11 || return 0
   mkdir -p "$target/tools"
-  ln -sf "$(command -v redis-check-rdb)" "$target/tools/redis-server"
+  ln -sf "$environment/bin/redis-server" "$target/tools/redis-server"
 }
 
 need_redis_apps() { # need_redis_apps APPS MORE_APPS: installs the libraries and programs that their drivers need
@@ -55,14 +57,16 @@ need_redis_apps() { # need_redis_apps APPS MORE_APPS: installs the libraries and
 }
 
 need_conda_package() { # need_conda_package NAME VERSION [PROGRAM]: installs a program from conda-forge, unless it is on the PATH
-  local environment=$target/conda/$1-$2 program=${3:-$1}
-  if command -v "$program" >/dev/null; then return; fi
-  if [ ! -x "$environment/bin/$program" ]; then
-    command -v micromamba >/dev/null || { leave_out "$1, because neither it nor micromamba is installed" && return; }
-    say "installing $1 $2"
-    micromamba create --yes --quiet --prefix "$environment" --channel conda-forge "$1=$2" >/dev/null
-  fi
-  PATH=$PATH:$environment/bin
+  if command -v "${3:-$1}" >/dev/null; then return; fi
+  if install_conda_package "$@"; then PATH=$PATH:$target/conda/$1-$2/bin; fi
+}
+
+install_conda_package() { # install_conda_package NAME VERSION [PROGRAM]: fails if there is no micromamba
+  local environment=$target/conda/$1-$2
+  if [ -x "$environment/bin/${3:-$1}" ]; then return; fi
+  command -v micromamba >/dev/null || { leave_out "$1 $2, because micromamba is not installed" && return 1; }
+  say "installing $1 $2"
+  micromamba create --yes --quiet --prefix "$environment" --channel conda-forge "$1=$2" >/dev/null || fail "could not install $1 $2"
 }
 
 need_nextest() { # conda-forge's build spares five minutes of compiling

@@ -10,15 +10,38 @@ use causeway_protocol::types::{CollectionType, Key, KeyspaceError, StreamId};
 use causeway_util::budget::Lease;
 use tokio::time::Instant;
 
-use super::transactions::LONGEST_WAIT;
+use super::key_positions::after_read_option;
 use crate::ServerState;
 use crate::call::{Call, UnfinishedCommand};
 use crate::error::{Result, error};
+use crate::framing::Words;
 use crate::numbers::{double, integer};
 use crate::reply::Reply;
 
 /// The memory of a key that a client waits for, without its text.
 const WAITED_KEY_BYTES: usize = 1_024;
+/// Stands for no timeout.
+const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// Where the arguments of a blocking command have its timeout.
+#[derive(Clone, Copy)]
+pub(super) enum TimeoutPosition {
+    AtStart,
+    AtEnd,
+    /// In milliseconds, after the option `BLOCK`.
+    AfterBlock,
+}
+
+impl TimeoutPosition {
+    /// The words begin with the command's name.
+    pub(super) fn find(self, mut words: Words) -> Option<Duration> {
+        match self {
+            Self::AtStart => timeout(words.nth(1)?).ok(),
+            Self::AtEnd => timeout(words.last()?).ok(),
+            Self::AfterBlock => timeout_in_millis(after_read_option(words, "block")?.next()?).ok(),
+        }
+    }
+}
 
 pub(crate) struct BlockedPop {
     pub(crate) waiter: Waiter,

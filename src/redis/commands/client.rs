@@ -26,6 +26,8 @@ pub(super) fn client(call: &mut Call) -> Result<Reply> {
         (b"setname", 1) => set_name(call).map(|()| OK),
         (b"setinfo", 2) => set_library(call).map(|()| OK),
         (b"reply", 1) => set_reply_mode(call),
+        (b"no-evict", 1) => switch(call).map(|is_on| call.session.has_no_evict = is_on).map(|()| OK),
+        (b"no-touch", 1) => switch(call).map(|is_on| call.session.has_no_touch = is_on).map(|()| OK),
         (b"kill", 1) => kill_by_address(call),
         (b"kill", 2..) => kill_by_filters(call),
         (b"unblock", 1..) => unblock(call),
@@ -34,6 +36,14 @@ pub(super) fn client(call: &mut Call) -> Result<Reply> {
         (b"getredir", 0) => Ok(tracking::redirect_id(call.session.tracking.as_deref()).into()),
         (b"trackinginfo", 0) => Ok(tracking::tracking_info(call)),
         _ => Err(subcommand_error(call, subcommand)),
+    }
+}
+
+fn switch(call: &mut Call) -> Result<bool> {
+    match call.option().as_deref() {
+        Some("on") => Ok(true),
+        Some("off") => Ok(false),
+        _ => Err(SYNTAX),
     }
 }
 
@@ -193,6 +203,8 @@ fn flags(activity: &ClientActivity) -> String {
         ('t', tracking.is_some()),
         ('R', tracking.is_some_and(|options| options.is_redirect_broken())),
         ('B', tracking.is_some_and(|options| options.mode == TrackingMode::Broadcast)),
+        ('e', session.has_no_evict),
+        ('T', session.has_no_touch),
     ];
     let set: String = all.into_iter().filter_map(|(letter, is_set)| is_set.then_some(letter)).collect();
     if set.is_empty() { "N".to_owned() } else { set }
@@ -201,7 +213,7 @@ fn flags(activity: &ClientActivity) -> String {
 /// The node has no buffers of a fixed size, so their fields are constant.
 fn line(ClientEntry { id, endpoints, opened, .. }: &ClientEntry, activity: &ClientActivity) -> String {
     let ClientSession { name, library, database, resp, subscriptions: [channels, patterns, shard_channels], .. } =
-        &activity.session;
+        &*activity.session;
     let ClientBuffers { input, incomplete, running, queued, output, output_chunks, .. } = activity.buffers;
     let input = input + incomplete;
     let ClientLibrary { name: library, version } = library.as_deref().cloned().unwrap_or_default();

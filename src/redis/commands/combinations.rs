@@ -82,7 +82,7 @@ impl<'a> Combination<'a> {
 
     fn take(call: &mut Call<'a, '_>, operation: SetOperation, output: Output) -> Result<Self> {
         let count = u64::try_from(call.integer()?).ok().filter(|count| *count > 0);
-        let count = count.ok_or_else(|| format!("at least 1 input key is needed for '{}' command", call.name))?;
+        let count = count.ok_or_else(|| format!("at least 1 input key is needed for '{}' command", call.spec.name))?;
         let keys = call.next_keys(count)?;
         let operands = keys.into_iter().map(|key| Operand::of_either_type(call, key)).collect::<Result<_>>()?;
         let mut all = Self { operation, operands, aggregate: sum, with_scores: false, limit: 0 };

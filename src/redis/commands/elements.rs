@@ -33,6 +33,9 @@ pub(super) fn contains(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 /// Replies with `reply` of the value of each named element.
 pub(super) fn look_up(call: &mut Call, kind: CollectionType, reply: fn(Option<Arc<[u8]>>) -> Reply) -> Result<Reply> {
     let key = call.key()?;
+    if call.args.len() == 0 {
+        call.keys.collection(&key, kind)?;
+    }
     // The number of names alone may be over the limit.
     call.turn.check_reply(call.args.len().saturating_sub(1) * ELEMENT_BYTES)?;
     let mut replies = Vec::with_capacity(call.args.len());

@@ -49,7 +49,7 @@ impl TimeForm {
 }
 
 fn invalid(call: &Call) -> CommandError {
-    format!("invalid expire time in '{}' command", call.name).into()
+    format!("invalid expire time in '{}' command", call.spec.name).into()
 }
 
 /// Returns `None` if the end is not in the future.

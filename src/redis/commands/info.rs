@@ -1,4 +1,4 @@
-//! `INFO`, with the fields of Redis 7.0 for which the node has a true value. As with `/metrics`, the measurements need the
+//! `INFO`, with the fields of Redis for which the node has a true value. As with `/metrics`, the measurements need the
 //! scope `status`. Libraries call it whenever they connect, so it reads nothing from the disk.
 
 use std::fmt::{Display, Write};

@@ -18,6 +18,7 @@ const MAX_SAMPLES: usize = 512;
 const EMBEDDED_BYTES: usize = 44;
 const PACKED_BYTES: usize = 64;
 const PACKED_MEMBERS: usize = 128;
+const PACKED_LIST_BYTES: usize = 8 << 10;
 
 pub(super) fn memory(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
@@ -67,21 +68,32 @@ pub(super) fn object(call: &mut Call) -> Result<Reply> {
 }
 
 fn collection_encoding(call: &Call, key: &str, kind: CollectionType) -> Result<&'static str> {
-    let (most, compact, general) = match kind {
-        CollectionType::List => return Ok("quicklist"),
+    let (most, general) = match kind {
         CollectionType::Stream => return Ok("stream"),
-        CollectionType::Hash => (MAX_SORTED_ELEMENTS, "listpack", "hashtable"),
-        CollectionType::Set => (MAX_SORTED_ELEMENTS, "intset", "hashtable"),
-        CollectionType::SortedSet => (PACKED_MEMBERS, "listpack", "skiplist"),
+        CollectionType::List => (MAX_SORTED_ELEMENTS, "quicklist"),
+        CollectionType::Hash | CollectionType::Set => (MAX_SORTED_ELEMENTS, "hashtable"),
+        CollectionType::SortedSet => (PACKED_MEMBERS, "skiplist"),
     };
     if !call.keys.is_at_most(key, kind, most)? {
         return Ok(general);
     }
+    let mut list_bytes = 0;
+    let mut has_only_integers = true;
     for element in call.keys.elements(key, kind, &NameRange::of(kind))? {
         let Element { name, value, .. } = element?;
-        if name.len().max(value.len()) > PACKED_BYTES || (kind == CollectionType::Set && integer(&name).is_none()) {
+        list_bytes += value.len();
+        has_only_integers &= integer(&name).is_some();
+        let is_too_large = match kind {
+            CollectionType::List => list_bytes > PACKED_LIST_BYTES,
+            _ => name.len().max(value.len()) > PACKED_BYTES,
+        };
+        if is_too_large {
             return Ok(general);
         }
     }
-    Ok(compact)
+    Ok(match kind {
+        CollectionType::Set if has_only_integers => "intset",
+        CollectionType::Set if !call.keys.is_at_most(key, kind, PACKED_MEMBERS)? => general,
+        _ => "listpack",
+    })
 }

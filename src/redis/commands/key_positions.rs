@@ -17,8 +17,12 @@ pub(super) enum KeyPositions {
     AllButLast,
     /// The first argument. Patterns may lead to more keys.
     KeyAndPatterns,
-    /// The same, and the argument after the last `STORE`.
+    /// Like `KeyAndPatterns`, and the argument after the last `STORE`.
     KeyAndStore,
+    /// The first argument, and the one after the last `STORE` or `STOREDIST`.
+    KeyAndGeoStore,
+    /// The second argument, unless the first is `HELP`.
+    AfterSubcommand,
     /// Keys and values take turns.
     Pairs,
     /// The argument with this index says how many keys follow it.
@@ -38,8 +42,13 @@ impl KeyPositions {
     /// name is word 0, and its last word is -1.
     pub(super) fn fixed(self) -> [i64; 3] {
         match self {
-            Self::NoKeys | Self::Counted(_) | Self::AfterStreams => [0, 0, 0],
-            Self::OneKey | Self::KeyAndPatterns | Self::KeyAndStore | Self::KeyAndCounted | Self::Channel => [1, 1, 1],
+            Self::NoKeys | Self::Counted(_) | Self::AfterStreams | Self::AfterSubcommand => [0, 0, 0],
+            Self::OneKey
+            | Self::KeyAndPatterns
+            | Self::KeyAndStore
+            | Self::KeyAndGeoStore
+            | Self::KeyAndCounted
+            | Self::Channel => [1, 1, 1],
             Self::TwoKeys => [1, 2, 1],
             Self::AllKeys | Self::Channels => [1, -1, 1],
             Self::AllButFirst => [2, -1, 1],
@@ -54,7 +63,8 @@ impl KeyPositions {
 
     /// Whether the fixed positions don't tell all keys.
     pub(super) fn are_movable(self) -> bool {
-        self.count_index().is_some() || matches!(self, Self::KeyAndPatterns | Self::KeyAndStore | Self::AfterStreams)
+        self.count_index().is_some()
+            || matches!(self, Self::KeyAndPatterns | Self::KeyAndStore | Self::KeyAndGeoStore | Self::AfterStreams)
     }
 
     /// Returns the index of the argument that counts keys.
@@ -71,7 +81,7 @@ impl KeyPositions {
         let range = self.range(&args).unwrap_or_default();
         let step = match self {
             Self::Pairs => 2,
-            Self::KeyAndStore => range.end.max(2) - 1,
+            Self::KeyAndStore | Self::KeyAndGeoStore => range.end.max(2) - 1,
             _ => 1,
         };
         let within = args.enumerate().take(range.end).skip(range.start).step_by(step);
@@ -84,6 +94,9 @@ impl KeyPositions {
             Self::NoKeys => 0..0,
             Self::OneKey | Self::KeyAndPatterns | Self::Channel => 0..1,
             Self::KeyAndStore => 0..store_index(args.clone()).unwrap_or(0) + 1,
+            Self::KeyAndGeoStore => 0..geo_store_index(args.clone()).unwrap_or(0) + 1,
+            Self::AfterSubcommand if args.clone().next()?.eq_ignore_ascii_case(b"help") => 0..0,
+            Self::AfterSubcommand => 1..2,
             Self::AllButFirst => 1..args.len(),
             Self::TwoKeys => 0..2,
             Self::AfterStreams => {
@@ -114,6 +127,18 @@ fn store_index(args: Words) -> Option<usize> {
             found = options.next().map(|(index, _)| index).or(found);
         } else if option.eq_ignore_ascii_case(b"by") || option.eq_ignore_ascii_case(b"get") {
             options.next();
+        }
+    }
+    found
+}
+
+/// Returns the index of the key to which `GEORADIUS` or `GEORADIUSBYMEMBER` writes.
+fn geo_store_index(args: Words) -> Option<usize> {
+    let mut options = args.enumerate().skip(4);
+    let mut found = None;
+    while let Some((_, option)) = options.next() {
+        if option.eq_ignore_ascii_case(b"store") || option.eq_ignore_ascii_case(b"storedist") {
+            found = options.next().map(|(index, _)| index).or(found);
         }
     }
     found

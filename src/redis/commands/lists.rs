@@ -34,7 +34,7 @@ pub(super) fn push(call: &mut Call, end: End, creates: bool) -> Result<Reply> {
 
 pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     let key = call.key()?;
-    match if call.args.len() > 1 { Err(wrong_arity(call.name)) } else { call.pop_count() }? {
+    match if call.args.len() > 1 { Err(wrong_arity(call.spec.name)) } else { call.pop_count() }? {
         None => Ok(call.keys.pop(&key, List, end)?.map(|element| element.value).into()),
         Some(_) if call.keys.collection(&key, List)?.is_none() => Ok(Reply::NullArray),
         Some(count) => Ok(ranked::pop(call, &key, List, end, count)?.grouped(Grouping::Flat)),

@@ -52,7 +52,7 @@ pub(super) fn role_in_hello(node: &NodeHandle) -> &'static str {
     if is_master(node, node.health().state()) { "master" } else { "replica" }
 }
 
-/// Returns the fields of Redis 7.0, and the node's own name for its state.
+/// Returns the fields of Redis, and the node's own name for its state.
 pub(super) fn info_fields(node: &NodeHandle) -> Vec<(&'static str, String)> {
     let (state, offset) = (node.health().state(), offset(node).to_string());
     let (is_master, is_catching_up) = (is_master(node, state), state == ServiceState::CatchingUp);

@@ -3,6 +3,7 @@
 
 use causeway_net::security::auth::Scope;
 
+use super::key_positions::KeyPositions;
 use super::{Access, COMMANDS, CommandSpec, Group, find};
 use crate::call::Call;
 use crate::element_list::ReplySize;
@@ -11,18 +12,19 @@ use crate::reply::{OK, Reply};
 use crate::slow_log::SlowEntry;
 
 /// The Redis whose commands and replies the node has. Libraries choose their commands by it.
-pub(crate) const REDIS_VERSION: &str = "7.0.0";
+pub(crate) const REDIS_VERSION: &str = "7.2.0";
 const DEFAULT_SLOW_ENTRIES: i64 = 10;
 
 /// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
 pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
-    let (usage, name) = (find(call.name.as_bytes()).map_or("", |spec| spec.usage), shown(subcommand));
+    let usage = call.spec.usage;
+    let name = shown(subcommand);
     let mut known = usage.split(|letter: char| !letter.is_uppercase() && letter != '-');
     if !name.is_empty() && known.any(|known| known.eq_ignore_ascii_case(&name)) {
-        return wrong_arity(&format!("{}|{}", call.name, name.to_ascii_lowercase()));
+        return wrong_arity(&format!("{}|{}", call.spec.name, name.to_ascii_lowercase()));
     }
-    call.server.missing.note_command(&[call.name.as_bytes(), subcommand]);
-    format!("unknown subcommand '{name}'. Try {} {usage}", call.name.to_ascii_uppercase()).into()
+    call.server.missing.note_command(&[call.spec.name.as_bytes(), subcommand]);
+    format!("unknown subcommand '{name}'. Try {} {usage}", call.spec.name.to_ascii_uppercase()).into()
 }
 
 /// Answers the commands of Redis Cluster. Tools look for this error: `valkey-cli` goes on after no other.
@@ -37,7 +39,7 @@ pub(super) fn time(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn command(call: &mut Call) -> Result<Reply> {
     let subcommand = call.args.next().unwrap_or(b"info");
-    if subcommand.eq_ignore_ascii_case(b"getkeys") && call.args.len() >= 2 {
+    if subcommand.eq_ignore_ascii_case(b"getkeys") && call.args.len() >= 1 {
         return getkeys(call);
     }
     let mut size = ReplySize::default();
@@ -63,13 +65,13 @@ pub(super) fn command(call: &mut Call) -> Result<Reply> {
 
 fn getkeys(call: &mut Call) -> Result<Reply> {
     let spec = find(call.bytes()?).ok_or(error("Invalid command specified"))?;
-    if !spec.key_positions.has_keys() {
+    let count = spec.keys(call.args.clone()).count();
+    if !spec.key_positions.has_keys() || (count == 0 && spec.key_positions == KeyPositions::AfterSubcommand) {
         return Err(error("The command has no key arguments"));
     }
     if !spec.takes(1 + call.args.len()) {
         return Err(error("Invalid number of arguments specified for command"));
     }
-    let count = spec.keys(call.args.clone()).count();
     if count == 0 && !spec.is_about_scripts() {
         return Err(error("Invalid arguments specified for command"));
     }
@@ -82,13 +84,14 @@ fn describe(spec: &CommandSpec) -> Reply {
         Access::Open => Some("no_auth"),
         _ if spec.group == Group::Messages => Some("pubsub"),
         Access::Keyless | Access::Script => None,
-        Access::Read | Access::Scan => Some("readonly"),
+        Access::Read => spec.is_tracked().then_some("readonly"),
         Access::Write | Access::Update => Some("write"),
     };
     let no_script = (!spec.is_for_scripts()).then_some("noscript");
     let deny_oom = spec.adds().then_some("denyoom");
-    let flags =
-        [flag, deny_oom, no_script, spec.key_positions.are_movable().then_some("movablekeys")].into_iter().flatten();
+    let blocking = spec.may_block().then_some("blocking");
+    let movable = spec.key_positions.are_movable().then_some("movablekeys");
+    let flags = [flag, deny_oom, no_script, blocking, movable].into_iter().flatten();
     let head = [spec.name.into(), spec.arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
     // Categories, tips, key specifications and subcommands.
     let details = [(); 4].map(|()| Reply::Set(Vec::new()));
@@ -105,6 +108,7 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Hashes => "hash",
         Group::Sets => "set",
         Group::SortedSets => "sorted-set",
+        Group::Geo => "geo",
         Group::Lists => "list",
         Group::Streams => "stream",
         Group::Transactions => "transactions",

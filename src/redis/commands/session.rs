@@ -77,6 +77,7 @@ fn authenticate(call: &mut Call) -> Result<()> {
     let grant = tokens.find(password.trim_start_matches('\u{feff}').trim());
     call.session.grant = Some(grant.ok_or(coded("WRONGPASS", "invalid username-password pair or user is disabled."))?);
     call.session.is_authenticated = true;
+    call.session.is_monitor = call.session.is_monitor && call.session.may_monitor();
     Ok(())
 }
 
@@ -99,7 +100,7 @@ pub(super) fn ping(call: &mut Call) -> Result<Reply> {
         0 | 1 if call.session.only_listens() => Ok(Reply::array([b"pong", call.args.next().unwrap_or_default()])),
         0 => Ok(Reply::Status("PONG")),
         1 => echo(call),
-        _ => Err(wrong_arity(call.name)),
+        _ => Err(wrong_arity(call.spec.name)),
     }
 }
 
@@ -108,7 +109,7 @@ pub(super) fn echo(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn reset(call: &mut Call) -> Result<Reply> {
-    *call.session =
-        ClientSession { library: call.session.library.take(), ..ClientSession::new(call.session.id, call.server) };
+    let library = call.session.library.clone();
+    *call.session = ClientSession { library, ..ClientSession::new(call.session.id, call.server) }.into();
     Ok(Reply::Status("RESET"))
 }

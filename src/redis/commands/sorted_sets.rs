@@ -10,17 +10,17 @@ use super::elements;
 use super::ranked::{self, RangeRemoval, Ranks};
 use crate::call::Call;
 use crate::element_list::{Columns, ElementList, Grouping};
-use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error};
+use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, Result, SYNTAX, error, wrong_arity};
 use crate::numbers::{double, integer, lenient_double};
 use crate::reply::Reply;
 
 #[derive(Default)]
-struct AddFlags {
-    only_new: bool,
-    only_existing: bool,
+pub(super) struct AddFlags {
+    pub(super) only_new: bool,
+    pub(super) only_existing: bool,
     only_greater: bool,
     only_less: bool,
-    counts_changed: bool,
+    pub(super) counts_changed: bool,
     increments: bool,
 }
 
@@ -74,20 +74,31 @@ impl AddFlags {
 pub(super) fn add(call: &mut Call, increments: bool) -> Result<Reply> {
     let (key, flags) = (call.key()?, AddFlags::take(call, increments)?);
     let numbers = call.pairs()?.map(|(number, _)| double(number).ok_or(NOT_A_FLOAT)).collect::<Result<Vec<_>>>()?;
+    let members = call.pairs()?.map(|(_, member)| member);
+    put(call, &key, &flags, numbers.into_iter().zip(members))
+}
+
+/// Writes scores and members as `ZADD` does, and returns its reply.
+pub(super) fn put<'m>(
+    call: &mut Call,
+    key: &str,
+    flags: &AddFlags,
+    members: impl Iterator<Item = (f64, &'m [u8])>,
+) -> Result<Reply> {
     if flags.increments {
         call.require(Scope::Read)?;
     }
     let mut counted = 0_usize;
-    for (number, (_, member)) in numbers.into_iter().zip(call.pairs()?) {
-        let old = if flags.increments || flags.needs_old_score() { call.keys.score(&key, member)? } else { None };
+    for (number, member) in members {
+        let old = if flags.increments || flags.needs_old_score() { call.keys.score(key, member)? } else { None };
         let new = flags.new_score(old, number)?;
         if flags.increments {
-            new.into_iter().try_for_each(|sum| call.keys.raise_score(&key, member, sum))?;
+            new.into_iter().try_for_each(|sum| call.keys.raise_score(key, member, sum))?;
             // Redis answers with the amount for a new member, even if that is -0.
             return Ok(new.map(|sum| Reply::Double(if old.is_some() { sum.get() } else { number })).into());
         }
         if let Some(score) = new {
-            counted += usize::from(call.keys.put_score(&key, member, score)? || (flags.counts_changed && new != old));
+            counted += usize::from(call.keys.put_score(key, member, score)? || (flags.counts_changed && new != old));
         }
     }
     Ok(counted.into())
@@ -104,8 +115,18 @@ pub(super) fn zmscore(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn rank(call: &mut Call, from: End) -> Result<Reply> {
     let (key, member) = (call.key()?, call.bytes()?);
-    let (rank, last) = (call.keys.rank(&key, SortedSet, member)?, call.keys.len(&key, SortedSet)?.saturating_sub(1));
-    Ok(rank.map(|rank| if from == End::First { rank } else { last.saturating_sub(rank) }.cast_signed()).into())
+    let with_score = match (call.option().as_deref(), call.args.len()) {
+        (_, 1..) => return Err(wrong_arity(call.spec.name)),
+        (Some("withscore"), _) => true,
+        (Some(_), _) => return Err(SYNTAX),
+        (None, _) => false,
+    };
+    let Some(rank) = call.keys.rank(&key, SortedSet, member)? else {
+        return Ok(if with_score { Reply::NullArray } else { Reply::Null });
+    };
+    let last = call.keys.len(&key, SortedSet)?.saturating_sub(1);
+    let rank = Reply::from(if from == End::First { rank } else { last.saturating_sub(rank) }.cast_signed());
+    Ok(if with_score { Reply::array([rank, call.keys.score(&key, member)?.into()]) } else { rank })
 }
 
 pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {

@@ -6,22 +6,26 @@ use std::sync::LazyLock;
 
 use causeway_protocol::types::KeyCause;
 
-use super::Access::{Keyless, Open, Read, Scan, Script, Update, Write};
+use super::Access::{Keyless, Open, Read, Script, Update, Write};
 use super::Flag::{
-    Alone, Begins, Closes, Commits, CountsKeys, Discards, LogsOut, NotInMulti, NotInScripts, OnlyInMulti, Subscribes,
-    WaitsForPeers, WaitsForPrimary,
+    AddsNothing, Alone, Begins, ChoosesCaching, Closes, Commits, CountsKeys, Discards, ForSentinel, ForSubscribers,
+    KeepsCaching, LogsOut, NamesProtocol, NotInMulti, NotInScripts, OnlyInMulti, Touches, Unmonitored, Untracked,
+    WaitsForDisks, WaitsForPeers, WaitsForPrimary, Walks,
 };
 use super::Group::{
     Bits, Connection, Counters, Expiry, HyperLogLogs, Keys, Messages, Scans, Scripts, Server, Strings, Transactions,
 };
 use super::expiry::{MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::key_positions::KeyPositions::{
-    AllButFirst, AllKeys, Channel, Channels, Counted, KeyAndPatterns, KeyAndStore, NoKeys, OneKey, Pairs, TwoKeys,
+    AfterSubcommand, AllButFirst, AllKeys, Channel, Channels, Counted, KeyAndPatterns, KeyAndStore, NoKeys, OneKey,
+    Pairs, TwoKeys,
 };
 use super::{
-    CommandSpec, bitfields, bits, client, command, config, expiry, hyperloglogs, info, inspection, keys, pubsub,
-    replication, scans, scripting, sentinel, server, session, sorting, strings, tracking, transactions,
+    CommandSpec, ScriptArgument, Subscription, bitfields, bits, client, command, config, expiry, hyperloglogs, info,
+    inspection, keys, pubsub, replication, scans, scripting, sentinel, server, session, sorting, strings, tracking,
+    transactions, waits,
 };
+use crate::pubsub::Topic;
 use crate::reply::OK;
 
 pub(crate) static COMMANDS: LazyLock<Vec<CommandSpec>> =
@@ -29,7 +33,7 @@ pub(crate) static COMMANDS: LazyLock<Vec<CommandSpec>> =
 
 const NO_CLUSTER: &str = "Tells tools that this is no Redis Cluster";
 
-/// Group, name, [arity](CommandSpec::arity), access, key positions and function; then the help, and [flags](super::Flag).
+/// Group, name, [arity](CommandSpec::arity), access, key positions and function; then the help, and the optional columns.
 #[rustfmt::skip]
 const OF_KEYS: &[CommandSpec] = &[
     command(Strings, "get", 2, Read, OneKey, strings::get).help("key", "Returns the value"),
@@ -43,9 +47,11 @@ const OF_KEYS: &[CommandSpec] = &[
         .help("key milliseconds value", "Writes a value that expires"),
     command(Strings, "getset", 3, Update, OneKey, strings::getset)
         .help("key value", "Writes a value, and returns the old one"),
-    command(Strings, "getdel", 2, Update, OneKey, strings::getdel).help("key", "Deletes a value, and returns it"),
+    command(Strings, "getdel", 2, Update, OneKey, strings::getdel).help("key", "Deletes a value, and returns it")
+        .with(&[AddsNothing]),
     command(Strings, "getex", -2, Update, OneKey, strings::getex)
-        .help("key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "Returns the value, and changes its expiry"),
+        .help("key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "Returns the value, and changes its expiry")
+        .with(&[AddsNothing]),
     command(Strings, "mget", -2, Read, AllKeys, strings::mget).help("key [key ...]", "Returns several values"),
     command(Strings, "mset", -3, Write, Pairs, strings::mset)
         .help("key value [key value ...]", "Writes several values"),
@@ -89,38 +95,40 @@ const OF_KEYS: &[CommandSpec] = &[
     command(HyperLogLogs, "pfmerge", -2, Update, AllKeys, hyperloglogs::pfmerge)
         .help("newkey [key ...]", "Adds the elements of other HyperLogLogs"),
 
-    command(Keys, "del", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),
-    command(Keys, "unlink", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys"),
+    command(Keys, "del", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys").with(&[AddsNothing]),
+    command(Keys, "unlink", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys").with(&[AddsNothing]),
     command(Keys, "exists", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value"),
-    command(Keys, "touch", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value"),
+    command(Keys, "touch", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value")
+        .with(&[Touches]),
     command(Keys, "type", 2, Read, OneKey, keys::type_of).help("key", "Returns the name of the type, or none"),
     command(Keys, "rename", 3, Update, TwoKeys, keys::rename).help("key newkey", "Moves a value and its expiry")
-        .causing(KeyCause::Rename),
+        .causing(KeyCause::Rename).with(&[AddsNothing]),
     command(Keys, "renamenx", 3, Update, TwoKeys, keys::renamenx)
-        .help("key newkey", "Renames if the new key has no value").causing(KeyCause::Rename),
+        .help("key newkey", "Renames if the new key has no value").causing(KeyCause::Rename).with(&[AddsNothing]),
     command(Keys, "copy", -3, Update, TwoKeys, keys::copy)
         .help("key newkey [DB index] [REPLACE]", "Copies a value and its expiry").causing(KeyCause::Copy),
     command(Keys, "move", 3, Update, OneKey, keys::move_to).help("key index", "Moves a key to another database")
-        .causing(KeyCause::Move),
+        .causing(KeyCause::Move).with(&[AddsNothing]),
     command(Keys, "sort", -2, Update, KeyAndStore, |call| sorting::sort(call, false))
         .help("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE newkey]",
-            "Sorts a list, a set or a sorted set").causing(KeyCause::SortStore),
+            "Sorts a list, a set or a sorted set").causing(KeyCause::SortStore).or_reading("sort_ro"),
     command(Keys, "sort_ro", -2, Read, KeyAndPatterns, |call| sorting::sort(call, true))
         .help("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "Like SORT without STORE"),
-    command(Keys, "memory", -2, Read, NoKeys, inspection::memory)
+    command(Keys, "memory", -2, Read, AfterSubcommand, inspection::memory)
         .help("USAGE key [SAMPLES count]", "Estimates the stored bytes of a key"),
-    command(Keys, "object", -2, Read, NoKeys, inspection::object)
+    command(Keys, "object", -2, Read, AfterSubcommand, inspection::object)
         .help("ENCODING key", "Returns the encoding that Redis would choose"),
 
     command(Expiry, "expire", -3, Write, OneKey, |call| expiry::set_end(call, SECONDS))
-        .help("key seconds [NX|XX|GT|LT]", "Sets the time to live"),
+        .help("key seconds [NX|XX|GT|LT]", "Sets the time to live").with(&[AddsNothing]),
     command(Expiry, "pexpire", -3, Write, OneKey, |call| expiry::set_end(call, MILLIS))
-        .help("key milliseconds [NX|XX|GT|LT]", "Sets the time to live"),
+        .help("key milliseconds [NX|XX|GT|LT]", "Sets the time to live").with(&[AddsNothing]),
     command(Expiry, "expireat", -3, Write, OneKey, |call| expiry::set_end(call, UNIX_SECONDS))
-        .help("key unix-seconds [NX|XX|GT|LT]", "Sets the expiry"),
+        .help("key unix-seconds [NX|XX|GT|LT]", "Sets the expiry").with(&[AddsNothing]),
     command(Expiry, "pexpireat", -3, Write, OneKey, |call| expiry::set_end(call, UNIX_MILLIS))
-        .help("key unix-milliseconds [NX|XX|GT|LT]", "Sets the expiry"),
-    command(Expiry, "persist", 2, Write, OneKey, expiry::persist).help("key", "Removes the expiry"),
+        .help("key unix-milliseconds [NX|XX|GT|LT]", "Sets the expiry").with(&[AddsNothing]),
+    command(Expiry, "persist", 2, Write, OneKey, expiry::persist).help("key", "Removes the expiry")
+        .with(&[AddsNothing]),
     command(Expiry, "ttl", 2, Read, OneKey, |call| expiry::get_end(call, SECONDS))
         .help("key", "Returns the seconds left"),
     command(Expiry, "pttl", 2, Read, OneKey, |call| expiry::get_end(call, MILLIS))
@@ -133,95 +141,114 @@ const OF_KEYS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const OF_NODE: &[CommandSpec] = &[
-    command(Scans, "scan", -2, Scan, NoKeys, scans::scan)
-        .help("cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next keys, in byte order"),
-    command(Scans, "keys", 2, Scan, NoKeys, scans::keys).help("pattern", "Returns all matching keys"),
-    command(Scans, "dbsize", 1, Scan, NoKeys, scans::dbsize).help("", "Returns the number of keys").with(&[CountsKeys]),
-    command(Scans, "randomkey", 1, Scan, NoKeys, scans::randomkey).help("", "Returns one of the first 1,000 keys"),
+    command(Scans, "scan", -2, Read, NoKeys, scans::scan)
+        .help("cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next keys, in byte order")
+        .with(&[Walks]),
+    command(Scans, "keys", 2, Read, NoKeys, scans::keys).help("pattern", "Returns all matching keys").with(&[Walks]),
+    command(Scans, "dbsize", 1, Read, NoKeys, scans::dbsize).help("", "Returns the number of keys")
+        .with(&[CountsKeys, Walks]),
+    command(Scans, "randomkey", 1, Read, NoKeys, scans::randomkey).help("", "Returns one of the first 1,000 keys")
+        .with(&[Walks]),
     command(Scans, "flushdb", -1, Write, NoKeys, |call| scans::flush(call, Some(call.session.database)))
-        .help("[ASYNC|SYNC]", "Deletes the keys of the database").causing(KeyCause::Flush),
+        .help("[ASYNC|SYNC]", "Deletes the keys of the database").causing(KeyCause::Flush).with(&[AddsNothing]),
     command(Scans, "flushall", -1, Write, NoKeys, |call| scans::flush(call, None))
-        .help("[ASYNC|SYNC]", "Deletes all keys").causing(KeyCause::Flush),
+        .help("[ASYNC|SYNC]", "Deletes all keys").causing(KeyCause::Flush).with(&[AddsNothing]),
 
     command(Transactions, "multi", 1, Keyless, NoKeys, |_| Ok(OK))
-        .help("", "Begins to queue commands").with(&[Begins]),
+        .help("", "Begins to queue commands").with(&[Begins, KeepsCaching, NotInScripts]),
     command(Transactions, "exec", 1, Keyless, NoKeys, transactions::exec)
-        .help("", "Runs the queued commands as one write").with(&[Commits]),
+        .help("", "Runs the queued commands as one write").with(&[Commits, NotInScripts]),
     command(Transactions, "discard", 1, Keyless, NoKeys, transactions::unwatch)
-        .help("", "Drops the queued commands").with(&[Discards, OnlyInMulti]),
+        .help("", "Drops the queued commands").with(&[Discards, OnlyInMulti, NotInScripts]),
     command(Transactions, "watch", -2, Read, AllKeys, transactions::watch)
-        .help("key [key ...]", "Cancels the next EXEC if these keys differ then").with(&[Alone, NotInMulti]),
-    command(Transactions, "unwatch", 1, Keyless, NoKeys, transactions::unwatch).help("", "Forgets the watched keys"),
-    command(Transactions, "wait", 3, Keyless, NoKeys, transactions::wait)
+        .help("key [key ...]", "Cancels the next EXEC if these keys differ then")
+        .with(&[Alone, NotInMulti, NotInScripts, Untracked]),
+    command(Transactions, "unwatch", 1, Keyless, NoKeys, transactions::unwatch)
+        .help("", "Forgets the watched keys").with(&[NotInScripts]),
+    command(Transactions, "wait", 3, Keyless, NoKeys, waits::wait)
         .help("nodes milliseconds", "Waits until other nodes have this connection's writes on disk")
         .with(&[Alone, WaitsForPeers]),
+    command(Transactions, "waitaof", 4, Keyless, NoKeys, waits::waitaof)
+        .help("0|1 nodes milliseconds", "Like WAIT, and may wait for this node's disk, too")
+        .with(&[Alone, WaitsForDisks, NotInScripts]),
 
     command(Messages, "publish", 3, Write, NoKeys, |call| pubsub::publish(call, false))
         .help("channel message", "Sends a message to the subscribers of all nodes"),
     command(Messages, "spublish", 3, Write, Channel, |call| pubsub::publish(call, true))
         .help("shardchannel message", "Sends a message to a shard channel"),
     command(Messages, "subscribe", -2, Read, NoKeys, pubsub::subscribe)
-        .help("channel [channel ...]", "Listens to channels").with(&[Subscribes]),
+        .help("channel [channel ...]", "Listens to channels").with(&[ForSentinel])
+        .subscribing(Subscription::Begins(Topic::Channel)),
     command(Messages, "psubscribe", -2, Read, NoKeys, pubsub::psubscribe)
-        .help("pattern [pattern ...]", "Listens to the channels that match").with(&[Subscribes]),
+        .help("pattern [pattern ...]", "Listens to the channels that match").with(&[ForSentinel])
+        .subscribing(Subscription::Begins(Topic::Pattern)),
     command(Messages, "ssubscribe", -2, Read, Channels, pubsub::subscribe)
-        .help("shardchannel [shardchannel ...]", "Listens to shard channels").with(&[Subscribes]),
+        .help("shardchannel [shardchannel ...]", "Listens to shard channels")
+        .subscribing(Subscription::Begins(Topic::ShardChannel)),
     command(Messages, "unsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
-        .help("[channel ...]", "Stops listening to channels").with(&[Subscribes]),
+        .help("[channel ...]", "Stops listening to channels").with(&[ForSentinel])
+        .subscribing(Subscription::Ends(Topic::Channel)),
     command(Messages, "punsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
-        .help("[pattern ...]", "Stops listening to patterns").with(&[Subscribes]),
+        .help("[pattern ...]", "Stops listening to patterns").with(&[ForSentinel])
+        .subscribing(Subscription::Ends(Topic::Pattern)),
     command(Messages, "sunsubscribe", -1, Keyless, Channels, pubsub::unsubscribe)
-        .help("[shardchannel ...]", "Stops listening to shard channels").with(&[Subscribes]),
+        .help("[shardchannel ...]", "Stops listening to shard channels")
+        .subscribing(Subscription::Ends(Topic::ShardChannel)),
     command(Messages, "pubsub", -2, Read, NoKeys, pubsub::pubsub)
         .help("CHANNELS [pattern]|NUMSUB [channel ...]|NUMPAT|SHARDCHANNELS [pattern]|SHARDNUMSUB [channel ...]",
             "Describes this node's subscriptions"),
 
     command(Scripts, "eval", -3, Script, Counted(1), |call| scripting::eval(call, false))
-        .help("script numkeys [key ...] [arg ...]", "Runs a Lua script as one write"),
+        .help("script numkeys [key ...] [arg ...]", "Runs a Lua script as one write").naming(ScriptArgument::Source),
     command(Scripts, "evalsha", -3, Script, Counted(1), |call| scripting::evalsha(call, false))
-        .help("sha1 numkeys [key ...] [arg ...]", "Runs a cached script"),
+        .help("sha1 numkeys [key ...] [arg ...]", "Runs a cached script").naming(ScriptArgument::Sha),
     command(Scripts, "eval_ro", -3, Read, Counted(1), |call| scripting::eval(call, true))
-        .help("script numkeys [key ...] [arg ...]", "Runs a Lua script that only reads"),
+        .help("script numkeys [key ...] [arg ...]", "Runs a Lua script that only reads").naming(ScriptArgument::Source),
     command(Scripts, "evalsha_ro", -3, Read, Counted(1), |call| scripting::evalsha(call, true))
-        .help("sha1 numkeys [key ...] [arg ...]", "Runs a cached script that only reads"),
+        .help("sha1 numkeys [key ...] [arg ...]", "Runs a cached script that only reads").naming(ScriptArgument::Sha),
     command(Scripts, "script", -2, Keyless, NoKeys, scripting::script)
         .help("LOAD script|EXISTS sha1 [sha1 ...]|FLUSH [ASYNC|SYNC]|KILL", "Manages this node's cache of scripts")
-        .with(&[Alone]),
+        .with(&[Alone]).naming(ScriptArgument::Load),
 
     command(Connection, "hello", -1, Open, NoKeys, session::hello)
-        .help("[2|3 [AUTH user token] [SETNAME name]]", "Chooses RESP2 or RESP3"),
+        .help("[2|3 [AUTH user token] [SETNAME name]]", "Chooses RESP2 or RESP3").with(&[NamesProtocol, ForSentinel]),
     command(Connection, "auth", -2, Open, NoKeys, session::auth)
-        .help("[user] token", "Authenticates with a client token"),
+        .help("[user] token", "Authenticates with a client token").with(&[ForSentinel]),
     command(Connection, "select", 2, Keyless, NoKeys, session::select).help("index", "Chooses a database from 0 to 15"),
     command(Connection, "client", -2, Keyless, NoKeys, client::client)
         .help("ID|INFO|LIST [TYPE type|ID id ...]|GETNAME|SETNAME name|SETINFO attribute value|REPLY ON|OFF|SKIP|\
-            KILL filter value ...|UNBLOCK id [TIMEOUT|ERROR]|\
+            KILL filter value ...|UNBLOCK id [TIMEOUT|ERROR]|NO-EVICT ON|OFF|NO-TOUCH ON|OFF|\
             TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]|CACHING YES|NO|GETREDIR|TRACKINGINFO",
-            "Describes, sets up or ends connections").with(&[NotInScripts]),
+            "Describes, sets up or ends connections").with(&[NotInScripts, KeepsCaching, ChoosesCaching, ForSentinel]),
     command(Connection, "monitor", 1, Keyless, NoKeys, tracking::monitor)
-        .help("", "Shows the commands of this node's clients").with(&[NotInScripts]),
-    command(Connection, "ping", -1, Keyless, NoKeys, session::ping).help("[message]", "Returns PONG or the message"),
+        .help("", "Shows the commands of this node's clients").with(&[NotInScripts, Unmonitored]),
+    command(Connection, "ping", -1, Keyless, NoKeys, session::ping).help("[message]", "Returns PONG or the message")
+        .with(&[ForSubscribers, ForSentinel]),
     command(Connection, "echo", 2, Keyless, NoKeys, session::echo).help("message", "Returns the message"),
     command(Connection, "reset", 1, Open, NoKeys, session::reset)
-        .help("", "Resets the connection").with(&[Discards, LogsOut]),
-    command(Connection, "quit", -1, Open, NoKeys, |_| Ok(OK)).help("", "Closes the connection").with(&[Closes]),
+        .help("", "Resets the connection").with(&[Discards, LogsOut, ForSubscribers]),
+    command(Connection, "quit", -1, Open, NoKeys, |_| Ok(OK)).help("", "Closes the connection")
+        .with(&[Closes, ForSentinel]),
 
-    command(Server, "info", -1, Keyless, NoKeys, info::info).help("[section ...]", "Describes the node"),
+    command(Server, "info", -1, Keyless, NoKeys, info::info).help("[section ...]", "Describes the node")
+        .with(&[ForSentinel]),
     command(Server, "config", -2, Keyless, NoKeys, config::config)
         .help("GET pattern [pattern ...]|SET name value [name value ...]",
-            "Returns or changes settings").with(&[Alone, NotInScripts]),
+            "Returns or changes settings").with(&[Alone, NotInScripts, Unmonitored]),
     command(Server, "command", -1, Keyless, NoKeys, server::command)
-        .help("[COUNT|LIST|GETKEYS name arg [arg ...]|INFO [name ...]|DOCS [name ...]]", "Describes the commands"),
+        .help("[COUNT|LIST|GETKEYS name arg [arg ...]|INFO [name ...]|DOCS [name ...]]", "Describes the commands")
+        .with(&[ForSentinel]),
     command(Server, "cluster", -2, Keyless, NoKeys, server::no_cluster).help("subcommand [arg ...]", NO_CLUSTER),
     command(Server, "asking", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
     command(Server, "readonly", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
     command(Server, "readwrite", 1, Keyless, NoKeys, server::no_cluster).help("", NO_CLUSTER),
     command(Server, "role", 1, Keyless, NoKeys, replication::role)
-        .help("", "Returns master if the node is serving, else slave").with(&[NotInScripts]),
+        .help("", "Returns master if the node is serving, else slave").with(&[NotInScripts, ForSentinel]),
     command(Server, "sentinel", -2, Keyless, NoKeys, sentinel::sentinel)
         .help("GET-MASTER-ADDR-BY-NAME name|MASTER name|MASTERS|REPLICAS name|SENTINELS name",
-            "Finds the node for the name nearest or primary").with(&[Alone, NotInScripts, WaitsForPrimary]),
+            "Finds the node for the name nearest or primary")
+        .with(&[Alone, NotInScripts, WaitsForPrimary, Unmonitored, ForSentinel]),
     command(Server, "slowlog", -2, Keyless, NoKeys, server::slowlog)
-        .help("GET [count]|LEN|RESET", "Lists the last slow commands").with(&[Alone]),
+        .help("GET [count]|LEN|RESET", "Lists the last slow commands").with(&[Alone, Unmonitored]),
     command(Server, "time", 1, Keyless, NoKeys, server::time).help("", "Returns cluster time"),
 ];

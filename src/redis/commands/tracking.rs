@@ -12,6 +12,7 @@ use crate::tracking::{TrackingMode, TrackingOptions};
 
 /// For all prefixes of a client. Each counts 64 bytes more.
 const MAX_PREFIX_BYTES: usize = 128 << 10;
+const SETTING: &str = "CAUSEWAY_MAX_PUBSUB_BYTES";
 
 #[derive(Default)]
 struct TrackingRequest<'a> {
@@ -96,7 +97,7 @@ fn turn_on(call: &mut Call, request: TrackingRequest) -> Result<()> {
     let mode = request.mode(present.map(|present| present.mode))?;
     call.require(Scope::Read)?;
     let mut prefixes = present.map(|present| present.prefixes.clone()).unwrap_or_default();
-    let all = prefixes.iter().map(Vec::as_slice).chain(request.prefixes.iter().copied());
+    let all = prefixes.iter().map(|prefix| &prefix[..]).chain(request.prefixes.iter().copied());
     if all.map(|prefix| 64 + prefix.len()).sum::<usize>() > MAX_PREFIX_BYTES {
         return Err(
             format!("the prefixes of a client may take {MAX_PREFIX_BYTES} bytes: use fewer and shorter ones").into()
@@ -113,11 +114,14 @@ fn turn_on(call: &mut Call, request: TrackingRequest) -> Result<()> {
     }
     if mode == TrackingMode::Broadcast && request.prefixes.is_empty() {
         // The empty prefix covers all others.
-        prefixes = [Vec::new()].into();
+        prefixes = [Arc::default()].into();
     }
-    prefixes.extend(request.prefixes.iter().map(|prefix| prefix.to_vec()));
+    prefixes.extend(request.prefixes.iter().map(|prefix| Arc::from(*prefix)));
+    let no_room =
+        || refusal("OOM", format!("the prefixes of all clients fill their memory ({SETTING})")).by_limit(SETTING);
+    let _prefix_memory = call.server.tracking.lease_for(prefixes.iter()).ok_or_else(no_room)?;
     let TrackingRequest { redirect, skips_own_writes, .. } = request;
-    call.session.tracking = Some(TrackingOptions { mode, prefixes, redirect, skips_own_writes }.into());
+    call.session.tracking = Some(TrackingOptions { mode, prefixes, _prefix_memory, redirect, skips_own_writes }.into());
     Ok(())
 }
 
@@ -156,7 +160,7 @@ pub(super) fn tracking_info(call: &Call) -> Reply {
         flags.extend(options.skips_own_writes.then_some("noloop"));
         flags.extend(options.is_redirect_broken().then_some("broken_redirect"));
     }
-    let prefixes = options.into_iter().flat_map(|options| &options.prefixes).map(Vec::as_slice);
+    let prefixes = options.into_iter().flat_map(|options| &options.prefixes).cloned();
     Reply::map([
         ("flags", Reply::Set(flags.into_iter().map(Reply::from).collect())),
         ("redirect", redirect_id(options).into()),
@@ -166,7 +170,7 @@ pub(super) fn tracking_info(call: &Call) -> Reply {
 
 pub(super) fn monitor(call: &mut Call) -> Result<Reply> {
     call.require(Scope::Read)?;
-    if !call.covers("") {
+    if !call.session.may_monitor() {
         return Err(refusal("NOPERM", "MONITOR shows all keys, so it needs a token without prefixes"));
     }
     if call.transaction.is_some() {

@@ -15,33 +15,33 @@ use std::time::Duration;
 use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::batch::BatchResult;
-use crate::call::{ClientSession, UnfinishedCommand};
+use crate::batch::{Attempt, BatchResult};
+use crate::call::{SharedSession, UnfinishedCommand};
 use crate::error::ABANDONED;
-use crate::executor::Attempt;
 use crate::pipeline::Step;
-use crate::socket::{ClientStream, Socket};
+use crate::socket::Socket;
 
 /// A client that is silent for so long waits for its reply.
 const SILENCE: Duration = Duration::from_millis(100);
 
-pub(super) struct WriteCancellation<'a> {
-    session: &'a ClientSession,
+pub(super) struct WriteCancellation {
+    session: SharedSession,
     began: Instant,
     /// Set if the first step is a blocking command.
     deadline: Option<Instant>,
     awaits_reply: bool,
 }
 
-impl<'a> WriteCancellation<'a> {
-    pub(super) fn new(first: &Step, session: &'a ClientSession) -> Self {
+impl WriteCancellation {
+    pub(super) fn new(first: &Step, session: &SharedSession) -> Self {
         let began = Instant::now();
         let deadline = match (&session.unfinished, first) {
             (Some(UnfinishedCommand::Pop(pop)), _) => Some(pop.deadline),
             (_, Step::Command(command)) => command.spec.timeout(command.raw.words()).map(|timeout| began + timeout),
             _ => None,
         };
-        Self { session, began, deadline, awaits_reply: matches!(session.unfinished, Some(UnfinishedCommand::Pop(_))) }
+        let awaits_reply = matches!(session.unfinished, Some(UnfinishedCommand::Pop(_)));
+        Self { session: session.clone(), began, deadline, awaits_reply }
     }
 
     /// Returns what is left of the first step's timeout.
@@ -53,27 +53,25 @@ impl<'a> WriteCancellation<'a> {
     pub(super) async fn wait_for<T>(
         &self,
         primary: impl Future<Output = T>,
-        socket: &mut Socket<'_, impl ClientStream>,
-        closing: impl Future<Output = ()>,
+        socket: &mut Socket<'_>,
     ) -> io::Result<Result<T, Attempt>> {
         // Without an attempt, a null would claim that the queue was empty.
         let deadline = self.deadline.filter(|_| matches!(self.session.unfinished, Some(UnfinishedCommand::Pop(_))));
         tokio::select! {
             biased;
-            gone = socket.until(|socket| socket.has_ended) => gone.and(Ok(Err(Attempt::Refused(ABANDONED)))),
-            () = closing => Ok(Err(Attempt::Refused(ABANDONED))),
+            gone = socket.until(|socket| socket.has_ended || socket.is_closing()) => gone.and(Ok(Err(Attempt::Refused(ABANDONED)))),
             // The connection answers a command whose time is over.
             Some(()) = OptionFuture::from(deadline.map(sleep_until)) => Ok(Err(Attempt::Done(BatchResult::empty(self.session.clone())))),
             primary = primary => Ok(Ok(primary)),
         }
     }
 
-    pub(super) fn has_given_up<S>(&self, socket: &Socket<'_, S>) -> bool {
+    pub(super) fn has_given_up(&self, socket: &Socket<'_>) -> bool {
         self.awaits_reply && socket.has_ended && socket.input.is_empty()
     }
 
     /// Writes and reads until the client has given up. Can be cancelled without loss.
-    pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_, impl ClientStream>) {
+    pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;
             until_input(socket).await;
@@ -87,7 +85,7 @@ impl<'a> WriteCancellation<'a> {
 }
 
 /// The input of a broken connection has ended.
-async fn until_input(socket: &mut Socket<'_, impl ClientStream>) {
+async fn until_input(socket: &mut Socket<'_>) {
     if socket.until(|socket| socket.has_ended || !socket.input.is_empty()).await.is_err() {
         socket.has_ended = true;
     }

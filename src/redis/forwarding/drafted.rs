@@ -6,81 +6,116 @@
 //! A command that takes several ops is the exception. Each op has an entry of its own, and the replies follow in a last one.
 //! Other batches [wait meanwhile](super::parts).
 
-use std::time::Instant;
+use std::mem::take;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use causeway_net::security::auth::Scope;
 use causeway_node::{Proposal, SubmitError};
 use causeway_protocol::format::forwarding::BatchOutcome;
 use causeway_protocol::replica::EntryDraft;
+use parking_lot::Mutex;
+use tokio::time::timeout;
 
 use super::primary::outcome_of;
-use crate::batch::{BatchOrder, BatchResult, BatchRun, CommandBatch, TIME_SLICE};
-use crate::commands::{Access, CommandSpec, Flag};
-use crate::error::{CommandError, ErrorScope, Need, Result};
+use crate::batch::{Attempt, BatchOrder, BatchResult, CommandBatch};
+use crate::commands::{CommandSpec, Flag};
+use crate::error::Result;
 use crate::memory::{ALLOWANCE_BYTES, ReplyMemory};
+use crate::need::Need;
 use crate::plan::Plan;
+use crate::step_runner::TIME_SLICE;
 use crate::telemetry::CommitSpan;
 use crate::turn::TurnPermits;
 
+/// A batch waits for its draft for as long as the primary is cut off. After this time, it leaves its large turn to others.
+const LARGE_TURN_KEPT: Duration = Duration::from_secs(1);
+
 /// Returns when the entry is applied. If the entry has taken the replies, the result has none.
-pub(crate) async fn write_to_draft(proposal: &Proposal, batch: CommandBatch, plan: Plan) -> Result<BatchRun> {
+pub(crate) async fn write_to_draft(
+    proposal: &Proposal,
+    mut batch: Box<CommandBatch>,
+    plan: Plan,
+) -> Result<Box<CommandBatch>> {
     let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
-    let drafting = proposal.draft(move |draft| match run(draft, batch, plan) {
-        Ok((mut run, outcome)) => {
-            // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
-            run.permits = TurnPermits::default();
-            let needs_entry = outcome.is_some() || run.result.dot.is_some();
-            let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, run.result.dot));
-            (Ok((run, commit)), outcome)
+    let large_turn = plan.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permits.large))));
+    let kept_turn = large_turn.clone();
+    let mut drafting = pin!(proposal.draft(move |draft| {
+        batch.permits.large = kept_turn.map(|turn| take(&mut *turn.lock())).unwrap_or_default();
+        match run(draft, &mut batch, plan) {
+            Ok(outcome) => {
+                // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
+                batch.permits = TurnPermits::default();
+                let needs_entry = outcome.is_some() || batch.result.dot.is_some();
+                let commit = parent.filter(|_| needs_entry).map(|parent| CommitSpan::begin(parent, batch.result.dot));
+                (Ok((batch, commit)), outcome)
+            }
+            Err(error) => (Err(error), None),
         }
-        Err(error) => (Err(error), None),
-    });
-    let (run, commit) = drafting.await.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
+    }));
+    let mut drafted = None;
+    if let Some(turn) = large_turn {
+        drafted = timeout(LARGE_TURN_KEPT, &mut drafting).await.ok();
+        turn.lock().take();
+    }
+    let drafted = match drafted {
+        Some(drafted) => drafted,
+        None => drafting.await,
+    };
+    let (batch, commit) = drafted.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
     commit.into_iter().for_each(CommitSpan::end);
-    Ok(run)
+    Ok(batch)
 }
 
-/// Also returns the outcome of the forwarded batch, if it ends here.
-fn run(draft: &mut EntryDraft<'_>, first: CommandBatch, mut plan: Plan) -> Result<(BatchRun, Option<BatchOutcome>)> {
-    let (server, steps, began) = (first.server.clone(), first.steps.clone(), Instant::now());
-    let (continues_command, room) = (first.session.is_half_done(), first.reply_memory.bytes);
-    let mut write = |batch: CommandBatch| {
-        let (run, op) = server.node.transact_on(draft, plan.trace, |reader| batch.run(reader))?;
-        Ok::<_, CommandError>(run.with_op(op, true))
-    };
-    let mut run = write(first)?;
-    if continues_command || run.result.session.is_half_done() {
-        return Ok((run, None));
+/// Returns the outcome of the forwarded batch, if it ends here.
+fn run(draft: &mut EntryDraft<'_>, first: &mut CommandBatch, mut plan: Plan) -> Result<Option<BatchOutcome>> {
+    let began = Instant::now();
+    let continues_command = first.result.session.is_half_done();
+    write(draft, first, &plan)?;
+    if continues_command || first.result.session.is_half_done() {
+        return Ok(None);
     }
-    let total = &mut run.result;
-    while total.finished < steps.len() && total.session.unfinished.is_none() {
-        // The next batch would not know that a transaction is overdue.
-        if began.elapsed() >= TIME_SLICE && plan.lessons.overdue < Some(total.finished) {
-            break;
-        }
-        let range = plan.batch_at(total.finished, &steps);
-        let reply_bytes = room.saturating_sub(total.replies.bytes.len());
-        let needs_other_thread = |spec: &CommandSpec| {
-            spec.access == Access::Scan
-                || spec.has(Flag::CountsKeys)
-                || (spec.is_about_scripts() && !total.session.has(Scope::Write))
-        };
-        if reply_bytes < ALLOWANCE_BYTES || steps[range.clone()].iter().any(|step| step.has(needs_other_thread)) {
-            break;
-        }
-        let mut next = CommandBatch::new(&server, &steps, range, &total.session, ReplyMemory::prepaid(reply_bytes));
-        next.order = BatchOrder::Drafted;
-        next.overdue = plan.lessons.overdue;
-        match write(next) {
-            Ok(run) => total.append(run.end(&server, &steps)),
-            Err(CommandError { scope: ErrorScope::Retry(Need::Discard(step)), .. }) => {
-                plan.lessons.overdue = Some(step)
-            }
+    while let Some(mut next) = follower(first, &plan, began) {
+        match write(draft, &mut next, &plan).map_err(|error| Attempt::failed(error, 1)) {
+            Ok(()) => first.result.append(next.end()),
+            // The next batch would run that transaction again, for as long.
+            Err(Attempt::Needs(need @ Need::Discard(_))) => plan.provide(need, &first.steps, &first.server),
             Err(_) => break,
         }
     }
+    let total = &mut first.result;
     let without_replies =
         BatchResult { finished: total.finished, dot: total.dot, ..BatchResult::empty(total.session.clone()) };
-    let outcome = outcome_of(&server, std::mem::replace(total, without_replies));
-    Ok((run, Some(outcome)))
+    Ok(Some(outcome_of(&first.server, std::mem::replace(total, without_replies))))
+}
+
+fn write(draft: &mut EntryDraft<'_>, batch: &mut CommandBatch, plan: &Plan) -> Result<()> {
+    let node = batch.server.node.clone();
+    let ((), op) = node.transact_on(draft, plan.trace, |reader| batch.write(reader).map(|write| ((), write)))?;
+    batch.note_op(op, true);
+    Ok(())
+}
+
+/// Returns a batch of the steps after those that `first` has finished, if they can go along.
+fn follower(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
+    let total = &first.result;
+    // The next batch would not know that a transaction is overdue.
+    let is_late = began.elapsed() >= TIME_SLICE && plan.lessons.overdue < Some(total.finished);
+    if total.finished == first.steps.len() || total.session.unfinished.is_some() || is_late {
+        return None;
+    }
+    let range = plan.batch_at(total.finished, &first.steps);
+    let reply_bytes = total.reply_memory.bytes.saturating_sub(total.replies.bytes.len());
+    let needs_other_thread =
+        |spec: &CommandSpec| spec.has(Flag::Walks) || (spec.is_about_scripts() && !total.session.has(Scope::Write));
+    if reply_bytes < ALLOWANCE_BYTES || first.steps[range.clone()].iter().any(|step| step.has(needs_other_thread)) {
+        return None;
+    }
+    let result =
+        BatchResult { reply_memory: ReplyMemory::prepaid(reply_bytes), ..BatchResult::empty(total.session.clone()) };
+    let mut next = CommandBatch::new(&first.server, &first.steps, range, result);
+    next.order = BatchOrder::Drafted;
+    next.overdue = plan.lessons.overdue;
+    Some(next)
 }

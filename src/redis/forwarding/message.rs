@@ -11,6 +11,7 @@ use causeway_protocol::format::forwarding::{ByteVec, ForwardedBatch, ForwardedRi
 use causeway_protocol::types::key_name::DATABASES;
 
 use crate::call::{ClientSession, Watchlist};
+use crate::commands::ScriptArgument;
 use crate::framing::RawCommand;
 use crate::pipeline::{Invocation, Step};
 use crate::reply::Resp;
@@ -24,12 +25,12 @@ enum ScriptReference<'a> {
 }
 
 fn script_of(command: &Invocation) -> Option<ScriptReference<'_>> {
-    let mut args = command.raw.words().skip(1);
-    match command.spec.name {
-        "eval" | "eval_ro" => args.next().map(ScriptReference::Evaluated),
-        "evalsha" | "evalsha_ro" => args.next().map(ScriptReference::Sha),
-        "script" if args.next()?.eq_ignore_ascii_case(b"load") => args.next().map(ScriptReference::Loaded),
-        _ => None,
+    let mut args = command.args();
+    match command.spec.script? {
+        ScriptArgument::Source => args.next().map(ScriptReference::Evaluated),
+        ScriptArgument::Sha => args.next().map(ScriptReference::Sha),
+        ScriptArgument::Load if args.next()?.eq_ignore_ascii_case(b"load") => args.next().map(ScriptReference::Loaded),
+        ScriptArgument::Load => None,
     }
 }
 

@@ -9,13 +9,33 @@ use futures_util::future::BoxFuture;
 
 use super::blocking::awaited_keys;
 use super::message;
-use crate::batch::BatchResult;
-use crate::call::ClientSession;
-use crate::error::{CommandError, ErrorScope, Need};
-use crate::executor::{Attempt, Executor};
+use crate::batch::{Attempt, BatchResult};
+use crate::call::SharedSession;
+use crate::error::{CommandError, ErrorScope};
+use crate::executor::{Executor, Requester};
 use crate::memory::ReplyMemory;
+use crate::need::Need;
+use crate::pipeline::Step;
+use crate::plan::Plan;
 use crate::telemetry::BatchTelemetry;
 use crate::{ServerState, scripts};
+
+/// The client's node, which has made room for replies of so many bytes. A batch that needs anything else of it goes back.
+struct PeerRequester {
+    reply_bytes: usize,
+}
+
+impl Requester for PeerRequester {
+    type End = BatchOutcome;
+
+    async fn room_for_replies(&mut self, bytes: usize) -> Result<ReplyMemory, BatchOutcome> {
+        if bytes == 0 { Ok(ReplyMemory::prepaid(self.reply_bytes)) } else { Err(BatchOutcome::NeedsReplyRoom(bytes)) }
+    }
+
+    async fn forward(&mut self, _: &[Step], _: &mut Plan, _: &SharedSession) -> Result<Attempt, BatchOutcome> {
+        Err(BatchOutcome::Declined)
+    }
+}
 
 impl BatchRunner for ServerState {
     fn run(self: Arc<Self>, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome> {
@@ -35,10 +55,9 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
         return BatchOutcome::NeedsScripts(lacking);
     }
     let telemetry = BatchTelemetry::begin_at_primary(&server.options, &steps, session.database, trace);
-    let mut executor = Executor::new(server, steps);
-    executor.mode = Some(mode);
+    let mut executor = Executor::new(server, steps, Some(mode));
     executor.plan.trace = telemetry.trace().or(trace);
-    let outcome = run_first_steps(server, executor, session, reply_bytes).await;
+    let outcome = run_first_steps(server, executor, session.into(), PeerRequester { reply_bytes }).await;
     telemetry.end(Ok(if let BatchOutcome::Ran(replies) = &outcome { replies.dot } else { None }));
     outcome
 }
@@ -47,49 +66,52 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
 async fn run_first_steps(
     server: &ServerState,
     mut executor: Executor<'_>,
-    session: ClientSession,
-    reply_bytes: usize,
+    session: SharedSession,
+    mut requester: PeerRequester,
 ) -> BatchOutcome {
     let mut total = BatchResult::empty(session);
-    executor.plan.begin(executor.plan.batch_at(0, &executor.steps), false);
+    let mut range = executor.plan.batch_at(0, &executor.steps);
+    // A command of several ops takes a batch for each.
     loop {
+        executor.plan.begin(range, false);
         // The client's node can't take up half a step, so nothing may keep this one from its end.
         let may_give_back = !total.session.is_half_done();
-        match executor.attempt(&total.session, ReplyMemory::prepaid(reply_bytes)).await {
-            Attempt::Done(result) => {
-                total.append(result);
-                if !total.session.is_half_done() {
-                    break;
-                }
-                executor.plan.begin(total.finished..total.finished + 1, false);
+        match executor.finish(Need::OtherPlace, &total.session, None, &mut requester).await {
+            Ok(Ok(result)) => total.append(result),
+            Ok(Err(error)) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
+            Ok(Err(error)) if may_give_back && is_for_next_primary(server, &error) => return BatchOutcome::Declined,
+            Ok(Err(error)) => {
+                // Libraries would repeat the command after `READONLY`.
+                let code = if error.scope == ErrorScope::Unwritable { "ERR" } else { error.code };
+                let error = CommandError { code, ..error };
+                total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
             }
             // Only `XREADGROUP` can need more room when it is half done. Its parts have delivered nothing, so it may begin again.
-            Attempt::Needs(Need::Replies(_)) if total.finished > 0 => break,
-            Attempt::Needs(Need::Replies(bytes)) => return BatchOutcome::NeedsReplyRoom(bytes),
-            Attempt::Needs(Need::PartsLock) if executor.take_parts_lock().await => {}
-            Attempt::Needs(Need::PartsLock | Need::Primary) => {
-                debug_assert!(may_give_back && total.finished == 0, "a batch that has run in part has the lock");
-                return BatchOutcome::Declined;
-            }
-            Attempt::Needs(need) => executor.plan.provide(need, &executor.steps, server),
-            Attempt::Refused(error) if error.scope == ErrorScope::OutcomeUnknown => return BatchOutcome::InDoubt,
-            Attempt::Refused(error) if may_give_back && is_for_next_primary(server, &error) => {
-                return BatchOutcome::Declined;
-            }
-            Attempt::Refused(error) => {
-                // Libraries would repeat the command after `READONLY`.
-                let error = if error.code == "READONLY" { CommandError { code: "ERR", ..error } } else { error };
-                total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
-                break;
+            Err(BatchOutcome::NeedsReplyRoom(_)) if total.finished > 0 => break,
+            Err(outcome) => {
+                let has_run = !may_give_back || total.finished > 0;
+                debug_assert!(
+                    !has_run || outcome != BatchOutcome::Declined,
+                    "a batch that has run in part has the lock"
+                );
+                return outcome;
             }
         }
+        if !total.session.is_half_done() {
+            break;
+        }
+        range = total.finished..total.finished + 1;
     }
     outcome_of(server, total)
 }
 
 /// Whether this node is about to lose the role, and the next primary would not refuse.
 fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
-    error.code == "READONLY" || (error.code == "OOM" && server.node.ordering().gives_way_for_room())
+    match error.scope {
+        ErrorScope::Unwritable => !server.node.view().out_of_incarnations,
+        ErrorScope::NoSpace => server.node.ordering().gives_way_for_room(),
+        _ => false,
+    }
 }
 
 pub(super) fn outcome_of(server: &ServerState, result: BatchResult) -> BatchOutcome {

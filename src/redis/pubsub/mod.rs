@@ -71,9 +71,13 @@ impl Broker {
         self.shared.registry.read()
     }
 
+    pub(super) fn has_room(&self) -> bool {
+        self.queue.used() <= USUAL_QUEUE_BYTES
+    }
+
     /// Waits while the dispatcher is behind. Without this, fast writers would fill its queue.
     pub(super) async fn until_room(&self) {
-        self.queue.until(|| (self.queue.used() <= USUAL_QUEUE_BYTES).then_some(())).await;
+        self.queue.until(|| self.has_room().then_some(())).await;
     }
 
     /// Waits until the dispatcher has done all jobs so far.

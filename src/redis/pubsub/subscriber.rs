@@ -11,10 +11,11 @@ use super::mailbox::Mailbox;
 use super::registry::Topic;
 use crate::ServerState;
 use crate::call::ClientSession;
+use crate::commands::Subscription;
 use crate::error::refusal;
 use crate::pipeline::Invocation;
 use crate::reply::ReplyBuffer;
-use crate::socket::{ClientStream, Socket};
+use crate::socket::Socket;
 
 /// Its subscriptions end when it is dropped.
 pub(crate) struct Subscriber<'a> {
@@ -33,12 +34,17 @@ impl<'a> Subscriber<'a> {
     /// before it, and returns its replies.
     pub(crate) async fn change(
         &self,
-        command @ Invocation { spec, raw }: &Invocation,
-        socket: &mut Socket<'_, impl ClientStream>,
+        command @ Invocation { spec, .. }: &Invocation,
+        socket: &mut Socket<'_>,
         session: &mut ClientSession,
     ) -> io::Result<ReplyBuffer> {
-        let ((topic, subscribes), (reply, outcome)) = (change_of(spec.name), oneshot::channel());
-        let (mailbox, names) = (self.mailbox.clone(), raw.words().skip(1).map(Into::into).collect());
+        let (topic, subscribes) = match spec.subscription.expect("the command changes subscriptions") {
+            Subscription::Begins(topic) => (topic, true),
+            Subscription::Ends(topic) => (topic, false),
+        };
+        let (reply, outcome) = oneshot::channel();
+        let mailbox = self.mailbox.clone();
+        let names = command.args().map(Into::into).collect();
         self.server.broker.send(Job::Change(SubscriptionChange { mailbox, topic, subscribes, names }, reply));
         let mut replies = ReplyBuffer::new();
         let ChangeOutcome { steps, last_run } = match outcome.await.map_err(io::Error::other)? {
@@ -71,11 +77,7 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Sends the messages that are visible on the node. A reply may follow, because no message is half sent.
-    pub(crate) async fn send_arrived(
-        &self,
-        socket: &mut Socket<'_, impl ClientStream>,
-        session: &ClientSession,
-    ) -> io::Result<()> {
+    pub(crate) async fn send_arrived(&self, socket: &mut Socket<'_>, session: &ClientSession) -> io::Result<()> {
         if self.server.broker.queue.used() > 0 {
             self.server.broker.until_dispatched().await;
         }
@@ -83,12 +85,7 @@ impl<'a> Subscriber<'a> {
         self.send_through(last, socket, session).await
     }
 
-    async fn send_through(
-        &self,
-        last_run: u64,
-        socket: &mut Socket<'_, impl ClientStream>,
-        session: &ClientSession,
-    ) -> io::Result<()> {
+    async fn send_through(&self, last_run: u64, socket: &mut Socket<'_>, session: &ClientSession) -> io::Result<()> {
         while self.waiting(session)?.is_some_and(|(first, _)| first <= last_run) {
             tokio::select! {
                 biased;
@@ -100,18 +97,14 @@ impl<'a> Subscriber<'a> {
         Ok(())
     }
 
-    fn send_part(&self, last_run: u64, socket: &mut Socket<'_, impl ClientStream>, session: &ClientSession) {
+    fn send_part(&self, last_run: u64, socket: &mut Socket<'_>, session: &ClientSession) {
         let (bytes, is_inside_message) = self.mailbox.take(last_run, session.resp);
         socket.output.push(bytes);
         socket.is_inside_message = is_inside_message;
     }
 
     /// Sends messages as they arrive, until the client sends something or ends. Can be cancelled without loss.
-    pub(crate) async fn send_until_input(
-        &self,
-        socket: &mut Socket<'_, impl ClientStream>,
-        session: &ClientSession,
-    ) -> io::Result<()> {
+    pub(crate) async fn send_until_input(&self, socket: &mut Socket<'_>, session: &ClientSession) -> io::Result<()> {
         while !socket.has_input().await? && !socket.has_ended {
             if self.waiting(session)?.is_some() && socket.output.is_empty() {
                 self.send_part(u64::MAX, socket, session);
@@ -140,14 +133,5 @@ impl Drop for Subscriber<'_> {
     fn drop(&mut self) {
         self.mailbox.close();
         self.server.broker.send(Job::Leave(self.mailbox.id));
-    }
-}
-
-/// Returns the topic of a command, and whether it subscribes.
-fn change_of(command: &str) -> (Topic, bool) {
-    match command {
-        "subscribe" | "unsubscribe" => (Topic::Channel, command == "subscribe"),
-        "psubscribe" | "punsubscribe" => (Topic::Pattern, command == "psubscribe"),
-        _ => (Topic::ShardChannel, command == "ssubscribe"),
     }
 }

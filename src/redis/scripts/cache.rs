@@ -16,8 +16,9 @@ use super::limits::StopReason;
 use super::run::past_limit;
 use crate::ServerState;
 use crate::call::Call;
-use crate::error::{Need, Result, error, over_limit, shown};
+use crate::error::{Result, error, over_limit, shown};
 use crate::limits::NO_SETTING;
+use crate::need::Need;
 use crate::turn::TurnPermits;
 
 const LOADED_BYTES: u64 = 24 << 20;

@@ -1,11 +1,11 @@
-//! Converts between Lua values and the protocol, as Redis 7.0 does.
+//! Converts between Lua values and the protocol, as Redis does.
 
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 
 use super::limits::{self, StopReason};
 use crate::element_list::{ElementList, ElementPart, Grouping};
 use crate::error::CommandError;
-use crate::numbers::double_text;
+use crate::numbers::{coordinate_text, double_text};
 use crate::reply::{Reply, ReplyBuffer, Resp};
 
 /// A table at this depth of a result becomes an error. Tables may contain themselves.
@@ -49,7 +49,8 @@ pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value
         (Reply::Status(text), _) => tagged(lua, "ok", *text),
         (Reply::Integer(number), _) => Ok(Value::Number(*number as f64)),
         (Reply::Double(number), Resp::Two) => double_text(*number).into_lua(lua),
-        (Reply::Double(number), Resp::Three) => tagged(lua, "double", *number),
+        (Reply::Coordinate(degrees), Resp::Two) => coordinate_text(*degrees).into_lua(lua),
+        (Reply::Double(number) | Reply::Coordinate(number), Resp::Three) => tagged(lua, "double", *number),
         (Reply::Bulk(bytes), _) => lua.create_string(bytes).map(Value::String),
         (Reply::Verbatim(text), Resp::Two) => text.as_str().into_lua(lua),
         (Reply::Verbatim(text), Resp::Three) => {

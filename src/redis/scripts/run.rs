@@ -12,9 +12,10 @@ use super::interpreter::{Interpreter, LoadedScript};
 use super::limits::{self, StopReason};
 use crate::call::Call;
 use crate::commands::{self, Flag};
-use crate::error::{CommandError, ErrorScope, Need, Result, error, over_limit, refusal, within};
+use crate::error::{CommandError, ErrorScope, Result, error, over_limit, refusal, within};
 use crate::framing::RawCommand;
 use crate::limits::RESULT_SETTING;
+use crate::need::Need;
 use crate::reply::{Reply, Resp};
 
 /// Runs a script with the remaining arguments, of which the first `keys` are its `KEYS`.
@@ -23,7 +24,7 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
         if is_read_only {
             return Err(error("Can not execute a script with write flag using *_ro command."));
         }
-        call.turn.write_refusal.clone().map_or(Ok(()), Err)?;
+        call.turn.write_refusal.cloned().map_or(Ok(()), Err)?;
     }
     let mut interpreter = Interpreter::take().map_err(failure)?;
     let loaded = interpreter.load(script).map_err(failure)?;
@@ -41,7 +42,9 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     let result = run.evaluate(&interpreter, loaded, keys);
     let (stop, refusal) = (limits::end(&interpreter.lua), run.refusal);
     interpreter.put_back();
-    (call.session.database, call.session.resp) = (database, resp);
+    if (call.session.database, call.session.resp) != (database, resp) {
+        (call.session.database, call.session.resp) = (database, resp);
+    }
     call.turn.deadline.set(outer_deadline);
     call.turn.runs_script.set(false);
     let reason = match (refusal, stop, result) {
@@ -171,7 +174,7 @@ impl ScriptRun<'_, '_, '_> {
             if !self.may_write {
                 return Err(error("Write commands are not allowed from read-only scripts."));
             }
-            turn.write_refusal.clone().map_or(Ok(()), Err)?;
+            turn.write_refusal.cloned().map_or(Ok(()), Err)?;
         }
         if spec.adds() {
             turn.note_growth(*self.growth.get_or_insert(Growth::Any));
@@ -182,19 +185,12 @@ impl ScriptRun<'_, '_, '_> {
             // Before a long turn, the node makes sure that the keys are counted.
             turn.require_long()?;
         }
-        session.resp = resp;
+        if session.resp != resp {
+            session.resp = resp;
+        }
         let transaction = Some(self.began);
-        let reply = spec.call(&mut Call {
-            name: spec.name,
-            args,
-            session,
-            keys,
-            reader,
-            server,
-            transaction,
-            is_in_script: true,
-            turn,
-        })?;
+        let reply =
+            spec.call(&mut Call { spec, args, session, keys, reader, server, transaction, is_in_script: true, turn })?;
         if let Some(key) = first_hit {
             count_first_hit(self.call, &key)?;
         }

@@ -8,15 +8,17 @@
 //!
 //! 1. It enters the batch's keys in the table, and lets its tracker hold the invalidations. No write after the read is missed.
 //! 2. It runs the batch, and waits until the node has reported all commits that the batch could see.
-//! 3. It sends the invalidations of other keys. So no reply shows a write whose causes the client still has in their old state.
-//! 4. It sends the replies, and then the invalidations of the batch's own keys, because a reply may be older than these.
+//! 3. It sends the invalidations of the keys that the batch has not read. So no reply shows a write whose causes the client still has in their old state.
+//! 4. It sends the replies, and then the invalidations of the keys that it has read, because a reply may be older than these.
 
+mod prefixes;
 mod table;
 mod tracker;
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 use std::sync::Arc;
+
+use causeway_util::budget::Lease;
 
 pub(super) use self::table::TrackingTable;
 pub(super) use self::tracker::Tracking;
@@ -40,23 +42,17 @@ pub(super) enum TrackingMode {
 }
 
 /// What a client has asked for.
-#[derive(Clone, Default)]
 pub(super) struct TrackingOptions {
     pub(super) mode: TrackingMode,
     /// None begins with another.
-    pub(super) prefixes: BTreeSet<Vec<u8>>,
+    pub(super) prefixes: BTreeSet<KeyName>,
+    pub(super) _prefix_memory: Lease,
     pub(super) redirect: Option<Arc<ClientEntry>>,
     /// Whether the client wants to hear nothing of its own writes.
     pub(super) skips_own_writes: bool,
 }
 
 impl TrackingOptions {
-    /// Returns the prefix with which a name begins.
-    pub(super) fn prefix_of(&self, name: &[u8]) -> Option<&[u8]> {
-        let last = self.prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(name))).next_back()?;
-        name.starts_with(last).then_some(last)
-    }
-
     pub(super) fn is_redirect_broken(&self) -> bool {
         self.redirect.as_ref().is_some_and(|target| target.has_ended())
     }

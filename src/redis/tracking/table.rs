@@ -8,18 +8,25 @@ use causeway_node::KeyChanges;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::name_of;
+use causeway_util::budget::{Budget, Lease};
 use indexmap::IndexMap;
 use parking_lot::Mutex;
 
+use super::prefixes::PrefixIndex;
 use super::tracker::Tracker;
 use super::{KeyName, TrackingMode};
 
 /// The memory of a key without its name, and that of each reader.
 const KEY_BYTES: usize = 128;
 const READER_BYTES: usize = 16;
+/// The memory of a prefix without its text, and how much of a client's prefixes does not count.
+const PREFIX_BYTES: usize = 192;
+const PREFIX_ALLOWANCE_BYTES: usize = 1 << 10;
 
 pub(crate) struct TrackingTable {
     max_bytes: usize,
+    /// Prefixes may take half of the table's memory. Keys have the rest.
+    prefix_memory: Arc<Budget>,
     has_trackers: AtomicBool,
     content: Mutex<TableContent>,
 }
@@ -28,7 +35,7 @@ pub(crate) struct TrackingTable {
 struct TableContent {
     /// By the id of their connection.
     trackers: HashMap<u64, Arc<Tracker>>,
-    broadcasters: BTreeMap<u64, Arc<Tracker>>,
+    prefixes: PrefixIndex,
     /// The ids of the connections that have read a key since its last change, in order. Some may have ended.
     readers: IndexMap<KeyName, Vec<u64>>,
     bytes: usize,
@@ -45,38 +52,71 @@ impl TableContent {
         (self.readers, self.bytes) = (IndexMap::new(), 0);
     }
 
+    fn remove_tracker(&mut self, id: u64) {
+        let Some(tracker) = self.trackers.remove(&id) else { return };
+        tracker.options.prefixes.iter().for_each(|prefix| self.prefixes.remove(prefix, id));
+    }
+
+    fn add_reader(&mut self, id: u64, name: &[u8]) {
+        let index = self.readers.get_index_of(name).unwrap_or_else(|| {
+            self.bytes += KEY_BYTES + name.len();
+            self.readers.insert_full(name.into(), Vec::new()).0
+        });
+        let readers = &mut self.readers[index];
+        if let Err(place) = readers.binary_search(&id) {
+            readers.insert(place, id);
+            self.bytes += READER_BYTES;
+        }
+    }
+
+    /// Removes some readers of a name, and returns them. The condition gets the tracker of each, unless that has ended.
+    fn remove_readers(&mut self, name: &[u8], is_removed: impl Fn(u64, Option<&Tracker>) -> bool) -> Vec<u64> {
+        let Some((index, _, readers)) = self.readers.get_full_mut(name) else { return Vec::new() };
+        let removed =
+            Vec::from_iter(readers.extract_if(.., |id| is_removed(*id, self.trackers.get(id).map(|it| &**it))));
+        self.bytes -= READER_BYTES * removed.len();
+        if readers.is_empty() {
+            self.take_readers(index);
+        }
+        removed
+    }
+
     fn invalidate(&mut self, keys: &[Key], writer: Option<Dot>) {
         let mut by_tracker = BTreeMap::<u64, Vec<KeyName>>::new();
         for key in keys {
-            let name: KeyName = name_of(key).into();
-            if let Some(index) = self.readers.get_index_of(&name) {
-                let readers = &mut self.readers[index];
-                // A token may cover this name only in another database. Its client then stays a reader.
-                let is_excluded = |id: &u64| self.trackers.get(id).is_some_and(|tracker| !tracker.may_read(key));
-                for id in readers.extract_if(.., |id| !is_excluded(id)) {
-                    self.bytes -= READER_BYTES;
-                    if self.trackers.contains_key(&id) && !self.broadcasters.contains_key(&id) {
-                        by_tracker.entry(id).or_default().push(name.clone());
-                    }
-                }
-                if readers.is_empty() {
-                    self.take_readers(index);
-                }
-            }
-            let hears = |tracker: &&Arc<Tracker>| tracker.options.prefix_of(&name).is_some() && tracker.may_read(key);
-            for tracker in self.broadcasters.values().filter(hears) {
-                by_tracker.entry(tracker.id()).or_default().push(name.clone());
+            let name = name_of(key);
+            // A token may cover this name only in another database. Its client then stays a reader.
+            let mut hearers = self.remove_readers(&name, |_, tracker| tracker.is_none_or(|it| it.may_read(key)));
+            hearers.retain(|id| self.trackers.get(id).is_some_and(|it| it.options.mode != TrackingMode::Broadcast));
+            hearers.extend(self.prefixes.listeners(&name).into_iter().filter(|id| self.trackers[id].may_read(key)));
+            if !hearers.is_empty() {
+                let name = KeyName::from(name);
+                hearers.into_iter().for_each(|id| by_tracker.entry(id).or_default().push(name.clone()));
             }
         }
         for (id, names) in by_tracker {
-            self.trackers[&id].invalidate(Some(names), writer);
+            for name in self.trackers[&id].invalidate(names, writer) {
+                self.add_reader(id, &name);
+            }
         }
     }
 }
 
 impl TrackingTable {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        Self { max_bytes, has_trackers: false.into(), content: Mutex::default() }
+        Self {
+            max_bytes,
+            prefix_memory: Budget::new(max_bytes / 2),
+            has_trackers: false.into(),
+            content: Mutex::default(),
+        }
+    }
+
+    /// Returns `None` if there is no room for a client's prefixes.
+    pub(crate) fn lease_for<'p>(&self, prefixes: impl Iterator<Item = &'p KeyName>) -> Option<Lease> {
+        let mut lease = self.prefix_memory.lease(PREFIX_ALLOWANCE_BYTES);
+        lease.resize(prefixes.map(|prefix| PREFIX_BYTES + prefix.len()).sum());
+        lease.fits().then_some(lease)
     }
 
     pub(crate) fn has_trackers(&self) -> bool {
@@ -92,17 +132,15 @@ impl TrackingTable {
     /// Adds a tracker, or replaces that of the same connection.
     pub(super) fn insert(&self, tracker: &Arc<Tracker>) {
         let mut content = self.content.lock();
-        if tracker.options.mode == TrackingMode::Broadcast {
-            content.broadcasters.insert(tracker.id(), tracker.clone());
-        }
+        content.remove_tracker(tracker.id());
+        tracker.options.prefixes.iter().for_each(|prefix| content.prefixes.insert(prefix, tracker.id()));
         content.trackers.insert(tracker.id(), tracker.clone());
         self.has_trackers.store(true, SeqCst);
     }
 
     pub(super) fn remove(&self, id: u64) {
         let mut content = self.content.lock();
-        content.trackers.remove(&id);
-        content.broadcasters.remove(&id);
+        content.remove_tracker(id);
         if content.trackers.is_empty() {
             content.forget_readers();
             self.has_trackers.store(false, SeqCst);
@@ -112,21 +150,19 @@ impl TrackingTable {
     /// Notes that a connection is about to read a key. If the table is full, it invalidates random keys, as Redis does.
     pub(super) fn note_read(&self, id: u64, name: &[u8]) {
         let content = &mut *self.content.lock();
-        let index = content.readers.get_index_of(name).unwrap_or_else(|| {
-            content.bytes += KEY_BYTES + name.len();
-            content.readers.insert_full(name.into(), Vec::new()).0
-        });
-        let readers = &mut content.readers[index];
-        if let Err(place) = readers.binary_search(&id) {
-            readers.insert(place, id);
-            content.bytes += READER_BYTES;
-        }
-        while content.bytes > self.max_bytes
+        content.add_reader(id, name);
+        while content.bytes > self.max_bytes.saturating_sub(self.prefix_memory.used())
+            && !content.readers.is_empty()
             && let Some((name, readers)) = content.take_readers(fastrand::usize(..content.readers.len()))
         {
             let readers = readers.iter().filter_map(|id| content.trackers.get(id));
-            readers.for_each(|tracker| tracker.invalidate(Some(vec![name.clone()]), None));
+            readers.for_each(|tracker| _ = tracker.invalidate(vec![name.clone()], None));
         }
+    }
+
+    /// Reverses [`note_read`](Self::note_read).
+    pub(super) fn forget_read(&self, id: u64, name: &[u8]) {
+        self.content.lock().remove_readers(name, |reader, _| reader == id);
     }
 
     pub(crate) fn invalidate(&self, changes: KeyChanges<'_>) {
@@ -136,7 +172,7 @@ impl TrackingTable {
             KeyChanges::Expired(keys) => content.invalidate(keys, None),
             KeyChanges::All => {
                 content.forget_readers();
-                content.trackers.values().for_each(|tracker| tracker.invalidate(None, None));
+                content.trackers.values().for_each(|tracker| tracker.invalidate_all());
             }
         }
     }

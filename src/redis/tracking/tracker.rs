@@ -12,12 +12,12 @@ use super::{KeyName, TrackingMode, TrackingOptions};
 use crate::ServerState;
 use crate::call::ClientSession;
 use crate::clients::ClientEntry;
-use crate::commands::CommandSpec;
+use crate::commands::{CommandSpec, Flag};
 use crate::notices::Notice;
 use crate::pipeline::{Invocation, Step};
 
-/// If a tracker holds more names during one batch, it invalidates all keys instead.
-const MAX_HELD_NAMES: usize = 4_096;
+/// If a tracker holds names of more bytes during one batch, it invalidates all keys instead. Each counts 64 bytes more.
+const MAX_HELD_BYTES: usize = 512 << 10;
 
 /// The side that the table calls, on any thread.
 pub(crate) struct Tracker {
@@ -33,7 +33,7 @@ pub(crate) struct Tracker {
 struct HeldInvalidations {
     /// Each with the op that has caused it.
     of_keys: Vec<(Vec<KeyName>, Option<Dot>)>,
-    names: usize,
+    bytes: usize,
     is_for_all: bool,
 }
 
@@ -47,34 +47,60 @@ impl Tracker {
         self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(key))
     }
 
-    /// `None` stands for all keys.
-    pub(super) fn invalidate(&self, names: Option<Vec<KeyName>>, writer: Option<Dot>) {
-        match (&mut *self.held.lock(), names) {
-            (None, names) => self.send(names),
-            (Some(held), Some(names)) if held.names + names.len() <= MAX_HELD_NAMES => {
-                held.names += names.len();
-                held.of_keys.push((names, writer));
-            }
-            (Some(held), _) => held.is_for_all = true,
+    /// Whether the client stays a reader of the keys that are written while its batch runs. The write may be its own, of which
+    /// it does not hear, and the batch may read the key afterwards.
+    fn stays_reader(&self) -> bool {
+        self.options.skips_own_writes && self.options.mode != TrackingMode::Broadcast
+    }
+
+    /// Returns the names of which the client [stays a reader](Self::stays_reader).
+    pub(super) fn invalidate(&self, names: Vec<KeyName>, writer: Option<Dot>) -> Vec<KeyName> {
+        let mut held = self.held.lock();
+        let Some(held) = &mut *held else {
+            self.send(names);
+            return Vec::new();
+        };
+        held.bytes += names.iter().map(|name| 64 + name.len()).sum::<usize>();
+        if held.bytes > MAX_HELD_BYTES {
+            held.is_for_all = true;
+            return Vec::new();
+        }
+        let still_read = if self.stays_reader() { names.clone() } else { Vec::new() };
+        held.of_keys.push((names, writer));
+        still_read
+    }
+
+    pub(super) fn invalidate_all(&self) {
+        match &mut *self.held.lock() {
+            Some(held) => held.is_for_all = true,
+            None => self.send_for_all(),
         }
     }
 
-    fn send(&self, names: Option<Vec<KeyName>>) {
+    fn send(&self, names: Vec<KeyName>) {
+        let notice = |names| Notice::Invalidation(names, self.grant.clone());
+        // Redis names one key in each message, unless it broadcasts.
+        let fits = match self.options.mode {
+            TrackingMode::Broadcast => names.is_empty() || self.notify(notice(names)),
+            _ => names.into_iter().all(|name| self.notify(notice(vec![name]))),
+        };
+        if !fits {
+            self.send_for_all();
+        }
+    }
+
+    fn send_for_all(&self) {
+        self.notify(Notice::InvalidationOfAll);
+    }
+
+    /// Returns `false` if the receiver has lost its notices.
+    fn notify(&self, notice: Notice) -> bool {
         let target = self.options.redirect.as_ref().unwrap_or(&self.client);
         if target.has_ended() {
             self.client.notify(Notice::BrokenRedirect(target.id), &self.budget);
-            return;
+            return true;
         }
-        let notices = match names {
-            // Redis names one key in each message, unless it broadcasts.
-            Some(names) if self.options.mode != TrackingMode::Broadcast => {
-                names.into_iter().map(|name| Some(vec![name])).collect()
-            }
-            names => vec![names],
-        };
-        if !notices.into_iter().all(|names| target.notify(Notice::Invalidation(names), &self.budget)) {
-            target.notify(Notice::Invalidation(None), &self.budget);
-        }
+        target.notify(notice, &self.budget)
     }
 }
 
@@ -82,6 +108,8 @@ impl Tracker {
 pub(crate) struct Tracking<'a> {
     server: &'a ServerState,
     tracker: Arc<Tracker>,
+    /// The steps of the running batch whose reads are tracked, by their index in it.
+    tracked_steps: Vec<usize>,
 }
 
 impl<'a> Tracking<'a> {
@@ -102,68 +130,93 @@ impl<'a> Tracking<'a> {
         server.tracking.insert(&tracker);
         if has_other_token {
             // The client may have copies of keys of which it hears no more.
-            tracker.send(None);
+            tracker.send_for_all();
         }
         match present {
             Some(present) => present.tracker = tracker,
-            None => *present = Some(Self { server, tracker }),
+            None => *present = Some(Self { server, tracker, tracked_steps: Vec::new() }),
         }
     }
 
     /// Call before the next batch, with all steps that it may run.
-    pub(crate) fn before_batch(&self, steps: &[Step], session: &ClientSession) {
+    pub(crate) fn before_batch(&mut self, steps: &[Step], session: &ClientSession) {
         *self.tracker.held.lock() = Some(HeldInvalidations::default());
         let mut has_chosen = session.has_chosen_caching;
-        for step in steps {
+        for (index, step) in steps.iter().enumerate() {
             // `CLIENT CACHING` may stand in a transaction. An invalidation too many does no harm.
-            let may_choose = step.has(|spec| spec.name == "client");
+            let may_choose = step.has(|spec| spec.has(Flag::ChoosesCaching));
             let is_tracked = match self.tracker.options.mode {
                 TrackingMode::Reads => true,
                 TrackingMode::OptIn => has_chosen || may_choose,
                 TrackingMode::OptOut => !has_chosen,
                 TrackingMode::Broadcast => false,
             };
-            let reads = step.commands().iter().filter(|command| is_tracked && command.spec.is_tracked());
-            reads.flat_map(Invocation::keys).for_each(|name| self.server.tracking.note_read(self.tracker.id(), name));
+            if is_tracked {
+                self.tracked_steps.push(index);
+                read_keys(step).for_each(|name| self.server.tracking.note_read(self.tracker.id(), name));
+            }
             has_chosen &= step.keeps_choice_of_caching();
         }
     }
 
     /// Passes on the invalidations that must precede the replies of these steps, which have written the op `own`.
-    pub(crate) async fn before_replies(&self, steps: &[Step], own: Option<Dot>) {
+    pub(crate) async fn before_replies(&mut self, steps: &[Step], own: Option<Dot>) {
         let node = &self.server.node;
         if let Ok(position) = node.snapshot().map(|snapshot| snapshot.position()) {
             node.views().until_published(position).await;
         }
-        let mut held = self.tracker.held.lock();
-        let Some(HeldInvalidations { of_keys, is_for_all, .. }) = held.as_mut() else { return };
-        // It concerns other keys and those of the batch, so it comes twice. A flush of the client itself comes only afterwards.
-        if *is_for_all && !steps.iter().any(|step| step.has(CommandSpec::flushes)) {
-            self.tracker.send(None);
+        let tracked_steps = std::mem::take(&mut self.tracked_steps);
+        let mut guard = self.tracker.held.lock();
+        let Some(held) = guard.as_mut() else { return };
+        // The replies may be newer or older than this invalidation, so it comes before and after them.
+        if held.is_for_all && !steps.iter().any(|step| step.has(CommandSpec::flushes)) {
+            self.tracker.send_for_all();
         }
-        if of_keys.is_empty() {
+        if held.of_keys.is_empty() {
             return;
         }
-        let named: HashSet<&[u8]> = steps.iter().flat_map(Step::commands).flat_map(Invocation::keys).collect();
-        of_keys.retain(|(_, writer)| !(self.tracker.options.skips_own_writes && own.is_some() && *writer == own));
-        for (names, _) in of_keys {
-            let others = Vec::from_iter(names.extract_if(.., |name| !named.contains(&**name)));
-            if !others.is_empty() {
-                self.tracker.send(Some(others));
+        let read: HashSet<&[u8]> = steps.iter().flat_map(read_keys).collect();
+        let tracked: HashSet<&[u8]> = tracked_steps.into_iter().flat_map(|index| read_keys(&steps[index])).collect();
+        let mut forgotten = Vec::new();
+        for (names, writer) in &mut held.of_keys {
+            if self.tracker.options.skips_own_writes && own.is_some() && *writer == own {
+                forgotten.extend(names.drain(..).filter(|name| !tracked.contains(&**name)));
+            } else {
+                let unread = Vec::from_iter(names.extract_if(.., |name| !read.contains(&**name)));
+                forgotten.extend_from_slice(&unread);
+                self.tracker.send(unread);
             }
         }
+        drop(guard);
+        self.forget_reads(&forgotten);
     }
 
     pub(crate) fn after_replies(&self) {
-        let mut held = self.tracker.held.lock();
-        let Some(HeldInvalidations { of_keys, is_for_all, .. }) = held.take() else { return };
-        for (names, _) in of_keys.into_iter().filter(|(names, _)| !names.is_empty()) {
-            self.tracker.send(Some(names));
+        let mut guard = self.tracker.held.lock();
+        let Some(held) = guard.take() else { return };
+        let mut forgotten = Vec::new();
+        for (names, _) in held.of_keys {
+            forgotten.extend_from_slice(&names);
+            self.tracker.send(names);
         }
-        if is_for_all {
-            self.tracker.send(None);
+        if held.is_for_all {
+            self.tracker.send_for_all();
+        }
+        drop(guard);
+        self.forget_reads(&forgotten);
+    }
+
+    /// The table calls the tracker under its own lock, so the tracker's lock must be free here.
+    fn forget_reads(&self, names: &[KeyName]) {
+        if self.tracker.stays_reader() {
+            names.iter().for_each(|name| self.server.tracking.forget_read(self.tracker.id(), name));
         }
     }
+}
+
+/// Iterates over the keys of which the client may keep a copy after this step.
+fn read_keys(step: &Step) -> impl Iterator<Item = &[u8]> {
+    step.commands().iter().filter(|command| command.spec.is_tracked()).flat_map(Invocation::keys)
 }
 
 impl Drop for Tracking<'_> {

@@ -143,6 +143,19 @@ async fn a_node_that_is_cut_off_evicts_and_a_concurrent_write_survives() {
 }
 
 #[tokio::test]
+async fn reads_with_no_touch_keep_no_key_but_touch_does() {
+    let node = RedisNode::start(&SMALL_CACHE).await;
+    let mut client = connect(node.port);
+    client.call("CLIENT NO-TOUCH ON");
+    for first in (0..4_096).step_by(16) {
+        write(&mut client, first..first + 16);
+        client.call("GET k00000; TOUCH k00001");
+    }
+    until_size(node.port, |bytes| bytes <= LIMIT).await;
+    client.expect("EXISTS k00000; EXISTS k00001", json!([0, 1]));
+}
+
+#[tokio::test]
 async fn a_context_names_a_cache_write_only_if_the_request_reads_a_cache() {
     let node = RedisNode::start(&[CACHE]).await;
     let (api, mut client) = (&node.process.api, connect(node.port));

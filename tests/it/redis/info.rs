@@ -125,7 +125,7 @@ async fn info_and_client_list_show_only_what_the_token_covers() {
         assert_eq!(Vec::from_iter(info(client, "INFO keyspace").into_keys()).join(" "), databases);
         assert_eq!(Vec::from_iter(clients(client, "CLIENT LIST").iter().map(|it| &*it["user"])).join(" "), users);
         let found = info(client, "INFO everything");
-        assert_has(&found, "redis_version=7.0.0 loading=0 role=master maxmemory_policy=noeviction");
+        assert_has(&found, "redis_version=7.2.0 loading=0 role=master maxmemory_policy=noeviction");
         for name in ["connected_clients", "used_memory", "keyspace_hits", "cmdstat_set", "errorstat_NOAUTH", "os"] {
             assert_eq!(found.contains_key(name), has_status, "{name} for {users}");
         }

@@ -16,15 +16,17 @@ async fn memory_usage_grows_with_the_value() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn encodings_change_at_the_sizes_of_redis() {
     let (node, redis) = (RedisNode::start(&[]).await, RealRedis::start(&[]).await);
     let mut writes = ["SET k -7", "SET k 07", "INCR k", "SADD k x", "RPUSH k 1"].map(String::from).to_vec();
     for size in [44, 45, 64, 65, 128, 129, 512, 513] {
         let (text, pairs) = ("v".repeat(size), String::from_iter((0..size).map(|at| format!(" {at} {at}"))));
         writes.extend(["SET k", "HSET k f", "ZADD k 1"].map(|command| format!("{command} {text}")));
-        writes.extend(["SADD k", "HSET k", "ZADD k"].map(|command| format!("{command}{pairs}")));
+        writes.extend(["SADD k", "SADD k x", "HSET k", "ZADD k"].map(|command| format!("{command}{pairs}")));
+        writes.push(format!("SADD k {text}"));
     }
+    writes.extend([8_000, 8_200].map(|size| format!("RPUSH k {}", "v".repeat(size))));
     for write in writes {
         let [ours, theirs] =
             [node.client(), redis.client()].map(|mut it| it.call(&format!("DEL k; {write}; OBJECT ENCODING k")));
@@ -37,13 +39,15 @@ async fn each_missing_command_is_logged_once_up_to_a_limit() {
     let (node, [issued]) = RedisNode::with_tokens(["all --scope read,write"]).await;
     node.client().expect_error("STRANGER", "unknown command");
     let mut client = node.client_with(&issued);
-    client.pipeline("GEOADD private; geoadd private; CLIENT PAUSE 1; EVAL redis.pcall('FCALL') 0; GET");
+    client.pipeline("HEXPIRE private; hexpire private; CLIENT PAUSE 1; EVAL redis.pcall('FCALL') 0; GET");
+    client.expect_error("CLIENT MAINT_NOTIFICATIONS ON", "unknown subcommand");
     client.pipeline(&issued.token);
     for (first, second) in ('a'..='z').flat_map(|first| ('a'..='e').map(move |second| (first, second))) {
         client.pipeline(&format!("module.{first}{second}"));
     }
     node.process.until_logged("no more than 100").await;
     let log = node.process.log().to_uppercase();
-    let counts = ["GEOADD", "CLIENT PAUSE", "FCALL", "MODULE.", "STRANGER", "PRIVATE", &issued.token.to_uppercase()];
-    assert_eq!(counts.map(|text| log.matches(text).count()), [1, 1, 1, 97, 0, 0, 0]);
+    let counts =
+        ["HEXPIRE", "CLIENT PAUSE", "FCALL", "MODULE.", "MAINT_", "STRANGER", "PRIVATE", &issued.token.to_uppercase()];
+    assert_eq!(counts.map(|text| log.matches(text).count()), [1, 1, 1, 97, 0, 0, 0, 0]);
 }

@@ -1,6 +1,6 @@
 //! `MONITOR`.
 
-use causeway_testkit::redis::{Client, RedisNode};
+use causeway_testkit::redis::{Client, RedisNode, encode};
 
 /// Returns the next line without its time and address.
 fn next_command(monitor: &mut Client) -> String {
@@ -56,4 +56,22 @@ async fn a_monitor_that_does_not_read_is_dropped_and_others_go_on() {
     }
     node.process.until_logged("a client of MONITOR was disconnected").await;
     assert!(stalled.last_replies().len() < COMMANDS);
+}
+
+#[tokio::test]
+async fn monitor_ends_with_a_token_that_may_not_read_all_keys() {
+    let tokens = ["all --scope read,write", "reader --scope read", "shop --scope read --prefix shop/"];
+    let (node, [all, reader, shop]) = RedisNode::with_tokens(tokens).await;
+    let [mut monitor, mut client] = [(); 2].map(|()| node.client_with(&all));
+    monitor.call("MONITOR");
+    let mut authenticate = |token: &str| {
+        monitor.send(&encode(&format!("AUTH {token}")));
+        assert_eq!(next_command(&mut monitor), r#"0 "AUTH" "(redacted)""#);
+        assert_eq!(monitor.reply(), "+OK");
+    };
+    // The second line shows that the first token has kept the monitor.
+    authenticate(&reader.token);
+    authenticate(&shop.token);
+    client.call("SET private 1");
+    assert_eq!(monitor.call("PING"), "+PONG");
 }

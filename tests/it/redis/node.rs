@@ -159,17 +159,20 @@ async fn a_draining_node_refuses_only_the_writes_of_a_pipeline() {
 #[tokio::test]
 async fn a_node_stops_cleanly_with_open_connections() {
     let mut node = RedisNode::start(&[]).await;
-    let clients = ["PING\n", "MULTI\n", "SET a 1\nWAIT 1 0\n", "PING\n*2\r\n$3\r\nGE"].map(|bytes| {
-        let mut client = node.client();
-        client.send(bytes.as_bytes());
-        client.reply();
-        client
-    });
+    let clients =
+        ["PING\n", "MULTI\n", "SET a 1\nWAIT 1 0\n", "INCR b\nBLPOP q 0\n", "PING\n*2\r\n$3\r\nGE"].map(|bytes| {
+            let mut client = node.client();
+            client.send(bytes.as_bytes());
+            client.reply();
+            client
+        });
     node.process.signal(Signal::TERM);
     assert!(node.process.ended().await.success());
-    let [idle, in_transaction, Some(waiting), in_command] = clients.map(|mut client| client.next_reply()) else {
-        panic!("WAIT has no reply")
+    let replies = clients.map(|mut client| client.next_reply());
+    let [idle, in_transaction, Some(waiting), Some(blocked), in_command] = replies else {
+        panic!("a library would repeat a write: {replies:?}")
     };
     assert_eq!([idle, in_transaction, in_command], [const { None }; 3]);
     assert_error(&waiting, "has stopped waiting");
+    assert_error(&blocked, "has stopped waiting");
 }

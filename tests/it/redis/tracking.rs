@@ -1,9 +1,10 @@
 //! `CLIENT TRACKING` across nodes and ports, and its limits. The comparison with Redis has its options.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 
 use causeway_testkit::redis::{
-    Client, RedisNode, SHORT_LOG, caches, cluster, encode, heal_by_state_transfer, info, number, strings,
+    Client, RedisNode, SHORT_LOG, caches, cluster, encode, heal_by_state_transfer, info, is_error, number, strings,
 };
 use causeway_testkit::{Random, sized, until};
 use itertools::Itertools;
@@ -170,4 +171,106 @@ async fn a_client_that_does_not_read_gets_one_invalidation_for_all_keys() {
     writer.call("SET last 1");
     let invalidated = tracker.invalidated();
     assert!(invalidated.contains(&"*".to_owned()) && ["last", "*"].contains(&invalidated.last().unwrap().as_str()));
+}
+
+#[tokio::test]
+async fn walks_and_subcommands_track_their_keys() {
+    let node = RedisNode::start(&[]).await;
+    let (mut tracker, mut writer) = (CachingClient::over(node.client(), ""), node.client());
+    for read in ["SINTER k", "ZUNION 1 k", "HSCAN k 0", "XINFO GROUPS k", "OBJECT ENCODING k", "MEMORY USAGE k"] {
+        tracker.call(read);
+        writer.call("SET k 1; WAIT 0 0; DEL k");
+        assert_eq!(tracker.invalidated(), ["k"], "{read}");
+    }
+}
+
+#[tokio::test]
+async fn key_that_a_batch_writes_and_reads_stays_tracked_with_noloop() {
+    let node = RedisNode::start(&[]).await;
+    let (mut tracker, mut writer) = (CachingClient::over(node.client(), " NOLOOP"), node.client());
+    let script = "EVAL redis.call('set',KEYS[1],'own')return(redis.call('get',KEYS[1])) 1 k";
+    for batch in ["SET k own; GET k", "MULTI; SET k own; GET k; EXEC", script] {
+        tracker.client.call(batch);
+        assert_eq!(tracker.invalidated(), [""; 0], "{batch}");
+        writer.call("SET k other");
+        assert_eq!(tracker.invalidated(), ["k"], "{batch}");
+    }
+}
+
+/// A library looks for invalidations only among the bytes that have arrived.
+#[tokio::test]
+async fn invalidation_of_an_own_write_is_not_later_than_its_reply() {
+    let node = RedisNode::start(&[]).await;
+    let mut tracker = CachingClient::over(node.client(), "");
+    for round in 0..200 {
+        tracker.get("k");
+        assert_eq!(tracker.call(&format!("SET k {round}")).0, ["k"]);
+        // A script counts as a read, so this invalidation follows the reply.
+        tracker.client.send(&encode("EVAL return(redis.call('incr',KEYS[1])) 1 k"));
+        let mut packet = [0; 256];
+        let length = tracker.client.stream.read(&mut packet).unwrap();
+        assert!(packet[..length].ends_with(b"invalidate\r\n*1\r\n$1\r\nk\r\n"), "{}", packet[..length].escape_ascii());
+    }
+}
+
+#[tokio::test]
+async fn target_of_a_redirect_hears_of_no_key_with_another_token() {
+    let (node, [all, shop]) =
+        RedisNode::with_tokens(["all --scope read,write", "shop --scope read --prefix shop/"]).await;
+    let [mut target, mut tracker, mut writer] = [(); 3].map(|()| node.client_with(&all));
+    tracker.call(&format!("CLIENT TRACKING ON BCAST REDIRECT {}", target.call("HELLO 3; CLIENT ID")));
+    writer.call("SET private 1");
+    assert_eq!(target.reply(), json!({">": ["invalidate", ["private"]]}));
+    target.call(&format!("AUTH {}", shop.token));
+    writer.call("SET private 2");
+    assert_eq!(target.reply(), json!({">": ["invalidate", "_"]}));
+}
+
+#[tokio::test]
+async fn prefixes_of_all_clients_have_a_limit_that_spares_short_ones() {
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_PUBSUB_BYTES", "1MiB")]).await;
+    let long = format!("CLIENT TRACKING ON BCAST PREFIX {}", "p".repeat(100_000));
+    let mut clients = [(); 3].map(|()| node.client());
+    clients[0].call(&long);
+    clients[1].call(&long);
+    clients[2].expect_error(&long, "OOM the prefixes of all clients fill their memory (CAUSEWAY_MAX_PUBSUB_BYTES)");
+    node.client().call("CLIENT TRACKING ON BCAST PREFIX cart/ PREFIX session/");
+    clients[0].call("CLIENT TRACKING OFF");
+    assert!(!is_error(&clients[2].pipeline(&long)[0]));
+}
+
+#[tokio::test]
+async fn clients_that_stall_in_turn_share_one_limit_for_invalidations() {
+    const LIMIT: usize = 16 << 20;
+    let node = RedisNode::start(&[("CAUSEWAY_MAX_PUBSUB_BYTES", &(2 * LIMIT).to_string())]).await;
+    let mut writer = node.client();
+    let mut stalled = Vec::new();
+    for client in 0..5 {
+        stalled.push(CachingClient::over(node.client(), &format!(" BCAST PREFIX {client}/")));
+        // One write has 14 MB of names, far more than the kernel takes.
+        writer.call(&format!("MSET {}", (0..1_750).map(|key| format!("{client}/{key:08000} 1")).join(" ")));
+    }
+    let unsent = causeway_testkit::redis::clients(&mut writer, "CLIENT LIST");
+    let unsent: usize = unsent.iter().map(|client| client["omem"].parse::<usize>().unwrap()).sum();
+    assert!(unsent <= LIMIT, "{unsent}");
+    assert_eq!(stalled[0].invalidated().len(), 1_750);
+    assert_eq!(stalled[4].invalidated(), ["*"]);
+}
+
+#[tokio::test]
+#[ignore = "compares CPU times"]
+async fn prefixes_of_other_keys_add_little_to_the_work_of_a_write() {
+    let node = RedisNode::start(&[]).await;
+    let mut writer = node.client();
+    let mut cpu_time_of_writes = || {
+        let before = node.process.cpu_time();
+        writer.call_in_batches("MSET", (0..200_000).map(|key| format!("key/{} 1", key % 1_000)));
+        node.process.cpu_time() - before
+    };
+    let track = |client: usize| CachingClient::over(node.client(), &format!(" BCAST PREFIX key/{client}/"));
+    let _first = track(0);
+    let beside_one = cpu_time_of_writes();
+    let _others = Vec::from_iter((1..900).map(track));
+    let beside_many = cpu_time_of_writes();
+    assert!(beside_many < 3 * beside_one, "{beside_many:?}, and {beside_one:?} beside one tracker");
 }

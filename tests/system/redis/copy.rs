@@ -45,7 +45,7 @@ fn contents(redis: &RealRedis) -> Vec<Value> {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn all_types_go_there_and_back_twice() {
     let (from, node, back) =
         (RealRedis::start(&DEBUG).await, RedisNode::start(&[]).await, RealRedis::start(&DEBUG).await);
@@ -64,7 +64,7 @@ async fn all_types_go_there_and_back_twice() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn collections_larger_than_a_request_or_a_reply_are_copied() {
     let (from, back) = (RealRedis::start(&DEBUG).await, RealRedis::start(&DEBUG).await);
     let (node, mut client, value) = (RedisNode::start(&[]).await, from.client(), vec![b'v'; 1 << 20]);
@@ -81,7 +81,7 @@ async fn collections_larger_than_a_request_or_a_reply_are_copied() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn what_is_left_out_is_named_and_the_rest_is_copied() {
     // Like a Redis before 7.0, this one tells only the time that is left.
     let from = RealRedis::start(&["--databases", "17", "--rename-command", "PEXPIRETIME", ""]).await;
@@ -106,7 +106,7 @@ async fn what_is_left_out_is_named_and_the_rest_is_copied() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn passwords_and_certificates_are_used_on_both_sides() {
     let (directory, authority, [tls_port]) = (TempDir::new().unwrap(), Authority::new("test"), free_ports());
     let files = TlsFiles::new(directory.path(), "any", &authority.issue(), &[&authority]);
@@ -142,7 +142,7 @@ async fn passwords_and_certificates_are_used_on_both_sides() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn master_of_a_redis_cluster_is_a_source() {
     let [bus, other_bus] = free_ports().map(|port| port.to_string());
     let start = async |bus| RealRedis::start(&["--cluster-enabled", "yes", "--cluster-port", bus]).await;
@@ -158,7 +158,7 @@ async fn master_of_a_redis_cluster_is_a_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs redis-server 7.0, and util-linux's script"]
+#[ignore = "needs redis-server 7.2, and util-linux's script"]
 async fn the_page_moves_a_redis_in_and_back() {
     let (redis, (cluster, ports)) = (RealRedis::start(&DEBUG).await, linked_cluster().await);
     let (keys, program) = (fill(&mut redis.client()), causeway().get_program().to_str().unwrap().to_owned());
@@ -186,7 +186,7 @@ async fn the_page_moves_a_redis_in_and_back() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn missing_commands_and_eviction_are_named() {
     let (redis, node) = (RealRedis::start(&["--maxmemory-policy", "allkeys-lru"]).await, RedisNode::start(&[]).await);
     redis.client().call("SETBIT flags 7 1; LASTSAVE; CLIENT ID");
@@ -201,7 +201,7 @@ async fn missing_commands_and_eviction_are_named() {
 
 /// HyperLogLogs are copied as strings.
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn hyperloglogs_go_on_counting_after_a_copy_each_way() {
     let (redis, node) = (RealRedis::start(&[]).await, RedisNode::start(&[]).await);
     for (size, count) in COUNTS {
@@ -217,7 +217,7 @@ async fn hyperloglogs_go_on_counting_after_a_copy_each_way() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn settings_of_the_other_commands_apply() {
     let (directory, authority) = (TempDir::new().unwrap(), Authority::new("test"));
     let files = TlsFiles::new(directory.path(), "any", &authority.issue(), &[&authority]);
@@ -249,7 +249,7 @@ async fn settings_of_the_other_commands_apply() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn port_without_tls_is_named() {
     let (redis, node) = (RealRedis::start(&["--requirepass", "p"]).await, RedisNode::start(&[]).await);
     for port in [redis.port, node.port] {
@@ -259,7 +259,7 @@ async fn port_without_tls_is_named() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn replica_is_complete_only_with_a_link() {
     let master = RealRedis::start(&["--repl-diskless-sync", "no"]).await;
     master.client().call("SET k v; ACL SETUSER default -psync -sync");
@@ -284,7 +284,7 @@ async fn redis_replacing(commands: &[(&str, &str)]) -> RealRedis {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn databases_are_found_without_info() {
     let (from, node) = (redis_replacing(&[("INFO", "LOLWUT")]).await, RedisNode::start(&[]).await);
     from.client().call("SET a 0; SELECT 15; SET b 15");
@@ -299,7 +299,7 @@ async fn databases_are_found_without_info() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn database_0_needs_no_info_select_or_dbsize() {
     let hidden = ["INFO", "SELECT", "DBSIZE"].map(|command| ["--rename-command", command, ""]).concat();
     let (from, node, back) =

@@ -1,11 +1,13 @@
-//! A node and a real Redis 7.0 get the same bytes, and must give the same replies.
+//! A node and a real Redis 7.2 get the same bytes, and must give the same replies.
 
 mod connections;
 mod full_disk;
+mod geo;
 mod hyperloglogs;
 mod key_positions;
 mod libraries;
 mod pubsub;
+mod rows;
 mod scripts;
 mod small_collections;
 mod streams;
@@ -68,10 +70,10 @@ fn without_negative_zero(reply: &Value) -> Value {
     }
 }
 
-/// From 1e17 on, `ZSCAN` of Redis prints a score with or without an exponent, by the encoding of its sorted set.
+/// `ZSCAN` of Redis prints a score with the fewest digits or with 17, by the encoding of its sorted set.
 fn with_uniform_scores(page: &Value) -> Value {
     let uniform = |(index, item): (usize, &Value)| match item.as_str().map(str::parse::<f64>) {
-        Some(Ok(score)) if index % 2 == 1 && score.is_finite() && score.abs() >= 1e17 => json!(score),
+        Some(Ok(score)) if index % 2 == 1 && score.is_finite() => json!(score),
         _ => item.clone(),
     };
     page.as_array().into_iter().flatten().enumerate().map(uniform).collect()
@@ -98,6 +100,7 @@ fn normalized(command: &str, reply: &Value) -> Value {
             shape(reply)
         }
         // Redis has no replicas.
+        "waitaof" => shape(reply),
         "wait" if reply.as_u64().is_some_and(|peers| peers <= 2) => shape(reply),
         // The estimates differ, and the encoding of Redis depends on the history of a key.
         "memory" | "object" => shape(reply),
@@ -148,35 +151,36 @@ fn compare(clients: &mut [Client; 2], commands: &[String], is_inline: bool) -> R
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn random_commands_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let succeeded = compare_random_commands(COMMANDS, |_| {}, || servers.clients());
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses the commands of Redis Cluster, too, and lacks `SENTINEL`. Subscriptions, scripts, `MONITOR` and
+    // Redis refuses the commands of Redis Cluster, too, and lacks `SENTINEL`. Subscriptions, scripts, geo, `MONITOR` and
     // `SLOWLOG` have tests of their own.
     let missing = all
         .difference(&succeeded)
-        .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script");
+        .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script")
+        .filter(|name| !name.starts_with("geo"));
     let expected = ["asking", "cluster", "monitor", "readonly", "readwrite", "sentinel", "slowlog"];
     assert_eq!(Vec::from_iter(missing), expected);
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn forwarded_commands_and_scripts_get_the_replies_of_redis() {
     compare_at_follower(COMMANDS / 20).await;
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn endurance_run_of_forwarded_commands_gets_the_replies_of_redis() {
     compare_at_follower(COMMANDS).await;
 }
 
 /// These need a Redis of their own: after any float out of range, it refuses to sort numbers until it has parsed another.
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn numbers_are_sorted_as_in_redis() {
     const FORMS: &str = "rpush|sadd numbers J J [J], del numbers, set 1.1|1.2|1.-3 J|J|0.5|x,
         sort|sort_ro numbers [desc|asc|alpha|limit+I+I|get+#|store+bits|limit+1], lrange bits 0 -1,
@@ -236,7 +240,7 @@ fn compare_random_commands(
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn info_has_the_names_and_the_counts_of_redis() {
     let servers = Servers::start().await;
     let reads = "GET #; MGET # # none; EXISTS # none; TYPE #; TTL #; STRLEN #; GETRANGE # 0 1; GETEX #; HGET # f; \
@@ -262,7 +266,7 @@ async fn info_has_the_names_and_the_counts_of_redis() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn unusual_bytes_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let cases = [

@@ -37,7 +37,7 @@ fn command(random: &mut Rng) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn ranks_in_large_collections_are_those_of_redis() {
     let node = RedisNode::start(&[]).await;
     let redis = RealRedis::start(&[]).await;

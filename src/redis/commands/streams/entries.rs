@@ -107,7 +107,7 @@ pub(in crate::commands) fn xadd(call: &mut Call) -> Result<Reply> {
     }
     options.check(false)?;
     if call.args.len() == 0 || !call.args.len().is_multiple_of(2) {
-        return Err(wrong_arity(call.name));
+        return Err(wrong_arity(call.spec.name));
     }
     if wanted == NewId::Exact(StreamId::ZERO) {
         return Err(error("The ID specified in XADD must be greater than 0-0"));
@@ -188,6 +188,9 @@ pub(in crate::commands) fn xsetid(call: &mut Call) -> Result<Reply> {
     }
     if !exists(call, &key)? {
         return Err(NO_SUCH_KEY);
+    }
+    if call.keys.stream_state(&key)?.max_deleted_id > id {
+        return Err(error("The ID specified in XSETID is smaller than current max_deleted_entry_id"));
     }
     if call.keys.outermost_id(&key, End::Last)? > Some(id) {
         return Err(error("The ID specified in XSETID is smaller than the target stream top item"));

@@ -61,7 +61,7 @@ pub(in crate::commands) fn xgroup(call: &mut Call) -> Result<Reply> {
             Ok(OK)
         }
         (b"destroy", _) => destroy(call, at),
-        (b"createconsumer", _) => create_consumer(call, at, id_or_consumer),
+        (b"createconsumer", _) => create_consumer(call, at, id_or_consumer).map(Reply::from),
         (b"delconsumer", _) => delete_consumer(call, at, id_or_consumer, removed),
         _ => Err(misused_subcommand(call, subcommand)),
     }
@@ -93,12 +93,13 @@ fn clear(call: &mut Call, at: GroupName) -> Result<bool> {
     Ok(is_gone)
 }
 
-fn create_consumer(call: &mut Call, at: GroupName, consumer: &[u8]) -> Result<Reply> {
+/// Returns whether the consumer is new.
+pub(super) fn create_consumer(call: &mut Call, at: GroupName, consumer: &[u8]) -> Result<bool> {
     let is_new = !call.keys.has_consumer(at, consumer)?;
     if is_new {
         call.keys.see_consumer(at, consumer)?;
     }
-    Ok(is_new.into())
+    Ok(is_new)
 }
 
 fn delete_consumer(call: &mut Call, at: GroupName, consumer: &[u8], earlier: usize) -> Result<Reply> {

@@ -125,6 +125,7 @@ impl StreamReport<'_, '_, '_> {
         Ok(Reply::map(fields))
     }
 
+    /// A consumer has one time, that of its last delivery. Noting each attempt would make a write of every empty read.
     fn consumers(&mut self, at: GroupName) -> Result<Reply> {
         let counts = PendingCounts::of(self.call, at)?.by_consumer;
         let mut rows = Vec::new();
@@ -133,9 +134,13 @@ impl StreamReport<'_, '_, '_> {
             let pending = counts.get(&*name).copied().unwrap_or(0).into();
             let mut fields: InfoFields = vec![("name", name.clone().into())];
             match self.listed {
-                None => fields.extend([("pending", pending), ("idle", idle_ms(self.call, seen_ms).into())]),
+                None => {
+                    let idle_ms = idle_ms(self.call, seen_ms);
+                    fields.extend([("pending", pending), ("idle", idle_ms.into()), ("inactive", idle_ms.into())]);
+                }
                 Some(most) => fields.extend([
                     ("seen-time", seen_ms.cast_signed().into()),
+                    ("active-time", seen_ms.cast_signed().into()),
                     ("pel-count", pending),
                     ("pending", self.pending(at, Some(&name), most)?),
                 ]),

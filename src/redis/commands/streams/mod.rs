@@ -98,13 +98,13 @@ fn group_of_key(call: &Call, at: GroupName, context: &str) -> Result<ConsumerGro
 }
 
 fn misused_subcommand(call: &Call, subcommand: &[u8]) -> CommandError {
-    let command = call.name.to_ascii_uppercase();
+    let command = call.spec.name.to_ascii_uppercase();
     format!("unknown subcommand or wrong number of arguments for '{}'. Try {command} HELP.", shown(subcommand)).into()
 }
 
 /// Answers the subcommand `HELP`.
 fn help(call: &Call) -> Reply {
-    Reply::array(super::find(call.name.as_bytes()).map(|spec| Reply::Status(spec.usage)))
+    Reply::array([Reply::Status(call.spec.usage)])
 }
 
 /// Returns how many records a command may change or skip before it goes on in another op. A transaction is one op.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use causeway_protocol::types::{GroupName, PendingEntry, StreamId};
 
+use super::groups::create_consumer;
 use super::{group_of_key, parse_id, range_end, range_start, take_count, take_ids};
 use crate::call::Call;
 use crate::element_list::{Columns, ElementList, ReplySize};
@@ -116,7 +117,7 @@ struct EntryClaim<'a> {
 
 fn take_number(call: &mut Call, what: &str) -> Result<i64> {
     integer(call.bytes()?)
-        .ok_or_else(|| format!("Invalid {what} argument for {}", call.name.to_ascii_uppercase()).into())
+        .ok_or_else(|| format!("Invalid {what} argument for {}", call.spec.name.to_ascii_uppercase()).into())
 }
 
 impl<'a> EntryClaim<'a> {
@@ -188,6 +189,7 @@ pub(in crate::commands) fn xclaim(call: &mut Call) -> Result<Reply> {
         claim.delivered_ms = delivered_ms.cast_unsigned();
     }
     call.keys.advance_group(at, last_id)?;
+    create_consumer(call, at, claim.consumer)?;
     for id in ids {
         claim.claim(call, id)?;
     }
@@ -210,6 +212,7 @@ pub(in crate::commands) fn xautoclaim(call: &mut Call) -> Result<Reply> {
         }
     }
     group_of_key(call, at, "")?;
+    create_consumer(call, at, claim.consumer)?;
     // The cursor leads the client to the rest.
     let attempts = (count * ATTEMPTS_PER_CLAIM).min(super::part_records(call));
     let pending = call.keys.pending_entries(at, None, start..=StreamId::MAX)?.take(attempts + 1);

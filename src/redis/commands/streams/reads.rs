@@ -9,6 +9,7 @@ use causeway_protocol::types::CollectionType::Stream;
 use causeway_protocol::types::key_name::name_of;
 use causeway_protocol::types::{ConsumerGroup, DataType, DeliveryLimits, End, GroupName, PendingEntry, StreamId};
 
+use super::groups::create_consumer;
 use super::{exists, group_of_key, no_group, parse_id, part_records, take_count};
 use crate::call::{Call, UnfinishedCommand};
 use crate::commands::blocking::{self, BlockedPop};
@@ -18,7 +19,6 @@ use crate::reply::{Reply, Resp};
 
 /// As in Redis, a client that has waited gets at most so many entries, unless it names a count.
 const COUNT_AFTER_WAIT: usize = 1_000;
-const UNBALANCED: &str = "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
 const ONLY_WITH_GROUP: &str =
     "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
 const ONLY_WITHOUT_GROUP: &str = "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
@@ -44,7 +44,9 @@ impl<'a> StreamRead<'a> {
         loop {
             match (&*call.option().ok_or(SYNTAX)?, call.args.len()) {
                 ("block", 1..) if call.is_in_script => {
-                    return Err(format!("{} command is not allowed with BLOCK option from scripts", call.name).into());
+                    return Err(
+                        format!("{} command is not allowed with BLOCK option from scripts", call.spec.name).into()
+                    );
                 }
                 ("block", 1..) => read.timeout = Some(blocking::timeout_in_millis(call.bytes()?)?),
                 ("count", 1..) => read.count = take_count(call)?,
@@ -60,7 +62,11 @@ impl<'a> StreamRead<'a> {
                     read.consumer = call.bytes()?;
                 }
                 ("noack", _) => read.skips_acknowledgement = true,
-                ("streams", rest) if rest % 2 == 1 => return Err(error(UNBALANCED)),
+                ("streams", rest) if rest % 2 == 1 => {
+                    let (name, newest) = (call.spec.name, if call.spec.access.writes() { '>' } else { '$' });
+                    let rule = format!("for each stream key an ID or '{newest}' must be specified.");
+                    return Err(format!("Unbalanced '{name}' list of streams: {rule}").into());
+                }
                 ("streams", 1..) => break,
                 _ => return Err(SYNTAX),
             }
@@ -159,6 +165,9 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
         if start.is_some() || entries.len() > 0 {
             call.keys.see_consumer(at, read.consumer)?;
             found.push(call, key, entries)?;
+        } else if read.timeout.is_none() {
+            // A consumer that only waits writes nothing, so it keeps no stream from a concurrent delete.
+            create_consumer(call, at, read.consumer)?;
         }
     }
     if !found.streams.is_empty() {

@@ -4,17 +4,19 @@ use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
 use causeway_protocol::types::End::{First, Last};
 use causeway_protocol::types::KeyCause;
 
-use crate::commands::Access::{Read, Scan, Update, Write};
-use crate::commands::Flag::Alone;
-use crate::commands::Group::{Hashes, Lists, Sets, SortedSets, Streams};
+use crate::commands::Access::{Read, Update, Write};
+use crate::commands::Flag::{AddsNothing, Alone, Walks};
+use crate::commands::Group::{Geo, Hashes, Lists, Sets, SortedSets, Streams};
+use crate::commands::blocking::TimeoutPosition::{AfterBlock, AtEnd, AtStart};
 use crate::commands::combinations::Output;
 use crate::commands::combinations::SetOperation::{Difference, Intersection, Union};
+use crate::commands::geo::search::{Center, georadius, geosearch};
 use crate::commands::key_positions::KeyPositions::{
-    AfterStreams, AllButLast, AllKeys, Counted, KeyAndCounted, NoKeys, OneKey, TwoKeys,
+    AfterStreams, AfterSubcommand, AllButLast, AllKeys, Counted, KeyAndCounted, KeyAndGeoStore, OneKey, TwoKeys,
 };
 use crate::commands::sorted_sets::RangeBy;
 use crate::commands::{
-    CommandSpec, combinations, command, elements, hashes, lists, random, ranked, sets, sorted_sets, streams,
+    CommandSpec, combinations, command, elements, geo, hashes, lists, random, ranked, sets, sorted_sets, streams,
 };
 use crate::element_list::{Columns, Grouping};
 use crate::reply::{OK, Reply};
@@ -38,25 +40,26 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("key field", "Returns the length of a field in bytes"),
     command(Hashes, "hrandfield", -2, Read, OneKey, |call| random::names(call, Hash, "withvalues"))
         .help("key [count [WITHVALUES]]", "Returns random fields"),
-    command(Hashes, "hscan", -3, Scan, OneKey, |call| elements::scan(call, Hash))
-        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next fields"),
+    command(Hashes, "hscan", -3, Read, OneKey, |call| elements::scan(call, Hash))
+        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next fields").with(&[Walks]),
     command(Hashes, "hset", -4, Write, OneKey, hashes::hset).help("key field value [field value ...]", "Writes fields"),
     command(Hashes, "hmset", -4, Write, OneKey, |call| hashes::hset(call).map(|_| OK))
         .help("key field value [field value ...]", "Writes fields"),
     command(Hashes, "hsetnx", 4, Write, OneKey, hashes::hsetnx)
         .help("key field value", "Writes a field if it does not exist"),
     command(Hashes, "hdel", -3, Write, OneKey, |call| elements::remove(call, Hash))
-        .help("key field [field ...]", "Deletes fields"),
+        .help("key field [field ...]", "Deletes fields").with(&[AddsNothing]),
     command(Hashes, "hincrby", 4, Update, OneKey, hashes::hincrby).help("key field amount", "Adds a whole number"),
     command(Hashes, "hincrbyfloat", 4, Update, OneKey, hashes::hincrbyfloat)
         .help("key field amount", "Adds any number, and writes the sum").causing(KeyCause::HIncrByFloat),
 
     command(Sets, "sadd", -3, Write, OneKey, sets::sadd).help("key member [member ...]", "Adds members"),
     command(Sets, "srem", -3, Write, OneKey, |call| elements::remove(call, Set))
-        .help("key member [member ...]", "Removes members"),
-    command(Sets, "smove", 4, Update, TwoKeys, sets::smove).help("key newkey member", "Moves a member to another set"),
+        .help("key member [member ...]", "Removes members").with(&[AddsNothing]),
+    command(Sets, "smove", 4, Update, TwoKeys, sets::smove).help("key newkey member", "Moves a member to another set")
+        .with(&[AddsNothing]),
     command(Sets, "spop", -2, Update, OneKey, sets::spop)
-        .help("key [count]", "Removes random members, and returns them").causing(KeyCause::SPop),
+        .help("key [count]", "Removes random members, and returns them").causing(KeyCause::SPop).with(&[AddsNothing]),
     command(Sets, "scard", 2, Read, OneKey, |call| elements::count(call, Set)).help("key", "Counts the members"),
     command(Sets, "sismember", 3, Read, OneKey, |call| elements::contains(call, Set))
         .help("key member", "Tells whether the set has a member"),
@@ -65,16 +68,16 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(Sets, "smembers", 2, Read, OneKey, |call| elements::all(call, Set, Columns::Names, Grouping::Set))
         .help("key", "Returns all members"),
     command(Sets, "srandmember", -2, Read, OneKey, sets::srandmember).help("key [count]", "Returns random members"),
-    command(Sets, "sscan", -3, Scan, OneKey, |call| elements::scan(call, Set))
-        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next members"),
-    command(Sets, "sinter", -2, Scan, AllKeys, |call| sets::read_combined(call, Intersection))
-        .help("key [key ...]", "Returns the members that all sets have"),
-    command(Sets, "sunion", -2, Scan, AllKeys, |call| sets::read_combined(call, Union))
-        .help("key [key ...]", "Returns the members that any set has"),
-    command(Sets, "sdiff", -2, Scan, AllKeys, |call| sets::read_combined(call, Difference))
-        .help("key [key ...]", "Returns the members that only the first set has"),
-    command(Sets, "sintercard", -3, Scan, Counted(0), sets::sintercard)
-        .help("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have"),
+    command(Sets, "sscan", -3, Read, OneKey, |call| elements::scan(call, Set))
+        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next members").with(&[Walks]),
+    command(Sets, "sinter", -2, Read, AllKeys, |call| sets::read_combined(call, Intersection))
+        .help("key [key ...]", "Returns the members that all sets have").with(&[Walks]),
+    command(Sets, "sunion", -2, Read, AllKeys, |call| sets::read_combined(call, Union))
+        .help("key [key ...]", "Returns the members that any set has").with(&[Walks]),
+    command(Sets, "sdiff", -2, Read, AllKeys, |call| sets::read_combined(call, Difference))
+        .help("key [key ...]", "Returns the members that only the first set has").with(&[Walks]),
+    command(Sets, "sintercard", -3, Read, Counted(0), sets::sintercard)
+        .help("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have").with(&[Walks]),
     command(Sets, "sinterstore", -3, Update, AllKeys, |call| sets::store_combined(call, Intersection))
         .help("newkey key [key ...]", "Writes the result of SINTER").causing(KeyCause::SInterStore),
     command(Sets, "sunionstore", -3, Update, AllKeys, |call| sets::store_combined(call, Union))
@@ -87,25 +90,32 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(SortedSets, "zincrby", 4, Update, OneKey, |call| sorted_sets::add(call, true))
         .help("key amount member", "Adds to a score"),
     command(SortedSets, "zrem", -3, Write, OneKey, |call| elements::remove(call, SortedSet))
-        .help("key member [member ...]", "Removes members"),
+        .help("key member [member ...]", "Removes members").with(&[AddsNothing]),
     command(SortedSets, "zremrangebyrank", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Rank))
-        .help("key start stop", "Removes the members between two ranks").causing(KeyCause::ZRemRangeByRank),
+        .help("key start stop", "Removes the members between two ranks").causing(KeyCause::ZRemRangeByRank)
+        .with(&[AddsNothing]),
     command(SortedSets, "zremrangebyscore", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Score))
-        .help("key min max", "Removes the members between two scores").causing(KeyCause::ZRemRangeByScore),
+        .help("key min max", "Removes the members between two scores").causing(KeyCause::ZRemRangeByScore)
+        .with(&[AddsNothing]),
     command(SortedSets, "zremrangebylex", 4, Write, OneKey, |call| sorted_sets::remove_range(call, RangeBy::Name))
-        .help("key min max", "Removes the members between two names").causing(KeyCause::ZRemRangeByLex),
+        .help("key min max", "Removes the members between two names").causing(KeyCause::ZRemRangeByLex)
+        .with(&[AddsNothing]),
     command(SortedSets, "zpopmin", -2, Update, OneKey, |call| sorted_sets::pop(call, First))
-        .help("key [count]", "Takes the members with the lowest scores"),
+        .help("key [count]", "Takes the members with the lowest scores").with(&[AddsNothing]),
     command(SortedSets, "zpopmax", -2, Update, OneKey, |call| sorted_sets::pop(call, Last))
-        .help("key [count]", "Takes the members with the highest scores"),
+        .help("key [count]", "Takes the members with the highest scores").with(&[AddsNothing]),
     command(SortedSets, "zmpop", -4, Update, Counted(0), |call| ranked::pop_many(call, SortedSet, false))
-        .help("numkeys key [key ...] MIN|MAX [COUNT count]", "Takes members from the first key that has some"),
+        .help("numkeys key [key ...] MIN|MAX [COUNT count]", "Takes members from the first key that has some")
+        .with(&[AddsNothing]),
     command(SortedSets, "bzpopmin", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, SortedSet, First))
-        .help("key [key ...] timeout", "Takes the lowest member, or waits for one"),
+        .help("key [key ...] timeout", "Takes the lowest member, or waits for one").with(&[AddsNothing])
+        .blocking(AtEnd),
     command(SortedSets, "bzpopmax", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, SortedSet, Last))
-        .help("key [key ...] timeout", "Takes the highest member, or waits for one"),
+        .help("key [key ...] timeout", "Takes the highest member, or waits for one").with(&[AddsNothing])
+        .blocking(AtEnd),
     command(SortedSets, "bzmpop", -5, Update, Counted(1), |call| ranked::pop_many(call, SortedSet, true))
-        .help("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Like ZMPOP, but waits for a member"),
+        .help("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Like ZMPOP, but waits for a member")
+        .with(&[AddsNothing]).blocking(AtStart),
     command(SortedSets, "zcard", 2, Read, OneKey, |call| elements::count(call, SortedSet))
         .help("key", "Counts the members"),
     command(SortedSets, "zcount", 4, Read, OneKey, |call| sorted_sets::count(call, RangeBy::Score))
@@ -115,10 +125,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(SortedSets, "zscore", 3, Read, OneKey, sorted_sets::zscore).help("key member", "Returns a score"),
     command(SortedSets, "zmscore", -3, Read, OneKey, sorted_sets::zmscore)
         .help("key member [member ...]", "Returns several scores"),
-    command(SortedSets, "zrank", 3, Read, OneKey, |call| sorted_sets::rank(call, First))
-        .help("key member", "Returns the rank, from the lowest score"),
-    command(SortedSets, "zrevrank", 3, Read, OneKey, |call| sorted_sets::rank(call, Last))
-        .help("key member", "Returns the rank, from the highest score"),
+    command(SortedSets, "zrank", -3, Read, OneKey, |call| sorted_sets::rank(call, First))
+        .help("key member [WITHSCORE]", "Returns the rank, from the lowest score"),
+    command(SortedSets, "zrevrank", -3, Read, OneKey, |call| sorted_sets::rank(call, Last))
+        .help("key member [WITHSCORE]", "Returns the rank, from the highest score"),
     command(SortedSets, "zrange", -4, Read, OneKey, |call| sorted_sets::range(call, None))
         .help("key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "Returns a range of members"),
     command(SortedSets, "zrevrange", -4, Read, OneKey, |call| sorted_sets::range(call, Some((RangeBy::Rank, Last))))
@@ -139,19 +149,19 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .causing(KeyCause::ZRangeStore),
     command(SortedSets, "zrandmember", -2, Read, OneKey, |call| random::names(call, SortedSet, "withscores"))
         .help("key [count [WITHSCORES]]", "Returns random members"),
-    command(SortedSets, "zscan", -3, Scan, OneKey, |call| elements::scan(call, SortedSet))
-        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next members"),
-    command(SortedSets, "zinter", -3, Scan, Counted(0), |call| combinations::combine(call, Intersection, Output::Reply))
+    command(SortedSets, "zscan", -3, Read, OneKey, |call| elements::scan(call, SortedSet))
+        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next members").with(&[Walks]),
+    command(SortedSets, "zinter", -3, Read, Counted(0), |call| combinations::combine(call, Intersection, Output::Reply))
         .help("numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
-            "Returns the members that all keys have"),
-    command(SortedSets, "zunion", -3, Scan, Counted(0), |call| combinations::combine(call, Union, Output::Reply))
+            "Returns the members that all keys have").with(&[Walks]),
+    command(SortedSets, "zunion", -3, Read, Counted(0), |call| combinations::combine(call, Union, Output::Reply))
         .help("numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]",
-            "Returns the members that any key has"),
-    command(SortedSets, "zdiff", -3, Scan, Counted(0), |call| combinations::combine(call, Difference, Output::Reply))
-        .help("numkeys key [key ...] [WITHSCORES]", "Returns the members that only the first key has"),
-    command(SortedSets, "zintercard", -3, Scan, Counted(0),
+            "Returns the members that any key has").with(&[Walks]),
+    command(SortedSets, "zdiff", -3, Read, Counted(0), |call| combinations::combine(call, Difference, Output::Reply))
+        .help("numkeys key [key ...] [WITHSCORES]", "Returns the members that only the first key has").with(&[Walks]),
+    command(SortedSets, "zintercard", -3, Read, Counted(0),
         |call| combinations::combine(call, Intersection, Output::Count))
-        .help("numkeys key [key ...] [LIMIT limit]", "Counts the members that all keys have"),
+        .help("numkeys key [key ...] [LIMIT limit]", "Counts the members that all keys have").with(&[Walks]),
     command(SortedSets, "zinterstore", -4, Update, KeyAndCounted,
         |call| combinations::combine(call, Intersection, Output::Store))
         .help("newkey numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX]",
@@ -164,6 +174,29 @@ pub(super) const ROWS: &[CommandSpec] = &[
         |call| combinations::combine(call, Difference, Output::Store))
         .help("newkey numkeys key [key ...]", "Writes the result of ZDIFF").causing(KeyCause::ZDiffStore),
 
+    command(Geo, "geoadd", -5, Write, OneKey, geo::geoadd)
+        .help("key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Writes the places of members"),
+    command(Geo, "geopos", -2, Read, OneKey, geo::geopos).help("key [member ...]", "Returns longitudes and latitudes"),
+    command(Geo, "geohash", -2, Read, OneKey, geo::geohash).help("key [member ...]", "Returns places as geohashes"),
+    command(Geo, "geodist", -4, Read, OneKey, geo::geodist)
+        .help("key member member [M|KM|FT|MI]", "Returns the distance between two members"),
+    command(Geo, "geosearch", -7, Read, OneKey, |call| geosearch(call, false))
+        .help("key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius unit|BYBOX width height unit \
+               [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", "Returns the members in a circle or a box"),
+    command(Geo, "geosearchstore", -8, Update, TwoKeys, |call| geosearch(call, true))
+        .help("newkey key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius unit|BYBOX width height unit \
+               [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", "Writes the result of GEOSEARCH").causing(KeyCause::ZRangeStore),
+    command(Geo, "georadius", -6, Update, KeyAndGeoStore, |call| georadius(call, Center::Point, true))
+        .help("key longitude latitude radius unit [option ...] [STORE|STOREDIST newkey]", "Like GEOSEARCH with FROMLONLAT")
+        .or_reading("georadius_ro").causing(KeyCause::ZRangeStore),
+    command(Geo, "georadius_ro", -6, Read, OneKey, |call| georadius(call, Center::Point, false))
+        .help("key longitude latitude radius unit [option ...]", "Like GEORADIUS without STORE"),
+    command(Geo, "georadiusbymember", -5, Update, KeyAndGeoStore, |call| georadius(call, Center::Member, true))
+        .help("key member radius unit [option ...] [STORE|STOREDIST newkey]", "Like GEOSEARCH with FROMMEMBER")
+        .or_reading("georadiusbymember_ro").causing(KeyCause::ZRangeStore),
+    command(Geo, "georadiusbymember_ro", -5, Read, OneKey, |call| georadius(call, Center::Member, false))
+        .help("key member radius unit [option ...]", "Like GEORADIUSBYMEMBER without STORE"),
+
     command(Lists, "lpush", -3, Write, OneKey, |call| lists::push(call, First, true))
         .help("key element [element ...]", "Adds elements before the first"),
     command(Lists, "rpush", -3, Write, OneKey, |call| lists::push(call, Last, true))
@@ -173,25 +206,28 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(Lists, "rpushx", -3, Write, OneKey, |call| lists::push(call, Last, false))
         .help("key element [element ...]", "Like RPUSH, if the list exists"),
     command(Lists, "lpop", -2, Update, OneKey, |call| lists::pop(call, First))
-        .help("key [count]", "Takes the first elements"),
+        .help("key [count]", "Takes the first elements").with(&[AddsNothing]),
     command(Lists, "rpop", -2, Update, OneKey, |call| lists::pop(call, Last))
-        .help("key [count]", "Takes the last elements"),
+        .help("key [count]", "Takes the last elements").with(&[AddsNothing]),
     command(Lists, "lmpop", -4, Update, Counted(0), |call| ranked::pop_many(call, List, false))
-        .help("numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Takes elements from the first key that has some"),
+        .help("numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Takes elements from the first key that has some")
+        .with(&[AddsNothing]),
     command(Lists, "lmove", 5, Update, TwoKeys, |call| lists::move_one(call, None, false))
         .help("key newkey LEFT|RIGHT LEFT|RIGHT", "Moves an element to another list"),
     command(Lists, "rpoplpush", 3, Update, TwoKeys, |call| lists::move_one(call, Some([Last, First]), false))
         .help("key newkey", "Like LMOVE with RIGHT and LEFT"),
     command(Lists, "blpop", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, List, First))
-        .help("key [key ...] timeout", "Takes the first element, or waits for one"),
+        .help("key [key ...] timeout", "Takes the first element, or waits for one").with(&[AddsNothing])
+        .blocking(AtEnd),
     command(Lists, "brpop", -3, Update, AllButLast, |call| ranked::pop_or_wait(call, List, Last))
-        .help("key [key ...] timeout", "Takes the last element, or waits for one"),
+        .help("key [key ...] timeout", "Takes the last element, or waits for one").with(&[AddsNothing]).blocking(AtEnd),
     command(Lists, "blmpop", -5, Update, Counted(1), |call| ranked::pop_many(call, List, true))
-        .help("timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Like LMPOP, but waits for an element"),
+        .help("timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Like LMPOP, but waits for an element")
+        .with(&[AddsNothing]).blocking(AtStart),
     command(Lists, "blmove", 6, Update, TwoKeys, |call| lists::move_one(call, None, true))
-        .help("key newkey LEFT|RIGHT LEFT|RIGHT timeout", "Like LMOVE, but waits for an element"),
+        .help("key newkey LEFT|RIGHT LEFT|RIGHT timeout", "Like LMOVE, but waits for an element").blocking(AtEnd),
     command(Lists, "brpoplpush", 4, Update, TwoKeys, |call| lists::move_one(call, Some([Last, First]), true))
-        .help("key newkey timeout", "Like RPOPLPUSH, but waits for an element"),
+        .help("key newkey timeout", "Like RPOPLPUSH, but waits for an element").blocking(AtEnd),
     command(Lists, "llen", 2, Read, OneKey, |call| elements::count(call, List)).help("key", "Counts the elements"),
     command(Lists, "lindex", 3, Read, OneKey, lists::lindex).help("key index", "Returns an element"),
     command(Lists, "lrange", 4, Read, OneKey, lists::lrange).help("key start stop", "Returns a range of elements"),
@@ -201,16 +237,17 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(Lists, "linsert", 5, Write, OneKey, lists::linsert)
         .help("key BEFORE|AFTER pivot element", "Adds an element beside another"),
     command(Lists, "lrem", 4, Write, OneKey, lists::lrem)
-        .help("key count element", "Removes the elements with a value"),
+        .help("key count element", "Removes the elements with a value").with(&[AddsNothing]),
     command(Lists, "ltrim", 4, Write, OneKey, lists::ltrim)
-        .help("key start stop", "Removes the elements outside a range"),
+        .help("key start stop", "Removes the elements outside a range").with(&[AddsNothing]),
 
     command(Streams, "xadd", -5, Write, OneKey, streams::entries::xadd)
         .help("key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]",
             "Adds an entry"),
     command(Streams, "xtrim", -4, Write, OneKey, streams::entries::xtrim)
-        .help("key MAXLEN|MINID [=|~] threshold [LIMIT count]", "Removes the first entries"),
-    command(Streams, "xdel", -3, Write, OneKey, streams::entries::xdel).help("key id [id ...]", "Deletes entries"),
+        .help("key MAXLEN|MINID [=|~] threshold [LIMIT count]", "Removes the first entries").with(&[AddsNothing]),
+    command(Streams, "xdel", -3, Write, OneKey, streams::entries::xdel).help("key id [id ...]", "Deletes entries")
+        .with(&[AddsNothing]),
     command(Streams, "xsetid", -3, Write, OneKey, streams::entries::xsetid)
         .help("key id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the last id").causing(KeyCause::XSetId),
     command(Streams, "xlen", 2, Read, OneKey, streams::entries::xlen).help("key", "Counts the entries"),
@@ -220,23 +257,24 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("key end start [COUNT count]", "Like XRANGE, from the last entry"),
     command(Streams, "xread", -4, Read, AfterStreams, streams::reads::xread)
         .help("[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]", "Returns later entries, or waits for one")
-        .with(&[Alone]),
-    command(Streams, "xgroup", -2, Write, NoKeys, streams::groups::xgroup)
+        .with(&[Alone]).blocking(AfterBlock),
+    command(Streams, "xgroup", -2, Write, AfterSubcommand, streams::groups::xgroup)
         .help("CREATE key group id [MKSTREAM] [ENTRIESREAD count]|SETID key group id [ENTRIESREAD count]|\
                DESTROY key group|CREATECONSUMER key group consumer|DELCONSUMER key group consumer|HELP",
             "Manages consumer groups"),
     command(Streams, "xreadgroup", -7, Update, AfterStreams, streams::reads::xreadgroup)
         .help("GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key [key ...] id [id ...]",
-            "Delivers entries to a consumer, or waits for one"),
+            "Delivers entries to a consumer, or waits for one").with(&[AddsNothing]).blocking(AfterBlock),
     command(Streams, "xack", -4, Write, OneKey, streams::pending::xack)
-        .help("key group id [id ...]", "Acknowledges pending entries"),
+        .help("key group id [id ...]", "Acknowledges pending entries").with(&[AddsNothing]),
     command(Streams, "xpending", -3, Read, OneKey, streams::pending::xpending)
         .help("key group [[IDLE ms] start end count [consumer]]", "Counts or lists pending entries"),
     command(Streams, "xclaim", -6, Update, OneKey, streams::pending::xclaim)
         .help("key group consumer idle-ms id [id ...] [IDLE ms|TIME unix-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-            "Gives pending entries to another consumer"),
+            "Gives pending entries to another consumer").with(&[AddsNothing]),
     command(Streams, "xautoclaim", -6, Update, OneKey, streams::pending::xautoclaim)
-        .help("key group consumer idle-ms start [COUNT count] [JUSTID]", "Claims the next idle entries"),
-    command(Streams, "xinfo", -2, Read, NoKeys, streams::info::xinfo)
+        .help("key group consumer idle-ms start [COUNT count] [JUSTID]", "Claims the next idle entries")
+        .with(&[AddsNothing]),
+    command(Streams, "xinfo", -2, Read, AfterSubcommand, streams::info::xinfo)
         .help("STREAM key [FULL [COUNT count]]|GROUPS key|CONSUMERS key group|HELP", "Describes a stream"),
 ];

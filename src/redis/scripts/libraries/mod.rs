@@ -1,4 +1,4 @@
-//! The libraries that scripts find in Redis 7.0: Lua 5.1's standard library, `cjson`, `cmsgpack`, `struct` and `bit`.
+//! The libraries that scripts find in Redis: Lua 5.1's standard library, `cjson`, `cmsgpack`, `struct` and `bit`.
 //!
 //! `cjson` and `cmsgpack` are written in Rust. The others are Lua, so the limits of time and memory hold inside them as in
 //! any script. Their code runs with Luau's own globals, which no script can reach. Scripts get new globals, with only what

@@ -123,7 +123,7 @@ async fn wait_for_an_op_of_another_node_asks_the_third() {
     let nodes = plan.start_linked().await;
     nodes[0].api.set("key", "value").await;
     until_equal(&nodes, 2).await;
-    let dot = Some(last_op(&nodes[0]));
-    nodes[1].handle.views().until_peers_have(dot, 2, HANG_TIMEOUT).await;
-    assert_eq!(Views::peers_with(&nodes[1].handle.view(), dot), 2);
+    let ops = [last_op(&nodes[0])];
+    nodes[1].handle.views().until_peers_have(&ops, 2, HANG_TIMEOUT).await;
+    assert_eq!(Views::peers_with(&nodes[1].handle.view(), &ops), 2);
 }

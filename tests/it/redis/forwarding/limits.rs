@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use causeway_testkit::redis::ordered::{ALL, OrderedNodes, first_reply, until_named};
+use causeway_testkit::redis::ordered::{ALL, MAJORITY, ORDERED, OrderedNodes, first_reply, until_named};
 use causeway_testkit::redis::{Client, assert_error, encode, start_with_full_disk, with_all, with_port};
 use causeway_testkit::{Launch, free_ports};
 use serde_json::json;
@@ -112,4 +112,23 @@ async fn scripts_that_need_more_room_for_their_replies_are_no_overload() {
     for metric in ["causeway_overload_refusals_total", "causeway_overload_waits_total"] {
         assert_eq!(node.api.metric(&format!("{metric}{{limit=\"answers\"}}")).await, Some(0.0), "{metric}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_write_that_waits_for_a_majority_keeps_no_local_one_waiting() {
+    const LARGE: &str = "MULTI; SETRANGE a 6000000 x; SETRANGE b 6000000 x; SETRANGE c 6000000 x; EXEC";
+    let nodes = OrderedNodes::linked(&[ORDERED, MAJORITY, ("CAUSEWAY_MAX_SCRIPT_MS", "3000")]).await;
+    let [mut local, mut large, mut small] = [nodes.primary; 3].map(|node| nodes.client(node));
+    // A long script has the large turn, so the large write gets it only while the small one waits for its commit.
+    local.call("SELECT 1");
+    local.send(b"EVAL_RO 'while true do end' 0\r\n");
+    let api = nodes.cluster.api(nodes.primary);
+    api.until_metric("causeway_redis_slow_scripts_total", |scripts| scripts > 0.0).await;
+    large.send(&encode(LARGE));
+    let later_ms = small.time_ms() + 500;
+    small.until_after(later_ms).await;
+    nodes.cluster.cut_off(nodes.primary);
+    small.send(&encode("INCR n"));
+    assert_error(&local.reply(), "");
+    assert_eq!(local.call(LARGE), json!([6_000_001, 6_000_001, 6_000_001]));
 }

@@ -12,7 +12,7 @@ use super::MOVING;
 const REMEDY: &str = "start redis-server with it, and run `causeway copy";
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn dump_gets_a_remedy_that_works() {
     let directory = TempDir::new().unwrap();
     let (folder, dump) = (directory.path().to_str().unwrap(), directory.path().join("dump.rdb"));

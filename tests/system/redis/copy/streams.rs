@@ -67,7 +67,7 @@ fn copy_and_compare(from: u16, to: u16) {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn streams_go_there_and_back_twice() {
     let (from, node, back) = (RealRedis::start(&[]).await, RedisNode::start(&[]).await, RealRedis::start(&[]).await);
     fill(&mut from.client());
@@ -81,7 +81,7 @@ async fn streams_go_there_and_back_twice() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn group_that_has_read_what_a_cap_left_is_copied_without_a_lag() {
     let (node, redis) = (RedisNode::start(&[]).await, RealRedis::start(&[]).await);
     let mut client = node.client();
@@ -93,7 +93,7 @@ async fn group_that_has_read_what_a_cap_left_is_copied_without_a_lag() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn group_that_awaits_late_entries_is_named() {
     let (cluster, ports) = linked_cluster().await;
     let redis = RealRedis::start(&[]).await;

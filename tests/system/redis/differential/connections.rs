@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::Servers;
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn reply_modes_and_arguments_are_those_of_redis() {
     let servers = Servers::start().await;
     for commands in [
@@ -31,7 +31,7 @@ async fn reply_modes_and_arguments_are_those_of_redis() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn blocked_clients_end_as_in_redis() {
     let servers = Servers::start().await;
     for wait in ["BLPOP q 0", "BLMOVE q to LEFT LEFT 0", "BZPOPMIN q 0", "WAIT 1 0"] {
@@ -53,7 +53,7 @@ async fn blocked_clients_end_as_in_redis() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn slow_log_has_the_entries_of_redis() {
     let servers = Servers::start().await;
     let [ours, theirs] = servers.clients().map(|mut client| {

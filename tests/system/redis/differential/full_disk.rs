@@ -34,7 +34,7 @@ const SCRIPTS: [&str; 9] = [
 ];
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn full_node_runs_what_redis_runs_at_maxmemory() {
     let mut servers = Servers::start().await;
     for mut client in servers.clients() {

@@ -8,7 +8,7 @@ use causeway_testkit::redis::is_error;
 use super::{Servers, compare};
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn growing_hyperloglogs_have_the_bytes_and_counts_of_redis() {
     let servers = Servers::start().await;
     let mut clients = servers.clients();
@@ -28,7 +28,7 @@ async fn growing_hyperloglogs_have_the_bytes_and_counts_of_redis() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn damaged_hyperloglogs_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let mut clients = servers.clients();

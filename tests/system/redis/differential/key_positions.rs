@@ -1,31 +1,11 @@
-//! `COMMAND` finds the keys where Redis does.
+//! `COMMAND GETKEYS` finds the keys where Redis does, also among invalid arguments.
 
 use causeway_testkit::redis::strings;
-use serde_json::{Value, json};
 
 use super::Servers;
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
-async fn commands_have_the_arity_and_the_key_positions_of_redis() {
-    let servers = Servers::start().await;
-    let [mut node, mut redis] = servers.clients();
-    let all = node.call("COMMAND");
-    assert_eq!(node.call("COMMAND COUNT"), all.as_array().unwrap().len());
-    let compared = |info: &Value| {
-        let is_movable = strings(&info[2]).contains(&"+movablekeys".into());
-        // Redis has the flags of `XGROUP` in its subcommands.
-        let adds = strings(&info[2]).contains(&"+denyoom".into()) || info[0] == "xgroup";
-        json!([info[0], info[1], info[3], info[4], info[5], is_movable, adds])
-    };
-    for ours in all.as_array().unwrap().iter().filter(|ours| ours[0] != "sentinel") {
-        let theirs = &redis.call(&format!("COMMAND INFO {}", ours[0].as_str().unwrap()))[0];
-        assert_eq!(compared(ours), compared(theirs));
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn getkeys_finds_the_keys_that_redis_finds() {
     let servers = Servers::start().await;
     let [mut node, mut redis] = servers.clients();

@@ -19,7 +19,7 @@ fn difference(clients: &mut [Client; 2], script: &str, argument: &[u8]) -> Optio
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn library_calls_get_the_results_of_redis() {
     let servers = Servers::start().await;
     let mut clients = servers.clients();
@@ -32,7 +32,7 @@ async fn library_calls_get_the_results_of_redis() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn damaged_inputs_are_decoded_as_by_redis() {
     let servers = Servers::start().await;
     let mut clients = servers.clients();
@@ -63,7 +63,7 @@ fn edge_calls() -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn strings_and_tables_get_the_results_of_redis_at_their_edges() {
     let servers = Servers::start().await;
     let (mut clients, calls, mut differences) = (servers.clients(), edge_calls(), Vec::new());

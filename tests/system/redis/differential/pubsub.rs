@@ -45,7 +45,7 @@ fn received(subscriber: &mut Client, command: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn subscribers_get_what_redis_sends() {
     let (servers, mut random) = (Servers::start().await, Random::new(Random::seed("subscribers")));
     let (mut subscribers, mut publishers) = (servers.clients(), servers.clients());
@@ -66,7 +66,7 @@ async fn subscribers_get_what_redis_sends() {
 
 /// Redis sends the keyspace notifications that the node's tests say it does.
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn events_differ_from_redis_only_as_listed() {
     let servers = Servers::start().await;
     let mut clients = servers.clients();

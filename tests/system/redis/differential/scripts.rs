@@ -42,7 +42,7 @@ fn exchange(client: &mut Client, request: &[u8]) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn scripts_answer_as_in_redis() {
     let servers = Servers::start().await;
     compare(servers.clients());

@@ -16,7 +16,7 @@ const FORMS: &str = "
 const NAMES: &str = "0|1|2|9|10|11|100|-1|-2|-10|9223372036854775807|-9223372036854775808";
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn small_collections_have_the_order_of_redis() {
     let servers = Servers::start().await;
     let [mut node, mut redis] = servers.clients();
@@ -32,7 +32,7 @@ async fn small_collections_have_the_order_of_redis() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn largest_compact_collections_have_the_order_of_redis() {
     let servers = Servers::start().await;
     let [ours, theirs] = servers.clients().map(|mut client| {

@@ -20,13 +20,15 @@ pub(super) fn with_rounded_idle_times(reply: &Value) -> Value {
     reply
 }
 
-/// After a command with one of these words, Redis 7.0 can be wrong about the lag of a group.
+/// After a command with one of these words, Redis can be wrong about the lag of a group.
 const SPOIL_LAG: [&str; 7] = ["xdel", "xtrim", "maxlen", "minid", "xsetid", "entriesread", "lastid"];
 
 /// Drops the times and the size of Redis' tree from a reply of `XINFO`. It also drops the lag: see [`SPOIL_LAG`].
 pub(super) fn without_times_and_tree(reply: &Value) -> Value {
     let field = |name: &str, value| match name {
         "idle" | "radix-tree-keys" | "radix-tree-nodes" => json!(Value::is_u64(value)),
+        // A consumer has one time, so these two never say that it has had no entry.
+        "inactive" | "active-time" => json!(Value::is_i64(value)),
         "entries-read" | "lag" => Value::Null,
         _ => without_times_and_tree(value),
     };
@@ -70,19 +72,19 @@ async fn compare_histories(commands: usize) {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn histories_get_the_replies_of_redis() {
     compare_histories(30_000).await;
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn endurance_run_of_histories_gets_the_replies_of_redis() {
     compare_histories(super::COMMANDS).await;
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn chosen_ids_trims_and_scripts_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let mut commands = vec!["XADD x 9000000000000 f v", "XGROUP CREATE x g 0"];

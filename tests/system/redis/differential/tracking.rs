@@ -61,7 +61,7 @@ fn compare(clients: &mut [Client; 2], command: &str, story: &str) {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn invalidations_are_those_of_redis() {
     let mut random = Random::new(Random::seed("tracking"));
     for (mode, is_redirected) in MODES.into_iter().flat_map(|mode| [(mode, false), (mode, true)]) {
@@ -70,7 +70,7 @@ async fn invalidations_are_those_of_redis() {
         for (tracker, listener) in trackers.iter_mut().zip(&mut listeners) {
             let redirect = format!(" REDIRECT {}", listener.call("CLIENT ID"));
             listener.call("SUBSCRIBE __redis__:invalidate");
-            // Redis 7.0 writes the null of a flush in the protocol of the tracker, so both connections have the same.
+            // Redis writes the null of a flush in the protocol of the tracker, so both connections have the same.
             let (protocol, redirect) = if is_redirected { (2, &*redirect) } else { (3, "") };
             tracker.call(&format!("HELLO {protocol}; CLIENT TRACKING ON{mode}{redirect}"));
         }
@@ -100,7 +100,7 @@ async fn invalidations_are_those_of_redis() {
 }
 
 #[tokio::test]
-#[ignore = "needs redis-server 7.0"]
+#[ignore = "needs redis-server 7.2"]
 async fn subcommands_of_tracking_answer_as_in_redis() {
     let (servers, mut random) = (Servers::start().await, Random::new(Random::seed("tracking options")));
     let options =

@@ -28,21 +28,24 @@ const FORMS: &str = "
     rename|renamenx G G, copy G G [replace|db+D], move G D, expire G S, type|ttl|del G,
     dbsize|randomkey|time|role|readonly|unwatch|ping|echo+V|flushdb|flushall+sync|flushdb+async, select D,
     publish|spublish K V, asking|readwrite,
-    wait+0+0|wait+x+0|wait+0+-1|wait+0+x|auth+default+x|nothing+a+b";
+    wait+0+0|wait+x+0|wait+0+-1|wait+0+x|waitaof+0+0+0|waitaof+2+0+0|waitaof+0+-1+0|auth+default+x|nothing+a+b";
 
 /// Commands that never follow a `WATCH`. If they add a member that exists, only the node takes that for a change.
 const ADDING_FORMS: &str = "sadd G E [E], sadd G E E E [E], sadd G E, smove G G E";
 
 /// The commands of lists and sorted sets. Some of them, too, differ in what `WATCH` takes for a change. All members of `names`
 /// have the same score, because Redis promises no order of names otherwise.
+/// Redis 7.2 cuts the index of `LSET` to 32 bits.
 const ORDERED_FORMS: &str = "
     lpush|rpush L E [E], lpush|rpush L E E E [E], rpush L E E [E], lpushx|rpushx L E [E], lpop|rpop L, lpop|rpop L I,
     lmpop 1+L|2+L+L|0+L|3+L|x+L left|right|left|min [count+I], lmove L L left|right|right|up left|right, rpoplpush L L,
-    llen L, lindex L I, lrange L I I, lrange L 0 -1, lset L I E, linsert L before|after|after|at E E, lrem L I E,
+    llen L, lindex L I, lrange L I I, lrange L 0 -1, linsert L before|after|after|at E E, lrem L I E,
+    lset L 0|0|1|2|3|7|-1|-2|-9|x|2147483647|-2147483648 E,
     linsert L before|after a|b E, ltrim L I I, ltrim L 0|1 -1|-2|3, lpos L E [rank+I|count+I|maxlen+I],
     rename|renamenx L L, copy L L [replace|db+D], move L D, expire L S, type|ttl|del L,
     zadd Z C E [C+E], zadd Z C E C E C E [C+E], zadd Z [nx|xx|gt|lt|ch|incr] C E, zadd Z ch|gt|lt|xx C E C E,
-    zincrby Z C E, zincrby Z C a|b, zrem Z E [E], zcard Z, zscore|zrank|zrevrank Z E, zmscore Z E [E], zcount Z B B,
+    zincrby Z C E, zincrby Z C a|b, zrem Z E [E], zcard Z, zscore|zrank|zrevrank Z E,
+    zrank|zrevrank Z E withscore, zmscore Z E [E], zcount Z B B,
     zrange|zrevrange Z I I [withscores|withscores|rev|limit+I+I], zrange Z 0 -1 withscores,
     zrangebyscore|zrevrangebyscore Z B B [withscores|limit+I+I|withscores|rev], zrange Z B B byscore [rev|withscores|limit+I+I],
     zrangestore Z Z I I [rev|rev|withscores], zrangestore Z Z B B byscore [rev|limit+I+I],
@@ -100,6 +103,7 @@ const BLOCKING_FORMS: &str = "
 /// Commands that stay outside transactions. There, Redis checks subcommands earlier than the node does.
 const SESSION_FORMS: &str = "
     hello 2|3|3|4|x [setname+n|auth+default+x], hello|reset|exec|discard, client getname|id|setname+V,
+    client no-touch|no-evict on|off|x,
     config get databases|timeout|maxmemory-p?licy, command+count|info+cluster|pubsub+numpat,
     memory usage K|G|L [samples+I|x], object encoding K|G|L";
 

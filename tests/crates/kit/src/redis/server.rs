@@ -10,7 +10,7 @@ use crate::process::command_under;
 use crate::redis::client::Client;
 use crate::{free_ports, until};
 
-/// An empty `redis-server` 7.0 or `valkey-server`, which ends when this is dropped.
+/// An empty `redis-server` 7.2 or `valkey-server`, which ends when this is dropped.
 pub struct RealRedis {
     pub port: u16,
     process: KillOnDrop,
@@ -20,8 +20,8 @@ pub struct RealRedis {
 impl RealRedis {
     pub async fn start(options: &[&str]) -> Self {
         let version = Command::new("redis-server").arg("--version").output();
-        let is_known = version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0."));
-        assert!(is_known, "this test needs redis-server 7.0");
+        let is_known = version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.2."));
+        assert!(is_known, "this test needs redis-server 7.2");
         Self::start_program("redis-server", options).await
     }
 

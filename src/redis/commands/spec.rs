@@ -1,0 +1,332 @@
+//! A row of the [table](super::table). It has all that the rest of the crate knows about a command: no other module goes by a
+//! command's name.
+
+use std::time::Duration;
+
+use causeway_net::security::auth::Scope;
+use causeway_protocol::types::KeyCause;
+
+use super::blocking::TimeoutPosition;
+use super::key_positions::KeyPositions;
+use crate::call::Call;
+use crate::error::{CommandError, Result, coded};
+use crate::framing::Words;
+use crate::pubsub::Topic;
+use crate::reply::Reply;
+
+type Handler = fn(&mut Call) -> Result<Reply>;
+
+#[derive(Clone)]
+pub(crate) struct CommandSpec {
+    pub(super) group: Group,
+    pub(crate) name: &'static str,
+    /// The number of words, the name included. If negative, the least number.
+    pub(super) arity: i64,
+    pub(crate) access: Access,
+    pub(super) key_positions: KeyPositions,
+    /// A bit for each [`Flag`].
+    flags: u32,
+    /// Set if the command may block.
+    timeout: Option<TimeoutPosition>,
+    /// Set if the command changes subscriptions. Its function then only checks the arguments.
+    pub(crate) subscription: Option<Subscription>,
+    pub(crate) script: Option<ScriptArgument>,
+    /// The command that runs in its place if no option names a key to write. As a write, it would keep other writes waiting.
+    pub(super) without_store: Option<&'static str>,
+    /// Names the keyspace notification, if the effect of the command does not tell it.
+    cause: Option<KeyCause>,
+    handler: Handler,
+    /// The arguments, for people.
+    pub(super) usage: &'static str,
+    pub(super) summary: &'static str,
+}
+
+pub(super) const fn command(
+    group: Group,
+    name: &'static str,
+    arity: i64,
+    access: Access,
+    key_positions: KeyPositions,
+    handler: Handler,
+) -> CommandSpec {
+    CommandSpec {
+        group,
+        name,
+        arity,
+        access,
+        key_positions,
+        flags: 0,
+        timeout: None,
+        subscription: None,
+        script: None,
+        without_store: None,
+        cause: None,
+        handler,
+        usage: "",
+        summary: "",
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Group {
+    Strings,
+    Counters,
+    Bits,
+    HyperLogLogs,
+    Keys,
+    Expiry,
+    Hashes,
+    Sets,
+    SortedSets,
+    Geo,
+    Lists,
+    Streams,
+    Scans,
+    Transactions,
+    Scripts,
+    Messages,
+    Connection,
+    Server,
+}
+
+/// What a command does with keys. This decides which scopes it needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// Uses no keys, and is allowed before `AUTH`.
+    Open,
+    /// Uses no keys.
+    Keyless,
+    Read,
+    Write,
+    /// Writes, and reveals a stored value.
+    Update,
+    /// May write. Each command that the script calls needs its own scopes.
+    Script,
+}
+
+impl Access {
+    pub(crate) fn writes(self) -> bool {
+        matches!(self, Self::Write | Self::Update | Self::Script)
+    }
+
+    fn scopes(self) -> &'static [Scope] {
+        match self {
+            Self::Open | Self::Keyless | Self::Script => &[],
+            Self::Read => &[Scope::Read],
+            Self::Write => &[Scope::Write],
+            Self::Update => &[Scope::Read, Scope::Write],
+        }
+    }
+}
+
+/// How a command differs from an ordinary one with its [`Access`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flag {
+    /// Needs a batch of its own, which sees the writes before it and their dots.
+    Alone,
+    /// A read that needs a thread of its own, because the store may skip many deleted records for one of its steps.
+    Walks,
+    /// Needs the exact number of keys.
+    CountsKeys,
+    /// A write that only removes or moves, so a full disk does not refuse it. Redis calls the others `denyoom`.
+    AddsNothing,
+    /// A read whose reply no client keeps, so it does not [track](crate::tracking) its keys.
+    Untracked,
+    /// An earlier `CLIENT CACHING` still applies after it.
+    KeepsCaching,
+    /// May be `CLIENT CACHING`.
+    ChoosesCaching,
+    /// Counts as a use of its keys even after `CLIENT NO-TOUCH`.
+    Touches,
+    /// Outside a transaction, [`wait_for_peers`](super::wait_for_peers) comes first.
+    WaitsForPeers,
+    /// Like `WaitsForPeers`, and its first argument says whether to wait for this node's disk, too.
+    WaitsForDisks,
+    /// Outside a transaction, [`wait_for_primary`](super::wait_for_primary) comes first.
+    WaitsForPrimary,
+    /// Begins a transaction: the following commands are queued.
+    Begins,
+    /// Runs the queued commands.
+    Commits,
+    /// Drops the queued commands, and is not queued itself.
+    Discards,
+    /// Is refused outside a transaction.
+    OnlyInMulti,
+    /// Is refused inside a transaction.
+    NotInMulti,
+    /// Is refused inside a script.
+    NotInScripts,
+    /// Is allowed while a client of RESP2 has subscriptions.
+    ForSubscribers,
+    /// A port that is only a Sentinel has it.
+    ForSentinel,
+    /// `MONITOR` does not show it.
+    Unmonitored,
+    /// Its first argument may be a version of the protocol, which is no secret.
+    NamesProtocol,
+    /// May end the authentication, so the following commands are not parsed ahead.
+    LogsOut,
+    /// Ends the connection.
+    Closes,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Subscription {
+    Begins(Topic),
+    Ends(Topic),
+}
+
+/// How the first arguments name a script.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScriptArgument {
+    Source,
+    Sha,
+    /// The source follows the subcommand `LOAD`.
+    Load,
+}
+
+/// The optional columns of a row.
+impl CommandSpec {
+    pub(super) const fn help(self, usage: &'static str, summary: &'static str) -> Self {
+        Self { usage, summary, ..self }
+    }
+
+    pub(super) const fn causing(self, cause: KeyCause) -> Self {
+        Self { cause: Some(cause), ..self }
+    }
+
+    pub(super) const fn with(self, flags: &[Flag]) -> Self {
+        match flags {
+            [] => self,
+            [flag, rest @ ..] => Self { flags: self.flags | 1 << *flag as u32, ..self }.with(rest),
+        }
+    }
+
+    pub(super) const fn blocking(self, timeout: TimeoutPosition) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+
+    pub(super) const fn subscribing(self, subscription: Subscription) -> Self {
+        Self { subscription: Some(subscription), ..self }.with(&[Flag::Alone, Flag::ForSubscribers, Flag::NotInScripts])
+    }
+
+    pub(super) const fn naming(self, script: ScriptArgument) -> Self {
+        Self { script: Some(script), ..self }
+    }
+
+    pub(super) const fn or_reading(self, name: &'static str) -> Self {
+        Self { without_store: Some(name), ..self }
+    }
+}
+
+impl CommandSpec {
+    pub(crate) fn has(&self, flag: Flag) -> bool {
+        self.flags & 1 << flag as u32 != 0
+    }
+
+    /// Whether the command may have so many words, its name included.
+    pub(crate) fn takes(&self, words: usize) -> bool {
+        words as i64 == self.arity || (self.arity < 0 && words as i64 >= -self.arity)
+    }
+
+    /// Iterates over the keys among the arguments, which lack the command's name.
+    pub(crate) fn keys<'a>(&self, args: Words<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let positions = if self.key_positions.has_keys() { self.key_positions } else { KeyPositions::NoKeys };
+        positions.select(args)
+    }
+
+    /// Returns the key of a command that can use no other.
+    pub(crate) fn only_key<'a>(&self, mut args: Words<'a>) -> Option<&'a [u8]> {
+        if self.key_positions == KeyPositions::OneKey {
+            return args.next();
+        }
+        let mut keys = self.keys(args);
+        keys.next().filter(|_| !self.key_positions.are_movable() && keys.next().is_none())
+    }
+
+    /// Whether the client has the command's scopes, and may use its keys or shard channels.
+    pub(crate) fn is_allowed(&self, call: &Call, args: Words) -> bool {
+        self.access.scopes().iter().all(|scope| call.session.has(*scope))
+            && self.key_positions.select(args).all(|key| call.key_in(call.session.database, key).is_ok())
+    }
+
+    /// Whether a client that [tracks](crate::tracking) may keep the reply. A script counts as a read of the keys that it names.
+    pub(crate) fn is_tracked(&self) -> bool {
+        matches!(self.access, Access::Read | Access::Script) && !self.has(Flag::Untracked)
+    }
+
+    pub(crate) fn flushes(&self) -> bool {
+        self.cause == Some(KeyCause::Flush)
+    }
+
+    /// Whether the command may change a key.
+    pub(crate) fn writes_keys(&self) -> bool {
+        self.access.writes() && self.group != Group::Messages
+    }
+
+    /// Whether the command may make the data grow.
+    pub(crate) fn adds(&self) -> bool {
+        self.writes_keys() && self.access != Access::Script && !self.has(Flag::AddsNothing)
+    }
+
+    /// Returns how long the command may block; `None` if it never does, or its timeout is invalid. The words begin with its name.
+    pub(crate) fn timeout(&self, words: Words) -> Option<Duration> {
+        self.timeout?.find(words)
+    }
+
+    pub(crate) fn may_block(&self) -> bool {
+        self.timeout.is_some()
+    }
+
+    /// Whether the reply is about the node that runs the command.
+    pub(crate) fn describes_node(&self) -> bool {
+        self.group == Group::Server || (self.group == Group::Messages && !self.access.writes())
+    }
+
+    /// Whether the command works on the client's connection, or on other connections of its node.
+    pub(crate) fn needs_connection(&self) -> bool {
+        self.group == Group::Connection && !self.is_for_scripts()
+    }
+
+    pub(crate) fn is_about_scripts(&self) -> bool {
+        self.group == Group::Scripts
+    }
+
+    /// Whether a script may call the command.
+    pub(crate) fn is_for_scripts(&self) -> bool {
+        self.access != Access::Open && !self.has(Flag::NotInScripts) && !self.is_about_scripts()
+    }
+
+    /// Whether the command needs a batch of its own. A walk does, because it takes long. A command such as `SELECT` does,
+    /// because the commands after it rely on it even if a write before it fails.
+    pub(crate) fn runs_alone(&self) -> bool {
+        self.has(Flag::Alone) || self.has(Flag::Walks) || self.group == Group::Connection
+    }
+
+    /// Returns how many of the command's lookups count as hits or misses. A command for one key may look it up again.
+    pub(crate) fn counted_lookups(&self) -> u64 {
+        match (self.group, self.access) {
+            (Group::Strings | Group::HyperLogLogs | Group::Keys, Access::Read) if self.arity < 0 => u64::MAX,
+            (Group::Transactions | Group::Scripts, _) => 0,
+            _ if self.has(Flag::Walks) => 0,
+            (_, Access::Read) | (Group::Strings, Access::Update) => 1,
+            _ => 0,
+        }
+    }
+
+    pub(crate) fn call(&self, call: &mut Call) -> Result<Reply> {
+        if !call.session.is_authenticated && self.access != Access::Open {
+            return Err(coded("NOAUTH", "Authentication required."));
+        }
+        self.access.scopes().iter().try_for_each(|scope| call.require(*scope))?;
+        call.keys.step(0)?;
+        call.keys.set_cause(self.cause);
+        let args = call.args.clone();
+        (self.handler)(call).map_err(|error| self.blame(error, args))
+    }
+
+    /// Names this command and its first key in a refusal by a limit.
+    pub(crate) fn blame(&self, error: CommandError, args: Words) -> CommandError {
+        error.of_command(self.name, self.keys(args).next())
+    }
+}

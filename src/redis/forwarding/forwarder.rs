@@ -1,0 +1,164 @@
+//! The side of the client's node: takes steps to the primary, and turns the outcome into an [`Attempt`].
+
+use std::io;
+use std::pin::pin;
+
+use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec};
+use futures_util::FutureExt;
+use tokio::task::coop::unconstrained;
+
+use super::cancellation::WriteCancellation;
+use super::{blocking, message};
+use crate::ServerState;
+use crate::batch::{Attempt, BatchResult};
+use crate::call::{SharedSession, UnfinishedCommand};
+use crate::error::{ABANDONED, CommandError, IN_DOUBT, refusal};
+use crate::executor::Requester;
+use crate::memory::{ALLOWANCE_BYTES, ReplyMemory};
+use crate::need::Need;
+use crate::pipeline::Step;
+use crate::plan::Plan;
+use crate::socket::Socket;
+
+/// Every batch has room for replies of this size.
+const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
+/// The room of a batch that has one of the [advances](super::ADVANCES).
+const ADVANCE_BYTES: usize = 256 << 10;
+
+/// A connection that waits for one batch, local or forwarded. Its socket goes on while it waits for room or for the primary.
+pub(crate) struct ClientRequester<'c, 'a> {
+    server: &'a ServerState,
+    socket: &'c mut Socket<'a>,
+    forwarder: Option<Box<Forwarder>>,
+}
+
+impl<'c, 'a> ClientRequester<'c, 'a> {
+    pub(crate) fn new(server: &'a ServerState, socket: &'c mut Socket<'a>) -> Self {
+        Self { server, socket, forwarder: None }
+    }
+
+    async fn wait_for_room(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
+        // Its own unread replies must not keep a connection first on the list.
+        self.socket.until_room_for_replies().await?;
+        self.socket.beside(ReplyMemory::wait_for(bytes, self.server)).await
+    }
+}
+
+impl Requester for ClientRequester<'_, '_> {
+    type End = io::Error;
+
+    async fn room_for_replies(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
+        if bytes == 0 { Ok(ReplyMemory::default()) } else { Box::pin(self.wait_for_room(bytes)).await }
+    }
+
+    async fn forward(&mut self, steps: &[Step], plan: &mut Plan, session: &SharedSession) -> io::Result<Attempt> {
+        let forwarder = self.forwarder.get_or_insert_with(|| Box::new(Forwarder::new(&steps[0], session)));
+        forwarder.attempt(self.server, self.socket, steps, plan, session).await
+    }
+}
+
+/// Takes steps to the primary. At least the first one runs, unless it blocks or is cancelled ([`super::cancellation`]).
+struct Forwarder {
+    cancellation: WriteCancellation,
+    lacking_scripts: Vec<ByteVec>,
+    was_declined: bool,
+}
+
+impl Forwarder {
+    fn new(first: &Step, session: &SharedSession) -> Self {
+        Self { cancellation: WriteCancellation::new(first, session), lacking_scripts: Vec::new(), was_declined: false }
+    }
+
+    /// Makes one round trip.
+    async fn attempt(
+        &mut self,
+        server: &ServerState,
+        socket: &mut Socket<'_>,
+        steps: &[Step],
+        plan: &mut Plan,
+        session: &SharedSession,
+    ) -> io::Result<Attempt> {
+        let Self { cancellation, lacking_scripts, was_declined } = self;
+        let counted = |outcome, attempt| {
+            server.options.metrics.count_ordered(outcome);
+            attempt
+        };
+        let refused = |error| counted("refused", Attempt::Refused(error));
+        if let Some(error) = changes_connection(&steps[0]) {
+            return Ok(refused(error));
+        }
+        if let (false, Some(UnfinishedCommand::Pop(pop))) = (plan.is_repeated, &session.unfinished)
+            && !blocking::may_fetch(server, pop).await
+        {
+            return Ok(Attempt::Done(BatchResult::empty(session.clone())));
+        }
+        let advance = server.forwarding.advances.try_acquire().ok().filter(|_| server.options.answers.is_half_free());
+        let reply_bytes = plan.reply_bytes.max(if advance.is_some() { ADVANCE_BYTES } else { LEAST_REPLY_BYTES });
+        let mut reply_memory = ReplyMemory::default();
+        if plan.reply_bytes > 0 {
+            socket.until_room_for_replies().await?;
+            tokio::select! {
+                () = cancellation.until_given_up(socket) => {}
+                memory = ReplyMemory::wait_for(plan.reply_bytes, server) => reply_memory = memory,
+            }
+        }
+        // Compiling a script can take long, so it comes before the write is open.
+        let mut batch = message::encode(server, steps, session, lacking_scripts).await;
+        if cancellation.has_given_up(socket) {
+            return Ok(Attempt::Refused(ABANDONED));
+        }
+        let mut opening = pin!(server.node.ordering().open());
+        // A task that has used up its turn must not take that for the lack of a primary.
+        let at_once = if *was_declined { None } else { unconstrained(&mut opening).now_or_never() };
+        let opened = match at_once {
+            Some(opened) => Ok(opened),
+            None => cancellation.wait_for(opening, socket).await?,
+        };
+        let write = match opened {
+            Ok(Ok(write)) => write,
+            Ok(Err(refusal)) => return Ok(refused(refusal.into())),
+            Err(end) => return Ok(end),
+        };
+        (batch.reply_bytes, batch.trace) = (reply_bytes, plan.trace);
+        let ran = if write.is_forwarded() { "forwarded" } else { "primary" };
+        let outcome = write.run(batch, cancellation.until_given_up(socket)).await;
+        *was_declined = outcome == BatchOutcome::Declined;
+        Ok(match outcome {
+            BatchOutcome::Ran(replies) => {
+                plan.adapt_window(replies.finished);
+                counted(ran, Attempt::Done(BatchResult { reply_memory, ..self.result(server, session, replies) }))
+            }
+            BatchOutcome::InDoubt => counted("in-doubt", Attempt::Refused(IN_DOUBT)),
+            BatchOutcome::Declined => Attempt::Needs(Need::Primary),
+            BatchOutcome::NeedsScripts(scripts) => {
+                *lacking_scripts = scripts;
+                Attempt::Needs(Need::Primary)
+            }
+            // The replies of a transaction grow step by step. Twice the room spares many round trips.
+            BatchOutcome::NeedsReplyRoom(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
+        })
+    }
+
+    fn result(&self, server: &ServerState, before: &SharedSession, replies: BatchReplies) -> BatchResult {
+        let BatchReplies { finished, bytes, errors, dot, database, watches, mut awaited } = replies;
+        if let (0, Some(awaited), Some(left)) = (finished, &mut awaited, self.cancellation.time_left()) {
+            // The wait for the primary counts towards the timeout.
+            awaited.timeout_ms = left.as_micros().div_ceil(1_000) as u64;
+        }
+        let mut session = before.clone();
+        session.database = database.into();
+        session.watched.take_if(|_| !watches);
+        let mut result = BatchResult { finished, dot, ..BatchResult::empty(session) };
+        (result.replies.bytes, result.replies.errors) = (bytes.into(), errors.into_iter().map(Into::into).collect());
+        blocking::after_attempt(server, &mut result, awaited);
+        result
+    }
+}
+
+/// Returns the refusal of a transaction that would change a connection at the primary.
+fn changes_connection(step: &Step) -> Option<CommandError> {
+    let command = step.commands().iter().find(|command| command.spec.needs_connection())?;
+    let name = command.spec.name.to_ascii_uppercase();
+    let message = format!("Transaction discarded because it writes to an ordered database: send {name} outside of it");
+    Some(refusal("EXECABORT", message))
+}

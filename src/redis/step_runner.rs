@@ -1,0 +1,163 @@
+//! Runs the steps of a [batch](super::batch): calls the function of each command, and encodes its reply.
+
+use std::time::{Duration, Instant};
+
+use causeway_node::{Growth, KeyReader, OrderedSettings};
+use causeway_protocol::types::Keyspace;
+
+use super::ServerState;
+use super::batch::BatchResult;
+use super::call::Call;
+use super::commands::CommandSpec;
+use super::error::{CommandError, ErrorScope, Result, refusal};
+use super::memory::ALLOWANCE_BYTES;
+use super::pipeline::{Invocation, Step};
+use super::reply::Reply;
+use super::slow_log::SlowLog;
+use super::stats::BatchStats;
+use super::turn::{SHORT_STEPS, Turn};
+
+/// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
+pub(super) const TIME_SLICE: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Copy)]
+pub(super) struct StepTime {
+    pub(super) index: usize,
+    pub(super) began: Instant,
+    pub(super) ended: Instant,
+}
+
+pub(super) struct StepRunner<'r, 'a> {
+    pub(super) server: &'a ServerState,
+    pub(super) result: &'r mut BatchResult,
+    pub(super) keys: &'r mut Keyspace<'a>,
+    pub(super) reader: &'a KeyReader<'a>,
+    pub(super) stats: &'r mut BatchStats<'a>,
+    pub(super) turn: &'a Turn<'a>,
+    /// Whether steps that write must stay out of the ordered databases.
+    pub(super) guards_order: bool,
+    /// The first step without a reply.
+    pub(super) next: usize,
+    pub(super) overdue: Option<usize>,
+}
+
+impl StepRunner<'_, '_> {
+    /// Runs steps until the batch is large enough. Returns the time of the last one.
+    pub(super) fn steps(&mut self, steps: &[Step]) -> Result<StepTime> {
+        let first_began = self.stats.clock();
+        loop {
+            let index = self.next;
+            let began = self.stats.clock();
+            let result = self.step(&steps[index]);
+            let ended = self.stats.clock();
+            match &result {
+                Ok(()) if self.result.session.unfinished.is_some() => return Ok(StepTime { index, began, ended }),
+                Ok(()) => self.next += 1,
+                Err(error @ CommandError { scope: ErrorScope::Lacks(_), .. }) => return Err(error.clone()),
+                Err(_) => {}
+            }
+            if result.is_ok() && (self.next == steps.len() || self.is_large() || ended - first_began > TIME_SLICE) {
+                return Ok(StepTime { index, began, ended });
+            }
+            SlowLog::note(self.server, &self.result.session, &steps[index], ended - began);
+            result?;
+        }
+    }
+
+    fn is_large(&self) -> bool {
+        self.keys.is_full() || self.result.replies.bytes.len() > ALLOWANCE_BYTES
+    }
+
+    fn step(&mut self, step: &Step) -> Result<()> {
+        // Writes can run nowhere else, and scripts have a limit of time.
+        let only_reads = |command: &Invocation| !command.spec.access.writes() && !command.spec.is_about_scripts();
+        if !self.turn.is_long() && step.commands().iter().all(only_reads) {
+            self.turn.last_step.set(Some(self.keys.steps() + SHORT_STEPS));
+        }
+        let is_barred = self.guards_order && step.has(CommandSpec::writes_keys);
+        self.turn.barred.set(if is_barred { self.server.forwarding.settings } else { OrderedSettings::default() });
+        match step {
+            Step::Command(command) => self.command(command, None)?,
+            Step::Queued => self.result.replies.push(&Reply::Status("QUEUED"), self.result.session.resp),
+            Step::Exec(Ok(_)) => self.timed_transaction(step)?,
+            Step::Exec(Err(error)) => {
+                self.result.session.watched = None;
+                self.result.replies.push_error(error);
+            }
+            Step::Fail(error) => self.result.replies.push_error(error),
+        }
+        self.turn.last_step.set(None);
+        Ok(())
+    }
+
+    fn timed_transaction(&mut self, step: &Step) -> Result<()> {
+        let began = self.stats.clock();
+        let limit = self.server.options.limits.transaction_time();
+        if self.overdue == Some(self.next) {
+            let message = format!("Transaction discarded because it ran for {limit:?}: split it");
+            self.result
+                .replies
+                .push_error(&step.blame(refusal("EXECABORT", message).by_limit("CAUSEWAY_MAX_SCRIPT_MS")));
+            self.result.session.watched = None;
+            return Ok(());
+        }
+        self.turn.deadline.set(Some(began + limit));
+        let result = self.transaction(step.commands(), began);
+        self.turn.deadline.set(None);
+        result
+    }
+
+    fn transaction(&mut self, commands: &[Invocation], began: Instant) -> Result<()> {
+        let watched = self.result.session.watched.take();
+        for (key, version) in watched.iter().flat_map(|watched| &watched.keys) {
+            if self.keys.version(key)?.as_ref() != Some(version) {
+                self.result.replies.push(&Reply::NullArray, self.result.session.resp);
+                return Ok(());
+            }
+        }
+        self.result.replies.begin_array(commands.len());
+        for command in commands {
+            self.turn.check_reply(self.result.replies.bytes.len())?;
+            self.command(command, Some(began))?;
+        }
+        Ok(())
+    }
+
+    fn command(&mut self, command: &Invocation, transaction: Option<Instant>) -> Result<()> {
+        let Self {
+            server, result: BatchResult { session, replies, reply_memory, .. }, keys, reader, stats, turn, ..
+        } = self;
+        let spec = command.spec;
+        if spec.adds() {
+            turn.note_growth(Growth::Any);
+        }
+        stats.begin(spec, keys);
+        let result = spec.call(&mut Call {
+            spec,
+            args: command.args(),
+            session,
+            keys,
+            reader,
+            server,
+            transaction,
+            is_in_script: false,
+            turn,
+        });
+        let result = result.and_then(|reply| {
+            if session.unfinished.is_none() {
+                // A reply needs its room before its values are copied.
+                let bytes = reply.estimated_bytes();
+                reply_memory.grow_to(replies.bytes.len() + bytes, &server.options.answers)?;
+                replies.bytes.reserve(bytes);
+                replies.push(&reply, session.resp);
+            }
+            Ok(())
+        });
+        stats.end(spec, keys);
+        match result {
+            Err(error) if error.scope == ErrorScope::Command => replies.push_error(&error),
+            other => other?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+//! The prefixes of all clients that track with `BCAST`. The time to find those of a name does not grow with their number.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::KeyName;
+
+/// Has the ids of the connections for each prefix.
+#[derive(Default)]
+pub(super) struct PrefixIndex(BTreeMap<KeyName, Vec<u64>>);
+
+impl PrefixIndex {
+    pub(super) fn insert(&mut self, prefix: &KeyName, id: u64) {
+        self.0.entry(prefix.clone()).or_default().push(id);
+    }
+
+    pub(super) fn remove(&mut self, prefix: &[u8], id: u64) {
+        let Some(ids) = self.0.get_mut(prefix) else { return };
+        ids.retain(|other| *other != id);
+        if ids.is_empty() {
+            self.0.remove(prefix);
+        }
+    }
+
+    /// Returns the connections that have a prefix of the name.
+    pub(super) fn listeners(&self, name: &[u8]) -> Vec<u64> {
+        let mut found = Vec::new();
+        let mut end = Bound::Included(name);
+        // All further prefixes of the name sort before this entry, and share its beginning with the name.
+        while let Some((entry, ids)) = self.0.range::<[u8], _>((Bound::Unbounded, end)).next_back() {
+            let shared = entry.iter().zip(name).take_while(|(one, other)| one == other).count();
+            if shared == entry.len() {
+                found.extend(ids);
+                end = Bound::Excluded(&name[..shared]);
+            } else {
+                end = Bound::Included(&name[..shared]);
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn all_prefixes_of_a_name_are_found(prefixes in prop::collection::vec("[abc]{0,4}", 0..30), name in "[abc]{0,6}") {
+            let mut index = PrefixIndex::default();
+            (0..).zip(&prefixes).for_each(|(id, prefix)| index.insert(&prefix.as_bytes().into(), id));
+            (0..).zip(&prefixes).step_by(3).for_each(|(id, prefix)| index.remove(prefix.as_bytes(), id));
+            let expected = (0..).zip(&prefixes).filter(|(id, prefix)| id % 3 != 0 && name.starts_with(*prefix));
+            let mut found = index.listeners(name.as_bytes());
+            found.sort_unstable();
+            prop_assert_eq!(found, Vec::from_iter(expected.map(|(id, _)| id)));
+        }
+    }
+}
