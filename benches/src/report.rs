@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 
 /// The metrics for which other systems are compared with the first.
-const COMPARED: [&str; 4] = ["ops/s", "reads/s", "writes/s", "CPU µs/op"];
+const COMPARED: [&str; 5] = ["instructions", "ops/s", "reads/s", "writes/s", "CPU µs/op"];
 
 /// The measurements of one system in one case.
 #[derive(Clone, Debug, Default, Serialize)]

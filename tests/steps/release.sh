@@ -202,6 +202,7 @@ step_benches() {
   need_static_binary
   need_build
   need_docker
+  need_package valgrind valgrind
   PATH=$PATH:$(tests/tools/valkey)
   timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
 }

@@ -5,6 +5,7 @@ mod commands;
 mod distance;
 mod failover;
 mod forwarding;
+mod instructions;
 mod keys;
 mod reads;
 mod redis;
@@ -22,6 +23,8 @@ use crate::servers::VALKEY;
 pub(crate) enum Scenario {
     /// Strings, collections and scripts at one node, beside Valkey
     Redis,
+    /// The instructions of one GET, SET and HSET, beside Valkey
+    Instructions,
     /// SET in a cache database, beside Valkey without a log
     Caches,
     /// 48 readers and 16 writers on a disk whose syncs take 2 ms longer, beside Valkey
@@ -57,6 +60,7 @@ impl Scenario {
             Self::Reads | Self::Distance | Self::Keys | Self::Restarts => &[],
             Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
             Self::Redis => &[VALKEY, GENERATOR],
+            Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
             Self::Caches => &[VALKEY, GENERATOR, "strace"],
             Self::CloudDisk => &[VALKEY, "strace"],
             Self::Failover => &[VALKEY, "unshare", "ip"],
@@ -67,6 +71,7 @@ impl Scenario {
     pub(crate) fn run(self, bench: &Bench) {
         match self {
             Self::Redis => redis::run(bench),
+            Self::Instructions => instructions::run(bench),
             Self::Caches => redis::run_caches(bench),
             Self::CloudDisk => cloud_disk::run(bench),
             Self::Reads => reads::run(bench),
