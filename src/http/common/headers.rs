@@ -139,8 +139,12 @@ fn is_json(content_type: &str) -> bool {
 
 /// Returns the strong entity tag of a body: a hash of its bytes.
 pub(crate) fn etag(body: &[u8]) -> HeaderValue {
-    let tag = format!("\"{:032x}\"", xxh3_128(body));
-    HeaderValue::try_from(tag).expect("hex digits in quotes are a header value")
+    // `format!` would take a fifth of a read's handler.
+    let mut tag = [b'"'; 34];
+    for (digits, byte) in tag[1..].chunks_exact_mut(2).zip(xxh3_128(body).to_be_bytes()) {
+        digits.copy_from_slice(&[byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+    }
+    HeaderValue::from_bytes(&tag).expect("hex digits in quotes are a header value")
 }
 
 /// Whether `If-None-Match` names this tag.
@@ -158,4 +162,16 @@ pub(crate) fn revalidate(headers: &HeaderMap, etag: &HeaderValue, body: Bytes) -
 
 pub(crate) fn context_value(context: &str) -> HeaderValue {
     HeaderValue::try_from(context).expect("encoded contexts are URL-safe")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn etag_is_the_hash_in_hexadecimal() {
+        for body in [&b""[..], b"a", b"value"] {
+            assert_eq!(etag(body), format!("\"{:032x}\"", xxh3_128(body)));
+        }
+    }
 }

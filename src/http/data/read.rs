@@ -1,6 +1,6 @@
 //! `GET /read`: one key.
 
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -213,8 +213,10 @@ fn response_of(
     context: &StateContext,
     siblings: usize,
 ) -> Response {
-    let mut response = (status, body).into_response();
+    let mut response = (status, Body::from(body)).into_response();
     let headers = response.headers_mut();
+    // Later layers add some, too.
+    headers.reserve(10);
     headers.insert(CONTENT_TYPE, kind);
     headers.insert(CACHE_CONTROL, NO_STORE);
     headers.insert(CAUSAL_CONTEXT, context.header.clone());
