@@ -23,7 +23,9 @@ async fn encodings_change_at_the_sizes_of_redis() {
     for size in [44, 45, 64, 65, 128, 129, 512, 513] {
         let (text, pairs) = ("v".repeat(size), String::from_iter((0..size).map(|at| format!(" {at} {at}"))));
         writes.extend(["SET k", "HSET k f", "ZADD k 1"].map(|command| format!("{command} {text}")));
-        writes.extend(["SADD k", "SADD k x", "HSET k", "ZADD k"].map(|command| format!("{command}{pairs}")));
+        writes.extend(["HSET k", "ZADD k"].map(|command| format!("{command}{pairs}")));
+        let members = String::from_iter((1..size).map(|at| format!(" {at}")));
+        writes.extend(["SADD k 0", "SADD k x"].map(|command| format!("{command}{members}")));
         writes.push(format!("SADD k {text}"));
     }
     writes.extend([8_000, 8_200].map(|size| format!("RPUSH k {}", "v".repeat(size))));

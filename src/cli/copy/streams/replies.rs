@@ -88,7 +88,7 @@ impl SourceGroup {
         }
     }
 
-    /// Returns whether a node has yet to deliver entries below the last delivered id. The lag also counts entries that were
+    /// Returns whether a node has yet to deliver entries below the last delivered id. The lag may count entries that were
     /// trimmed unread, but such a trim leaves none below that id.
     pub(super) fn awaits_late_entries(&self) -> bool {
         self.has_entries_behind && self.lag.is_some_and(|lag| lag > self.entries_ahead)

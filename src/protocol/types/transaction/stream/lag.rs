@@ -73,7 +73,10 @@ impl Keyspace<'_> {
             return Ok(GroupLag { entries_read: group.entries_read.map(|_| added), lag: Some(0) });
         }
         let counted = group.entries_read.filter(|_| added != 0 && !stream.has_hole_from(group.last_id));
-        let read = counted.or(stream.added_through(group.last_id));
+        let by_ends = stream.added_through(group.last_id);
+        // Entries that were trimmed before their delivery are no lag.
+        let is_behind_all = stream.first_id.is_none_or(|first| group.last_id < first);
+        let read = if is_behind_all { by_ends.or(counted) } else { counted.or(by_ends) };
         Ok(GroupLag { entries_read: group.entries_read, lag: read.map(|read| added.wrapping_sub(read)) })
     }
 
