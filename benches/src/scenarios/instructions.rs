@@ -21,7 +21,9 @@ const COMMANDS: [&str; 3] =
 pub(super) fn run(bench: &Bench) {
     let counts = TempDir::new().unwrap();
     let file = format!("--callgrind-out-file={}/%p", counts.path().display());
-    let callgrind = ["valgrind", "--quiet", "--tool=callgrind", &file].map(str::to_owned).to_vec();
+    // `valkey-server` can be a script that starts the server.
+    let callgrind =
+        ["valgrind", "--quiet", "--tool=callgrind", "--trace-children=yes", &file].map(str::to_owned).to_vec();
     let valkey = block_on(RealRedis::start_under(&callgrind, VALKEY, &DURABLE));
     let servers = RespServers::start(bench, |launch| launch.under(callgrind.clone()), Some(valkey));
     let requests = bench.size(20_000, 200);
