@@ -19,11 +19,12 @@ use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
 use causeway_node::{
-    AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired, keep_sweeping,
+    AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired, keep_removing_tombstones,
+    keep_sweeping,
 };
 use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
-use causeway_protocol::replica::{COMMON_OP_BYTES, ReplicaOptions, Seed};
+use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions, Seed};
 use causeway_protocol::types::RemovalBudgets;
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
@@ -154,6 +155,7 @@ async fn start_and_stop(config: Arc<Config>, changes: ConfigWatch, telemetry: Te
     metrics.attach(&registry, running.handle.clone());
     tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, running.handle.clone())));
     tokio::spawn(watched("the removal of expired values", keep_removing_expired(running.handle.clone())));
+    tokio::spawn(watched("the removal of tombstones", keep_removing_tombstones(running.handle.clone())));
     tokio::spawn(watched("the sweep of removed elements", keep_sweeping(running.handle.clone())));
     tokio::spawn(watched("the upkeep of caches", causeway_node::keep_caches(running.handle.clone())));
     let listeners = bind(&config).await?;
@@ -251,7 +253,10 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
             dot_cache_bytes: config.cache_bytes / 3,
             forward_after_ms: config.replication.forward_after_ms,
             max_message_age_ms: config.replication.max_message_age_ms,
-            caches: config.caches,
+            caches: CacheSettings {
+                databases: config.caches,
+                max_bytes: if config.caches.is_empty() { 0 } else { config.redis_cache_max_bytes },
+            },
             digest_interval_ms: config.replication.digest_interval_ms,
             ..ReplicaOptions::new(&config.cluster, config.node, peers)
         },
@@ -265,7 +270,6 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
-        max_cache_bytes: config.redis_cache_max_bytes,
     })
 }
 

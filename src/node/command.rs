@@ -8,6 +8,7 @@ use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{
     AcceptedWrite, Input, InstalledState, Push, PushAnswer, Rejection, RequestId, Write, WriteError,
 };
+use causeway_protocol::types::Key;
 use causeway_storage::{StateBuilder, StorageError};
 use tokio::sync::oneshot;
 
@@ -25,6 +26,8 @@ pub(super) enum Command {
     /// The primary computes the next entry of its group.
     Draft(ReplicaTask),
     Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
+    /// The keys of [`Input::FoundSuspects`]. The reply is the position of the last op that is staged afterwards.
+    CleanUp(Vec<Key>, oneshot::Sender<u64>),
     /// An input that needs no reply. The owner passes it to the replica unchanged.
     Input(Input),
     /// All chunks of a state transfer have arrived.
@@ -49,7 +52,14 @@ impl Command {
     /// Whether its effect depends on the keys, or it takes the place of a write.
     pub(super) fn uses_keys(&self) -> bool {
         self.is_write()
-            || matches!(self, Self::Draft(_) | Self::Push(..) | Self::Pause(_) | Self::Input(Input::Committed { .. }))
+            || matches!(
+                self,
+                Self::Draft(_)
+                    | Self::Push(..)
+                    | Self::CleanUp(..)
+                    | Self::Pause(_)
+                    | Self::Input(Input::Committed { .. })
+            )
     }
 
     pub(super) fn is_digest(&self) -> bool {

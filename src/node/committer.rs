@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use causeway_protocol::format::identity::StoredRemovals;
-use causeway_protocol::replica::Checkpoint;
+use causeway_protocol::replica::{CacheSettings, Checkpoint};
 use causeway_storage::{CommitBatch, StateBuilder, Storage, StorageError};
 use parking_lot::Mutex;
 
@@ -39,8 +39,8 @@ pub(super) enum Work {
 pub(super) enum IdentityChange {
     /// The versions that the peers last spoke.
     PeerVersions(BTreeMap<String, u32>),
-    /// The databases that the peers last reported as caches.
-    PeerCaches(BTreeMap<String, u16>),
+    /// What the peers last reported of their caches.
+    PeerCaches(BTreeMap<String, CacheSettings>),
     AgreedRemovals(StoredRemovals),
     /// The node has caught up for the first time.
     Joined,

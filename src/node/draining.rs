@@ -1,5 +1,8 @@
 //! Draining: a node that is to be stopped for good takes no more client writes, so that the other nodes can get all it
 //! has. Reads and replication go on. Draining is not stored: a restart ends it.
+//!
+//! Only the writer of a stale value in a cache is sure to clean it up. So a node with caches then waits for all that its peers had
+//! when they had got its writes. That includes each delete that did not know of them. The drain ends when the peers have the clean-ups.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,7 +23,7 @@ pub struct Draining;
 #[derive(Clone, Debug)]
 pub struct DrainProgress {
     pub since: WallMs,
-    /// Writes that were accepted before that and are not answered yet.
+    /// Writes that were accepted before that and are not answered yet. The clean-up of the caches counts as one.
     pub writes_under_way: usize,
     /// The configured peers that lack some of what this node had then, or don't answer.
     pub behind: Vec<PeerBehind>,
@@ -54,8 +57,39 @@ pub(super) struct WriteGate {
 #[derive(Debug)]
 struct DrainStart {
     since: WallMs,
-    /// All that was visible here once the writes from before were answered; `None` until then.
-    all: Option<VersionVector>,
+    stage: DrainStage,
+}
+
+#[derive(Debug)]
+enum DrainStage {
+    /// The writes from before are not answered yet.
+    Writing,
+    /// The peers must get these ops, and a clean-up follows.
+    Sending(VersionVector),
+    /// This node must get the ops of these version vectors, and clean up after them.
+    CleaningUp(Vec<VersionVector>),
+    /// The peers must get these ops.
+    Ending(VersionVector),
+}
+
+impl DrainStage {
+    /// Returns the stage that follows, if this one has ended.
+    fn next(&self, view: &View, writes_under_way: usize) -> Option<Self> {
+        match self {
+            Self::Writing if writes_under_way > 0 => None,
+            Self::Writing if view.undisputed_caches.is_empty() => Some(Self::Ending(view.vector.clone())),
+            Self::Writing => Some(Self::Sending(view.vector.clone())),
+            Self::Sending(ops) => {
+                let of_peers = view.links.iter().filter_map(|link| link.vector.clone());
+                view.all_have(ops).then(|| Self::CleaningUp(of_peers.collect()))
+            }
+            Self::CleaningUp(of_peers) => {
+                let is_clean = of_peers.iter().all(|ops| view.includes(ops)) && view.suspects.is_empty();
+                (is_clean || view.read_only).then(|| Self::Ending(view.vector.clone()))
+            }
+            Self::Ending(_) => None,
+        }
+    }
 }
 
 /// A write that the gate counts until this is dropped.
@@ -93,24 +127,29 @@ impl WriteGate {
         let mut began = self.began.lock();
         self.closed.store(is_closed, Ordering::SeqCst);
         let since = began.take().map_or_else(wall_now, |before| before.since);
-        *began = is_closed.then_some(DrainStart { since, all: None });
+        *began = is_closed.then_some(DrainStart { since, stage: DrainStage::Writing });
     }
 
     /// Returns `None` if the gate is open.
     pub(super) fn progress(&self, views: &Views, addresses: &[String], contacts: &Contacts) -> Option<DrainProgress> {
         let mut began = self.began.lock();
-        let DrainStart { since, all } = began.as_mut()?;
-        let writes_under_way = self.writes.load(Ordering::SeqCst);
+        let DrainStart { since, stage } = began.as_mut()?;
+        let mut writes_under_way = self.writes.load(Ordering::SeqCst);
         // The view is read after the count, so it includes all writes answered by then.
         let view = views.latest().clone();
-        if !view.caches.is_empty() {
+        if !view.undisputed_caches.is_empty() {
             // The peers then sync their last writes to caches at once.
             views.hurry();
         }
-        if writes_under_way == 0 {
-            all.get_or_insert_with(|| view.vector.clone());
+        while let Some(next) = stage.next(&view, writes_under_way) {
+            *stage = next;
         }
-        let behind = peers_behind(&view, all.as_ref().unwrap_or(&view.vector), addresses, contacts);
+        let all = match &*stage {
+            DrainStage::Sending(ops) | DrainStage::Ending(ops) => ops,
+            DrainStage::Writing | DrainStage::CleaningUp(_) => &view.vector,
+        };
+        writes_under_way += usize::from(matches!(stage, DrainStage::CleaningUp(_)));
+        let behind = peers_behind(&view, all, addresses, contacts);
         let done = writes_under_way == 0 && behind.is_empty() && !view.links.is_empty();
         Some(DrainProgress { since: *since, writes_under_way, behind, done })
     }

@@ -24,6 +24,7 @@ use super::inspector::UsageSource;
 use super::peer_reports::PeerReports;
 use super::replies::ReplySender;
 use super::state_transfer::TransferReceiver;
+use super::tombstones::TombstoneQueue;
 use super::versions::VersionCheck;
 use super::{
     CacheFull, Caches, Contacts, DiskReserveReached, Draining, Inspector, KeyCounter, KeyWaiters, KeyspaceEvents,
@@ -72,6 +73,7 @@ pub(super) struct NodeParts {
     pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) waiters: Arc<KeyWaiters>,
+    pub(super) tombstones: Arc<TombstoneQueue>,
     pub(super) key_counter: KeyCounter,
     pub(super) contacts: Contacts,
     pub(super) history: Arc<History>,

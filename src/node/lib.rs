@@ -45,6 +45,7 @@ mod state_transfer;
 mod sweeping;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 mod transaction;
 mod trimming;
 mod versions;
@@ -82,6 +83,7 @@ pub use roles::Roles;
 pub use start::{NodeOptions, RunningNode, start};
 pub use state_transfer::{TransferProgress, TransferTotals, Transfers};
 pub use sweeping::keep_sweeping;
+pub use tombstones::keep_removing_tombstones;
 pub use transaction::{KeyReader, TransactionOp, TransactionWrite};
 pub use versions::OlderPeer;
 pub use views::{ContextNotReached, OriginGap, Views};

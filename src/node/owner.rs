@@ -30,6 +30,7 @@ use super::observer::Observer;
 use super::removed_nodes::RemovedNodes;
 use super::replies::ReplyBatches;
 use super::state_transfer::{TransferProgress, TransferReceiver};
+use super::tombstones::TombstoneQueue;
 use super::trimming::{CHECK_INTERVAL, TrimPolicy};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
@@ -55,6 +56,7 @@ pub(super) struct Owner {
     pub(super) messages: Arc<MessageOutlet>,
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) waiters: Arc<KeyWaiters>,
+    pub(super) tombstones: Arc<TombstoneQueue>,
     pub(super) apart: ApartCounter,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) state: OwnerState,
@@ -182,8 +184,13 @@ impl Owner {
                 task(&mut self.replica, &*self.storage);
             }
             Command::Push(push, waiting) => {
+                self.update_writable();
                 let request = self.state.pushes.insert(waiting);
                 self.feed(Input::Push { request, push });
+            }
+            Command::CleanUp(keys, staged) => {
+                self.feed(Input::FoundSuspects(keys));
+                let _ = staged.send(self.replica.checkpoint().position);
             }
             Command::Input(input) => self.feed(input),
             Command::Install { builder, progress, reply } => {
@@ -313,7 +320,7 @@ impl Owner {
                 | Input::Tick
                 | Input::Ask { .. }
                 | Input::Hurry
-                | Input::HoldsCacheWrites(_)
+                | Input::CacheRoom(_)
                 | Input::RoundTrip { .. }
         );
         self.catch_up.note_input(now.mono, &input);
@@ -392,6 +399,7 @@ impl Owner {
         }
         self.events.deliver(visible.op.dot);
         self.waiters.visible(&visible.op.entries);
+        self.tombstones.note(visible, self.own);
         if let (Some(sink), messages @ [_, ..]) = (self.messages.sink(), visible.messages()) {
             sink.deliver(messages);
         }

@@ -6,9 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
-use causeway_protocol::replica::{
-    CacheDatabases, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View,
-};
+use causeway_protocol::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
 use causeway_storage::Storage;
 use causeway_util::budget::Account;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -47,24 +45,13 @@ pub struct NodeOptions {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take, even if a peer still lacks some of its ops.
     pub max_log_bytes: u64,
-    /// The limit for the keys and values of [`ReplicaOptions::caches`].
-    pub max_cache_bytes: u64,
 }
 
 impl NodeOptions {
-    /// Returns options without addresses, a disk reserve or a limit of memory, for a log and caches of 1 GiB each.
+    /// Returns options without addresses, a disk reserve or a limit of memory, for a log of 1 GiB.
     pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
         let account = Account::unlimited();
-        Self {
-            replica,
-            seed,
-            admission,
-            account,
-            addresses: Vec::new(),
-            min_free_bytes: 0,
-            max_log_bytes: 1 << 30,
-            max_cache_bytes: 1 << 30,
-        }
+        Self { replica, seed, admission, account, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
     }
 }
 
@@ -103,7 +90,7 @@ pub fn start(
     let (request_senders, report_requests) = channel_per_peer(&options.replica, MAX_REPORT_REQUESTS);
     let (order_senders, orders) = channel_per_peer(&options.replica, options.replica.max_in_flight);
     let stored = storage.disk().peer_caches();
-    let caches_of_peers = options.addresses.iter().map(|address| CacheDatabases(*stored.get(address).unwrap_or(&0)));
+    let caches_of_peers = options.addresses.iter().map(|address| stored.get(address).copied());
     let removed_nodes = RemovedNodes::at_start(options.addresses.clone().into(), storage.disk().agreed_removals());
     let replica_options = ReplicaOptions {
         caches_of_peers: caches_of_peers.collect(),
@@ -140,6 +127,7 @@ pub fn start(
         messages: parts.messages.clone(),
         events: parts.events.clone(),
         waiters: parts.waiters.clone(),
+        tombstones: parts.tombstones.clone(),
         apart: ApartCounter { writes: parts.ordering.apart.clone() },
         view,
         state: OwnerState::default(),
@@ -184,8 +172,9 @@ fn parts(
         ordering: OrderedWrites::new(views.clone(), health.clone(), roles.clone()),
         transfer_receiver: Arc::new(TransferReceiver::new(transfers.clone())),
         events: Arc::new(KeyspaceEvents::new(storage.clone(), views.clone(), messages.clone())),
-        caches: Arc::new(Caches::new(options.replica.caches, options.max_cache_bytes, views.clone())),
+        caches: Arc::new(Caches::new(options.replica.caches, views.clone())),
         waiters: Arc::default(),
+        tombstones: Arc::default(),
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),
         reports: PeerReports::new(report_requests),

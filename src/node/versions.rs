@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{LinkView, Protocol, View, Write};
+use causeway_protocol::replica::{CacheSettings, LinkView, Protocol, View, Write};
 use causeway_protocol::types::MinProtocol;
 use causeway_storage::{Storage, StoredVersions};
 use tokio::sync::watch;
@@ -135,11 +135,12 @@ impl PeerVersions {
         }
     }
 
-    /// Returns the newest version whose forms this node may write, by the same rule as
-    /// [`check_peers_can_read`](VersionCheck::check_peers_can_read). `held` is that of [`StoredVersions`].
+    /// Returns the newest version whose forms this node may choose by itself, where older ones would do. A peer that was never heard
+    /// may be of the release before. `held` is that of [`StoredVersions`].
     pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
-        match self.addresses.iter().filter_map(|address| self.known.get(address)).min() {
-            Some(&oldest_peer) if oldest_peer < Protocol::OWN.newest => oldest_peer.max(held() as u32),
+        let spoken = |address| self.known.get(address).copied().unwrap_or(Protocol::OWN.oldest);
+        match self.addresses.iter().map(spoken).min() {
+            Some(oldest_peer) if oldest_peer < Protocol::OWN.newest => oldest_peer.max(held() as u32),
             _ => Protocol::OWN.newest,
         }
     }
@@ -166,11 +167,14 @@ impl PeerVersions {
         (!std::mem::replace(&mut self.is_stored, true)).then(|| self.known.clone())
     }
 
-    /// Returns the caches of the peers that have some, if they changed since the last call.
-    pub(super) fn take_changed_caches(&mut self, view: &watch::Sender<Arc<View>>) -> Option<BTreeMap<String, u16>> {
+    /// Returns the caches of the peers, as far as they are known, if they changed since the last call.
+    pub(super) fn take_changed_caches(
+        &mut self,
+        view: &watch::Sender<Arc<View>>,
+    ) -> Option<BTreeMap<String, CacheSettings>> {
         let view = std::mem::take(&mut self.have_caches_changed).then(|| view.borrow().clone())?;
-        let with_caches = self.addresses.iter().zip(&view.links).filter(|(_, link)| !link.caches.is_empty());
-        Some(with_caches.map(|(address, link)| (address.clone(), link.caches.0)).collect())
+        let peers = self.addresses.iter().zip(&view.links);
+        Some(peers.filter_map(|(address, link)| Some((address.clone(), link.caches?))).collect())
     }
 }
 
@@ -178,7 +182,7 @@ impl PeerVersions {
 mod tests {
     use super::*;
 
-    /// The version of the release before, one that is too old, and one that only a later release has.
+    /// The version of the release before, one that is too old, and that of this release.
     const OLDER: u32 = Protocol::OWN.oldest;
     const TOO_OLD: u32 = OLDER - 1;
     const NEWER: u32 = OLDER + 1;
@@ -213,13 +217,14 @@ mod tests {
     }
 
     #[test]
-    fn writable_version_is_that_of_the_oldest_known_peer() {
-        let writable = |peers: &[(&str, u32)]| {
-            PeerVersions::new(["a".into(), "b".into()].into(), stored(peers)).writable(|| MinProtocol::V1)
+    fn writable_version_is_that_of_the_oldest_peer() {
+        let writable = |peers: &[(&str, u32)], held| {
+            PeerVersions::new(["a".into(), "b".into()].into(), stored(peers)).writable(|| held)
         };
-        assert_eq!(writable(&[]), Protocol::OWN.newest);
-        assert_eq!(writable(&[("a", NEWER), ("b", OLDER)]), OLDER);
-        assert_eq!(writable(&[("a", Protocol::OWN.newest + 1), ("b", TOO_OLD)]), Protocol::OWN.newest);
+        assert_eq!(writable(&[("a", NEWER), ("b", NEWER + 1)], MinProtocol::V1), NEWER);
+        assert_eq!(writable(&[("a", NEWER), ("b", OLDER)], MinProtocol::V1), OLDER);
+        assert_eq!(writable(&[("a", NEWER)], MinProtocol::V1), OLDER, "b was never heard");
+        assert_eq!(writable(&[("a", NEWER)], MinProtocol::V7), NEWER, "b needs the new release anyway");
     }
 
     #[test]

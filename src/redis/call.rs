@@ -102,6 +102,8 @@ pub(super) enum ReplyMode {
 pub(super) enum UnfinishedCommand {
     /// A flush that takes several ops; with the last key that it has passed.
     Flush(Key),
+    /// Such a flush has written its last op, and lacks only its reply.
+    Flushed,
     /// A removal that takes several ops; with the spans that are left, and how many elements it has removed.
     Removal(Arc<[Span]>, u64),
     /// A command for a consumer group that takes several ops; with how many pending entries it has removed.
@@ -144,8 +146,8 @@ impl ClientSession {
 
     /// Whether a command has written some of its ops, and has more to write.
     pub(super) fn is_half_done(&self) -> bool {
-        use UnfinishedCommand::{Flush, Part, Removal};
-        matches!(self.unfinished, Some(Flush(_) | Removal(..) | Part(_)))
+        use UnfinishedCommand::{Flush, Flushed, Part, Removal};
+        matches!(self.unfinished, Some(Flush(_) | Flushed | Removal(..) | Part(_)))
     }
 
     /// Whether the connection must be able to tell its own writes by their dot.
@@ -263,7 +265,7 @@ impl<'a> Call<'a, '_> {
         let key = stored_key(database, name);
         self.check_covered(&key, "the key")?;
         if !self.session.has_no_touch || self.spec.has(Flag::Touches) {
-            self.server.node.caches().note_use(&key, self.keys.now());
+            self.server.node.caches().note_use(&key);
         }
         Ok(key)
     }

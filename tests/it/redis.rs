@@ -1,6 +1,7 @@
 //! The Redis protocol.
 
 mod access;
+mod age;
 mod blocking;
 mod caches;
 mod cluster;

@@ -47,7 +47,7 @@ step_seeds() {
   need_build
   simulate run 200 --few
   for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
-  for suite in types hyperloglogs streams; do simulate run 500 --few "--$suite"; done
+  for suite in types hyperloglogs streams invalidations; do simulate run 500 --few "--$suite"; done
   simulate_consensus run 200 --few
 }
 

@@ -21,6 +21,7 @@ step_simulation() {
   simulate run 15000 --types
   simulate run 2000 --hyperloglogs
   simulate run 5000 --streams
+  simulate run 10000 --invalidations
 }
 
 step_consensus() {
@@ -48,7 +49,7 @@ step_many_schedules() {
   simulate run 15000 --extended
   simulate run 10000 --first 15000 --messages
   simulate run 10000 --first 15000 --caches
-  for mode in types hyperloglogs streams; do simulate run 500000 "--$mode"; done
+  for mode in types hyperloglogs streams invalidations; do simulate run 500000 "--$mode"; done
 }
 
 step_many_groups() {

@@ -54,6 +54,7 @@ mod operations {
 
 mod redis {
     mod caches {
+        mod clocks;
         mod disk;
         mod load;
     }

@@ -27,6 +27,11 @@ impl ServerInfo {
         self.get(name) == Some(value)
     }
 
+    /// Returns how many keys the server has evicted, if it evicts from the selected database.
+    pub(super) fn evicted_keys(&self) -> Option<u64> {
+        self.get("evicted_keys").filter(|_| !self.has("maxmemory_policy", "noeviction"))?.parse().ok()
+    }
+
     pub(super) fn is_node(&self) -> bool {
         self.has("server_name", "causeway")
     }

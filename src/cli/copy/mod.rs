@@ -160,7 +160,12 @@ async fn copy_databases(transfer: &mut Transfer, databases: Vec<Database>, plan:
         if !std::mem::replace(&mut has_checked, true) {
             separation::check(plan.relation, &mut transfer.source, &mut transfer.target, plan.target_is_node).await?;
         }
+        let evicted_before = ServerInfo::of(&mut transfer.target).await?.evicted_keys();
         transfer.copy_database(plan.key_pattern.as_deref()).await?;
+        if let Some(before) = evicted_before {
+            let after = ServerInfo::of(&mut transfer.target).await?.evicted_keys();
+            transfer.progress.count_evicted(after.unwrap_or(0).saturating_sub(before));
+        }
         if with_field_expiry > 0 {
             let what = format!("the expiries of single fields in database {index}");
             let why = format!("copied {} without them", counted(with_field_expiry, "key"));

@@ -16,6 +16,8 @@ pub(super) struct Progress {
     visited: u64,
     copied: u64,
     omissions: u64,
+    /// By the target, while keys were copied into its caches.
+    evicted: u64,
     began: Instant,
     is_terminal: bool,
     /// When the bar was drawn, if it is on the screen.
@@ -25,13 +27,26 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new(expected: Option<u64>) -> Self {
         let is_terminal = io::stderr().is_terminal();
-        Self { expected, visited: 0, copied: 0, omissions: 0, began: Instant::now(), is_terminal, drawn: None }
+        Self {
+            expected,
+            visited: 0,
+            copied: 0,
+            omissions: 0,
+            evicted: 0,
+            began: Instant::now(),
+            is_terminal,
+            drawn: None,
+        }
     }
 
     pub(super) fn count_key(&mut self, is_copied: bool) {
         self.visited += 1;
         self.copied += u64::from(is_copied);
         self.show();
+    }
+
+    pub(super) fn count_evicted(&mut self, keys: u64) {
+        self.evicted += keys;
     }
 
     pub(super) fn leave_out(&mut self, what: &str, why: &str) -> Result<(), CliError> {
@@ -74,7 +89,11 @@ impl Progress {
     pub(super) fn finish(mut self) -> Result<(), CliError> {
         self.hide();
         let (keys, seconds) = (counted(self.copied, "key"), self.began.elapsed().as_secs_f64());
-        let printed = output::line(format_args!("copied {keys} in {seconds:.1} s"));
+        let evictions = match self.evicted {
+            0 => String::new(),
+            count => format!("; TO is a full cache, and has evicted {} meanwhile", counted(count, "key")),
+        };
+        let printed = output::line(format_args!("copied {keys} in {seconds:.1} s{evictions}"));
         match self.omissions {
             0 => printed,
             count => Err(CliError::Negative(format!("the copy is incomplete: {}", counted(count, "omission")))),

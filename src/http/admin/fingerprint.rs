@@ -222,7 +222,8 @@ fn key_fingerprint(
 
 /// Hashes a name, and the siblings in order of their dots: their arrival differs between nodes.
 fn hash_record(hash: &mut Xxh3, name: &[u8], siblings: &Siblings) {
-    let mut siblings: Vec<_> = siblings.iter().collect();
+    let unpacked = siblings.unpacked();
+    let mut siblings: Vec<_> = unpacked.iter().collect();
     siblings.sort_by_key(|sibling| sibling.dot);
     let mut field = |bytes: &[u8]| {
         hash.update(&(bytes.len() as u64).to_be_bytes());

@@ -32,7 +32,7 @@ pub(super) struct DrainView {
     since: String,
     /// Whether there are other configured nodes, and all of them are known to have everything that this node had.
     done: bool,
-    /// Writes that were accepted before draining began and are not answered yet.
+    /// Writes that were accepted before draining began and are not answered yet. The clean-up of the caches counts as one.
     writes_under_way: usize,
     /// The peers that are not known to have everything.
     behind: Vec<BehindView>,

@@ -108,7 +108,7 @@ impl ReadScope<'_> {
 
     /// A listing saves no key from eviction.
     fn note_use(self, node: &NodeHandle) {
-        let note = |key: &str| node.caches().note_use(key, node.cluster_time());
+        let note = |key: &str| node.caches().note_use(key);
         match self {
             Self::Key(key) => note(key),
             Self::Keys(keys) => keys.iter().for_each(|key| note(key)),

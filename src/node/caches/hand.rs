@@ -1,8 +1,10 @@
 //! The hand chooses the keys to evict. It circles the keys of the caches in their order, as in the CLOCK algorithm.
 //!
-//! A key's *last use* is its last write at any node, or its last read at this one. During each lap, the hand takes a random sample of
-//! the last uses of the keys that it spares. In the next lap, it takes the keys that are as old as the oldest third of that sample.
-//! So keys go by their age, and not by their names.
+//! A key's *last use* is its last write at any node, or its last read at this one. It is a position of this node's log, so no
+//! wrong clock can change it. During each lap, the hand takes a random sample of the last uses of the keys that it spares. In the next
+//! lap, it takes the keys that are as old as the oldest third of that sample. So keys go by their age, and not by their names.
+//!
+//! The hand always takes expired keys. While these take much room, it takes no others.
 
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::replica::CacheDatabases;
@@ -25,9 +27,11 @@ pub(super) struct Hand {
     /// The last key that it has passed in that database.
     after: Option<Key>,
     /// A key whose last use is not later is a victim. In the first lap, only expired keys are.
-    threshold: WallMs,
-    sample: Vec<WallMs>,
+    threshold: u64,
+    sample: Vec<u64>,
     spared: usize,
+    /// How many laps have ended since the last victim.
+    pub(super) idle_laps: u32,
 }
 
 pub(super) struct Victim {
@@ -35,6 +39,7 @@ pub(super) struct Victim {
     /// The siblings that the hand has met. A key that is written afterwards stays.
     pub(super) dots: Vec<Dot>,
     pub(super) bytes: u64,
+    pub(super) has_expired: bool,
 }
 
 /// What a round of the hand looks at.
@@ -43,15 +48,12 @@ pub(super) struct CacheKeys<'a> {
     pub(super) databases: CacheDatabases,
     pub(super) reads: &'a RecentReads,
     pub(super) now: WallMs,
+    pub(super) spares_live_keys: bool,
 }
 
 impl CacheKeys<'_> {
-    fn last_use(&self, key: &str, siblings: &Siblings) -> WallMs {
-        if siblings.shown_until().is_some_and(|end| end <= self.now) {
-            return WallMs(0);
-        }
-        let written = siblings.iter().map(|sibling| sibling.hlc.max(sibling.expiry.stamp).wall());
-        written.chain(self.reads.last(key)).max().unwrap_or_default()
+    fn last_use(&self, key: &str, siblings: &Siblings) -> u64 {
+        siblings.iter().map(|sibling| sibling.arrival).chain(self.reads.last(key)).max().unwrap_or(0)
     }
 }
 
@@ -75,7 +77,8 @@ impl Hand {
                 continue;
             }
             let last_use = keys.last_use(&key, &siblings);
-            if last_use > self.threshold {
+            let has_expired = siblings.last_expiry().is_some_and(|expiry| expiry.at <= keys.now);
+            if !has_expired && (keys.spares_live_keys || last_use > self.threshold) {
                 self.note_spared(last_use);
                 continue;
             }
@@ -83,14 +86,15 @@ impl Hand {
             bytes += own_bytes;
             records += 1 + siblings.tally.records();
             key_bytes += key.len();
-            victims.push(Victim { dots: siblings.dots().collect(), key, bytes: own_bytes });
+            victims.push(Victim { dots: siblings.dots().collect(), key, bytes: own_bytes, has_expired });
+            self.idle_laps = 0;
         }
         self.next_database(keys.databases);
         Ok(victims)
     }
 
     /// This is reservoir sampling: each spared key has the same chance to be in the sample.
-    fn note_spared(&mut self, last_use: WallMs) {
+    fn note_spared(&mut self, last_use: u64) {
         self.spared += 1;
         if self.sample.len() < SAMPLE_SIZE {
             self.sample.push(last_use);
@@ -106,6 +110,7 @@ impl Hand {
         }
         self.sample.sort_unstable();
         let threshold = self.sample.get(self.sample.len() / 3).copied().unwrap_or_default();
-        *self = Self { database: databases.numbers().next().unwrap_or(0), threshold, ..Self::default() };
+        let database = databases.numbers().next().unwrap_or(0);
+        *self = Self { database, threshold, idle_laps: self.idle_laps.saturating_add(1), ..Self::default() };
     }
 }

@@ -2,7 +2,7 @@
 //! and [`causeway_protocol::replica`] has the rule by which their commits skip the sync.
 //!
 //! Each node knows the [`size`] of the caches. Above the limit, it deletes the keys that the [`hand`] finds, with ordinary ops. With a
-//! limit of 1,000 bytes:
+//! limit of 1,000 bytes, which is the largest that a member names:
 //!
 //! | size | then |
 //! |---|---|
@@ -13,20 +13,23 @@
 //! Deleted keys give their disk space back only later, and a compaction takes space first. So caches keep a *headroom* free above the
 //! disk reserve. Near it, the limit falls. Within it, writes to caches wait, here and at the peers.
 
+mod clean_up;
+mod endings;
 mod hand;
 mod recent_reads;
 mod size;
 mod upkeep;
+mod warnings;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::CacheReport;
-use causeway_protocol::replica::{CacheDatabases, Op, Write};
+use causeway_protocol::replica::{CacheDatabases, CacheRoom, CacheSettings, Op, Write};
 use causeway_protocol::types::{Change, Key};
 use causeway_storage::{CommitBatch, Storage, StorageError};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -51,16 +54,22 @@ pub enum CacheFull {
 
 pub struct Caches {
     configured: CacheDatabases,
-    max_bytes: u64,
+    /// The limit by this node's settings.
+    own_max_bytes: u64,
     views: Arc<Views>,
     size: CacheSize,
     reads: RecentReads,
-    /// `max_bytes`, or less while the disk is nearly full.
+    /// The position in the log that the next op gets.
+    next_position: AtomicU64,
+    /// [`max_bytes`](Self::max_bytes), or less while the disk is nearly full.
     limit: AtomicU64,
     /// Writes wait while the caches have more bytes.
     ceiling: AtomicU64,
     is_near_headroom: AtomicBool,
-    is_in_headroom: AtomicBool,
+    /// On this node's disk.
+    room: Mutex<CacheRoom>,
+    /// Whether a write has waited in vain, and there was no room since. Further writes then fail at once.
+    has_waited_in_vain: AtomicBool,
     over_limit: Notify,
     /// Is notified whenever there may be room again.
     changed: Notify,
@@ -80,17 +89,22 @@ fn hard_limit(limit: u64) -> u64 {
 }
 
 impl Caches {
-    pub(super) fn new(configured: CacheDatabases, max_bytes: u64, views: Arc<Views>) -> Self {
+    pub(super) fn new(settings: CacheSettings, views: Arc<Views>) -> Self {
+        let view = views.latest().clone();
+        let configured = settings.databases;
+        let max_bytes = view.max_cache_bytes;
         Self {
             configured,
-            max_bytes,
+            own_max_bytes: settings.max_bytes,
+            next_position: (view.position + 1).into(),
             views,
             size: CacheSize::default(),
             reads: RecentReads::new(if configured.is_empty() { 0 } else { max_bytes }),
             limit: max_bytes.into(),
             ceiling: hard_limit(max_bytes).into(),
             is_near_headroom: false.into(),
-            is_in_headroom: false.into(),
+            room: Mutex::default(),
+            has_waited_in_vain: false.into(),
             over_limit: Notify::new(),
             changed: Notify::new(),
             hits: 0.into(),
@@ -104,9 +118,9 @@ impl Caches {
         self.configured
     }
 
-    /// Returns the limit by the settings.
+    /// Returns the largest limit in the settings of the members.
     pub fn max_bytes(&self) -> u64 {
-        self.max_bytes
+        self.views.latest().max_cache_bytes
     }
 
     pub fn report(&self) -> Option<CacheReport> {
@@ -121,10 +135,10 @@ impl Caches {
         })
     }
 
-    /// Notes that a client has used a key at this cluster time.
-    pub fn note_use(&self, key: &str, now: WallMs) {
+    /// Notes that a client has used a key.
+    pub fn note_use(&self, key: &str) {
         if self.configured.has_key(key) {
-            self.reads.note(key, now);
+            self.reads.note(key, self.next_position.load(Relaxed));
         }
     }
 
@@ -144,15 +158,14 @@ impl Caches {
     }
 
     pub async fn until_room(&self) -> Result<(), CacheFull> {
-        // No eviction can make room then.
-        let is_hopeless = || self.is_in_headroom.load(Relaxed) && self.limit.load(Relaxed) == 0;
+        let is_hopeless = || self.least_room() == CacheRoom::Exhausted || self.has_waited_in_vain.load(Relaxed);
         self.until(WRITE_PATIENCE, || self.check_room().is_ok() || is_hopeless()).await;
-        self.check_room()
+        self.check_room().inspect_err(|_| self.has_waited_in_vain.store(true, Relaxed))
     }
 
     /// Slows down a peer's writes to caches while this node frees space for them.
     pub(super) async fn pace(&self, ops: &[Arc<Op>]) {
-        let is_freeing = || self.is_in_headroom.load(Relaxed) && self.size.bytes() > 0;
+        let is_freeing = || *self.room.lock() != CacheRoom::Free && self.size.bytes() > 0;
         let adds = |op: &Arc<Op>| op.adding_entries().any(|entry| self.configured.has_key(&entry.key));
         if is_freeing() && ops.iter().any(adds) {
             self.until(PUSH_PATIENCE, || !is_freeing()).await;
@@ -172,10 +185,15 @@ impl Caches {
         let _ = timeout(patience, waiting).await;
     }
 
-    fn check_room(&self) -> Result<(), CacheFull> {
+    /// Returns the least room on the disks of this node and of the peers that it reaches.
+    fn least_room(&self) -> CacheRoom {
+        let own = *self.room.lock();
         let view = self.views.latest();
-        let is_held_by_peer = view.links.iter().any(|link| link.holds_cache_writes && link.away_since.is_none());
-        if self.is_in_headroom.load(Relaxed) || is_held_by_peer {
+        view.links.iter().filter(|link| link.away_since.is_none()).map(|link| link.cache_room).fold(own, Ord::max)
+    }
+
+    fn check_room(&self) -> Result<(), CacheFull> {
+        if self.least_room() != CacheRoom::Free {
             Err(CacheFull::NearReserve)
         } else if self.size.bytes() > self.ceiling.load(Relaxed) {
             Err(CacheFull::OverLimit)
@@ -201,6 +219,13 @@ impl Caches {
             return commit();
         }
         self.size.follow_commit(batch.appends(), storage, commit)?;
+        for append in batch.appends() {
+            // A touch leaves the position of its siblings as it is.
+            for entry in append.op.entries.iter().filter(|entry| entry.is_touch()) {
+                self.note_use(&entry.key);
+            }
+            self.next_position.store(append.position + 1, Relaxed);
+        }
         let evicted: usize = batch.appends().iter().map(|append| append.op.evicted_keys()).sum();
         self.evicted_keys.fetch_add(evicted as u64, Relaxed);
         if self.size.bytes() > self.limit.load(Relaxed) {

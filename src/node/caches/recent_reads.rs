@@ -1,4 +1,4 @@
-//! When keys of caches were last used at this node.
+//! When keys of caches were last used at this node, as positions of its log.
 //!
 //! A table of fixed size has a bucket of a few slots for each hash. A new key takes the slot with the oldest use. The key that
 //! loses its slot counts as never read, until it is read again.
@@ -6,16 +6,14 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use causeway_protocol::causality::WallMs;
-
 type Bucket = [AtomicU64; 8];
 
 /// The table has a bucket for so many bytes of the caches' limit.
 const BYTES_PER_BUCKET: u64 = 2_048;
 /// They take 8 MiB.
 const MAX_BUCKETS: u64 = 1 << 17;
-/// The low bits of a slot hold the time, which lasts until the year 2527. The others are those of the key's hash.
-const TIME_MASK: u64 = (1 << 44) - 1;
+/// The low bits of a slot hold the position. They suffice for 40,000 state transfers. The others are those of the key's hash.
+const POSITION_MASK: u64 = (1 << 48) - 1;
 
 pub(super) struct RecentReads {
     buckets: Box<[Bucket]>,
@@ -31,21 +29,22 @@ impl RecentReads {
     /// Also returns the bits by which a slot names the key.
     fn bucket(&self, key: &str) -> (&Bucket, u64) {
         let hash = self.hasher.hash_one(key);
-        (&self.buckets[(hash & TIME_MASK) as usize % self.buckets.len()], hash & !TIME_MASK)
+        (&self.buckets[(hash & POSITION_MASK) as usize % self.buckets.len()], hash & !POSITION_MASK)
     }
 
-    pub(super) fn note(&self, key: &str, now: WallMs) {
+    pub(super) fn note(&self, key: &str, position: u64) {
         let (bucket, name) = self.bucket(key);
         let own_then_oldest = |slot: &&AtomicU64| {
             let read = slot.load(Relaxed);
-            (read & !TIME_MASK != name, read & TIME_MASK)
+            (read & !POSITION_MASK != name, read & POSITION_MASK)
         };
-        bucket.iter().min_by_key(own_then_oldest).expect("a bucket has slots").store(name | now.0 & TIME_MASK, Relaxed);
+        let slot = bucket.iter().min_by_key(own_then_oldest).expect("a bucket has slots");
+        slot.store(name | position & POSITION_MASK, Relaxed);
     }
 
-    pub(super) fn last(&self, key: &str) -> Option<WallMs> {
+    pub(super) fn last(&self, key: &str) -> Option<u64> {
         let (bucket, name) = self.bucket(key);
-        let read = bucket.iter().map(|slot| slot.load(Relaxed)).find(|read| read & !TIME_MASK == name)?;
-        Some(WallMs(read & TIME_MASK))
+        let read = bucket.iter().map(|slot| slot.load(Relaxed)).find(|read| read & !POSITION_MASK == name)?;
+        Some(read & POSITION_MASK)
     }
 }

@@ -9,11 +9,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, Ordering::Relaxed};
 
+use causeway_protocol::causality::WallMs;
 use causeway_protocol::replica::{Append, CacheDatabases, KeyUpdate};
 use causeway_protocol::types::key_name::{DATABASES, database_of};
 use causeway_protocol::types::{KeyStates, Name, NameRange, Siblings, Unreadable};
 use causeway_storage::{Snapshot, Storage, StorageError};
 use parking_lot::Mutex;
+
+use super::endings::Endings;
 
 /// Of a larger collection, only so many elements are read for an estimate.
 const SAMPLED_ELEMENTS: usize = 256;
@@ -24,13 +27,32 @@ pub(super) struct CacheSize {
     databases: AtomicU16,
     bytes: AtomicI64,
     is_in_doubt: AtomicBool,
-    /// The difference of all commits since the snapshot of the last count. A commit holds this lock.
-    growth_since_count: Mutex<i64>,
+    endings: Mutex<Endings>,
+    /// During a count, the difference of all commits since its snapshot. A commit holds this lock.
+    growth_since_count: Mutex<Option<SizeChange>>,
+}
+
+#[derive(Default)]
+struct SizeChange {
+    bytes: i64,
+    endings: Endings,
+}
+
+impl SizeChange {
+    fn add(&mut self, other: &Self) {
+        self.bytes += other.bytes;
+        self.endings.add(&other.endings);
+    }
 }
 
 impl CacheSize {
     pub(super) fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed).try_into().unwrap_or(0)
+    }
+
+    /// Call this regularly; see [`Endings::expired_bytes`].
+    pub(super) fn expired_bytes(&self, now: WallMs) -> u64 {
+        self.endings.lock().expired_bytes(now, self.bytes())
     }
 
     pub(super) fn databases(&self) -> CacheDatabases {
@@ -59,20 +81,23 @@ impl CacheSize {
                 self.bytes.store(0, Relaxed);
             }
             self.is_in_doubt.store(false, Relaxed);
-            *growth_since_count = 0;
+            *growth_since_count = Some(SizeChange::default());
             storage.snapshot()?
         };
-        let mut bytes = 0;
+        let mut size = SizeChange::default();
         for database in databases.numbers() {
             for found in snapshot.walk(DATABASES[database], None) {
                 let (key, siblings) = found?;
                 if database_of(&key) == database {
-                    bytes += whole_bytes(&key, &siblings, snapshot.records(), usize::MAX)?;
+                    size.bytes += whole_bytes(&key, &siblings, snapshot.records(), usize::MAX)?;
+                    size.endings.count(&siblings, own_bytes(&key, &siblings, snapshot.records())?, 1);
                 }
             }
         }
-        let growth_since_count = self.growth_since_count.lock();
-        self.bytes.store(bytes + *growth_since_count, Relaxed);
+        let mut growth_since_count = self.growth_since_count.lock();
+        size.add(&growth_since_count.take().unwrap_or_default());
+        *self.endings.lock() = size.endings;
+        self.bytes.store(size.bytes, Relaxed);
         Ok(())
     }
 
@@ -88,26 +113,37 @@ impl CacheSize {
         commit()?;
         let after = storage.disk().snapshot()?;
         // The store reports the damage.
-        let growth = self.growth(appends, before.records(), after.records()).unwrap_or(0);
-        *growth_since_count += growth;
-        self.bytes.fetch_add(growth, Relaxed);
+        let growth = self.growth(appends, before.records(), after.records()).unwrap_or_default();
+        if let Some(since_count) = &mut *growth_since_count {
+            since_count.add(&growth);
+        }
+        self.endings.lock().add(&growth.endings);
+        self.bytes.fetch_add(growth.bytes, Relaxed);
         Ok(())
     }
 
-    fn growth(&self, appends: &[Append], before: &dyn KeyStates, after: &dyn KeyStates) -> Result<i64, Unreadable> {
+    fn growth(
+        &self,
+        appends: &[Append],
+        before: &dyn KeyStates,
+        after: &dyn KeyStates,
+    ) -> Result<SizeChange, Unreadable> {
         let (databases, mut by_key) = (self.databases(), HashMap::<&str, Vec<&KeyUpdate>>::new());
         for update in appends.iter().flat_map(|append| &append.states).filter(|it| databases.has_key(&it.key)) {
             by_key.entry(&update.key).or_default().push(update);
         }
-        let mut growth = 0;
+        let mut growth = SizeChange::default();
         for (key, updates) in by_key {
             let old = if updates[0].before.values == 0 { Siblings::default() } else { before.siblings_in_line(key)? };
             let new = &updates[updates.len() - 1].siblings;
+            let old_bytes = own_bytes(key, &old, before)?;
+            let new_bytes = own_bytes(key, new, after)?;
+            growth.endings.count(&old, old_bytes, -1);
+            growth.endings.count(new, new_bytes, 1);
             if updates.iter().all(|update| update.removals.is_empty()) {
-                growth += own_bytes(key, new, after)? - own_bytes(key, &old, before)?;
-                growth += growth_of_elements(key, &updates, before)?;
+                growth.bytes += new_bytes - old_bytes + growth_of_elements(key, &updates, before)?;
             } else {
-                growth += estimated_bytes(key, new, after)? - estimated_bytes(key, &old, before)?;
+                growth.bytes += estimated_bytes(key, new, after)? - estimated_bytes(key, &old, before)?;
                 if old.tally.records().max(new.tally.records()) > SAMPLED_ELEMENTS as u64 {
                     self.doubt();
                 }

@@ -1,15 +1,17 @@
-//! The tasks of a node that has caches: they sync the log, watch the disk, count the size, and evict.
+//! The tasks of a node that has caches: they sync the log, watch the disk, count the size, evict, and clean up.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use causeway_protocol::replica::{CacheDatabases, Input, Write};
+use causeway_protocol::replica::{CacheRoom, Input, Write};
 use causeway_protocol::types::{Change, KeyCause, Unreadable};
 use causeway_storage::StorageError;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use super::clean_up::keep_cleaning_up;
 use super::hand::{CacheKeys, Hand, Victim};
+use super::warnings::{ExcessLog, keep_warning};
 use super::{hard_limit, shared_limit};
 use crate::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
 
@@ -18,8 +20,8 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// After a count, the next one waits so many times as long as it took.
 const COUNT_PAUSE_FACTOR: u32 = 10;
-/// A peer that starts at the same time has reported its caches by then.
-const WARNING_DELAY: Duration = Duration::from_secs(10);
+/// While expired keys take this part of the limit, no other keys are evicted. With fewer, the hand would take long to find them.
+const EXPIRED_PART: u64 = 32;
 
 /// The headroom has the bytes that a compaction may take, and some more for the writes that are under way.
 const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
@@ -40,6 +42,7 @@ pub async fn keep_caches(node: NodeHandle) {
         keep_checking_disk(&node),
         keep_counting(&node),
         keep_evicting(&node),
+        keep_cleaning_up(&node),
         keep_warning(&node)
     );
 }
@@ -65,14 +68,22 @@ async fn keep_checking_disk(node: &NodeHandle) {
         let headroom = UNDER_WAY_BYTES + node.disk().key_bytes().min(MAX_COMPACTION_BYTES);
         let (is_near, is_within) = (spare < headroom + headroom / 4, spare < headroom);
         if !is_near {
-            caches.limit.store(caches.max_bytes, Relaxed);
+            caches.limit.store(caches.max_bytes(), Relaxed);
         } else if next_shrink <= Instant::now() {
-            caches.limit.store(caches.max_bytes.min(caches.size.bytes() / 8 * 7), Relaxed);
+            caches.limit.store(caches.max_bytes().min(caches.size.bytes() / 8 * 7), Relaxed);
             next_shrink = Instant::now() + SHRINK_INTERVAL;
         }
         caches.is_near_headroom.store(is_near, Relaxed);
-        if caches.is_in_headroom.swap(is_within, Relaxed) != is_within {
-            node.shared.inbox.feed(Input::HoldsCacheWrites(is_within));
+        let room = match is_within {
+            false => CacheRoom::Free,
+            true if spare > 0 && caches.limit.load(Relaxed) > 0 => CacheRoom::Awaited,
+            true => CacheRoom::Exhausted,
+        };
+        if std::mem::replace(&mut *caches.room.lock(), room) != room {
+            node.shared.inbox.feed(Input::CacheRoom(room));
+        }
+        if caches.check_room().is_ok() {
+            caches.has_waited_in_vain.store(false, Relaxed);
         }
         // A peer's disk may have room again, too.
         caches.changed.notify_waiters();
@@ -96,40 +107,24 @@ async fn keep_counting(node: &NodeHandle) {
     }
 }
 
-/// Logs when the members begin or cease to differ in their caches, and that the disk limits them.
-async fn keep_warning(node: &NodeHandle) {
-    let (caches, mut has_warned_of_disk) = (node.caches(), false);
-    let mut logged = caches.configured;
-    loop {
-        sleep(WARNING_DELAY).await;
-        let common = node.view().caches;
-        let differing = Vec::from_iter(CacheDatabases(caches.configured.0 & !common.0).numbers());
-        match std::mem::replace(&mut logged, common) {
-            before if before == common => {}
-            _ if differing.is_empty() => tracing::info!("all members have this node's cache databases"),
-            _ => tracing::warn!(
-                "nothing is evicted from the databases {differing:?}, because a member has not reported them as caches: \
-                 give all nodes this release and the same CAUSEWAY_REDIS_CACHE"
-            ),
-        }
-        if caches.is_near_headroom.load(Relaxed) && !std::mem::replace(&mut has_warned_of_disk, true) {
-            tracing::warn!("the disk is too small for CAUSEWAY_REDIS_CACHE_MAX_BYTES, so the caches hold less");
-        }
-    }
-}
-
 async fn keep_evicting(node: &NodeHandle) {
-    let (caches, mut hand) = (node.caches(), Hand::default());
+    let caches = node.caches();
+    let mut hand = Hand::default();
+    let mut excess_log = ExcessLog::default();
     loop {
+        excess_log.note(caches);
+        let expired_bytes = caches.size.expired_bytes(node.cluster_time());
         let limit = caches.limit.load(Relaxed);
         let own_limit = if evicts_first(node) { limit } else { shared_limit(limit) };
         if caches.size.bytes() <= own_limit {
-            caches.ceiling.store(hard_limit(caches.max_bytes), Relaxed);
+            caches.ceiling.store(hard_limit(caches.max_bytes()), Relaxed);
             let _ = timeout(CHECK_INTERVAL, caches.over_limit.notified()).await;
             continue;
         }
         let searching = node.clone();
-        let round = move || (find_victims(&searching, &mut hand, own_limit), hand);
+        // If the hand finds none of the expired keys, cluster time has gone back.
+        let spares_live_keys = expired_bytes > limit / EXPIRED_PART && hand.idle_laps < 2;
+        let round = move || (find_victims(&searching, &mut hand, own_limit, spares_live_keys), hand);
         let Ok((victims, moved)) = spawn_blocking(round).await else { return };
         hand = moved;
         let freed = match victims {
@@ -139,7 +134,7 @@ async fn keep_evicting(node: &NodeHandle) {
         };
         match freed {
             Some(freed) => {
-                caches.ceiling.store(hard_limit(caches.max_bytes).max(caches.size.bytes() + freed / 2), Relaxed)
+                caches.ceiling.store(hard_limit(caches.max_bytes()).max(caches.size.bytes() + freed / 2), Relaxed)
             }
             // The node is drained, read-only or damaged. The others evict meanwhile.
             None => sleep(CHECK_INTERVAL).await,
@@ -156,7 +151,12 @@ fn evicts_first(node: &NodeHandle) -> bool {
 
 /// Moves the hand only over a snapshot that is above the limit. After a large delete, the hand would otherwise take the few keys
 /// that are left, however new they are.
-fn find_victims(node: &NodeHandle, hand: &mut Hand, limit: u64) -> Result<Vec<Victim>, Unreadable> {
+fn find_victims(
+    node: &NodeHandle,
+    hand: &mut Hand,
+    limit: u64,
+    spares_live_keys: bool,
+) -> Result<Vec<Victim>, Unreadable> {
     let caches = node.caches();
     let (snapshot, bytes) = caches.size.with_snapshot(&*node.shared.storage)?;
     if bytes <= limit {
@@ -167,21 +167,26 @@ fn find_victims(node: &NodeHandle, hand: &mut Hand, limit: u64) -> Result<Vec<Vi
         databases: node.view().caches,
         reads: &caches.reads,
         now: node.cluster_time(),
+        spares_live_keys,
     };
     // A little more than the excess, so that each op evicts many keys.
     hand.round(&keys, bytes - limit + limit / 128)
 }
 
 /// Deletes the victims that were not written meanwhile. Returns their bytes.
-async fn evict(node: &NodeHandle, victims: Vec<Victim>) -> Result<u64, EvictionFailure> {
+async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<u64, EvictionFailure> {
+    // An op has its evictions first. The removal of an expired key is none.
+    victims.sort_by_key(|victim| victim.has_expired);
     let key_bytes = victims.iter().map(|victim| victim.key.len()).sum();
     let decide = move |reader: &KeyReader<'_>| {
         let (mut entries, mut freed) = (Vec::with_capacity(victims.len()), 0);
-        for Victim { key, dots, bytes } in victims {
+        for Victim { key, dots, bytes, has_expired } in victims {
             let siblings =
                 reader.with_records(|records| records.siblings_in_line(&key)).map_err(|_| EvictionFailure)?;
-            if siblings.dots().eq(dots) {
-                entries.push((key, Change::Caused(KeyCause::Evict, Change::Delete.into())));
+            let is_renewed = has_expired && siblings.last_expiry().is_some_and(|expiry| expiry.at > reader.now);
+            if siblings.dots().eq(dots) && !is_renewed {
+                let eviction = || Change::Caused(KeyCause::Evict, Change::Delete.into());
+                entries.push((key, if has_expired { Change::Delete } else { eviction() }));
                 freed += bytes;
             }
         }

@@ -1,6 +1,7 @@
-//! Logs when this node's clock is far behind its newest write or far from the members' clocks, and when that has ended.
+//! Logs when this node's clock is far behind its newest write, when a member's clock is far from the others, and when that has ended.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use causeway_node::{NodeHandle, wall_now};
@@ -12,15 +13,19 @@ use super::NodeMetrics;
 
 /// How often the clock is checked.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Time synchronization may set a clock back by so much.
+const NOISE_MS: u64 = 1_000;
 
 /// Watches the clock of a node until the future is dropped.
 pub async fn watch(metrics: Arc<NodeMetrics>, node: NodeHandle) {
     let mut clock = ClockWatch::default();
+    let mut peers = Vec::from_iter(node.members().addresses.iter().map(|_| ClockWatch::default()));
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        match clock.check(metrics.newest_timestamp(), wall_now()) {
+        let view = node.view();
+        match clock.check(WallMs(metrics.newest_own_timestamp.load(Relaxed)), wall_now()) {
             Some(ClockChange::Behind { seconds }) => tracing::warn!(
                 seconds,
                 "this node's clock is {seconds} s behind its newest write; was it set back? Until the clock catches \
@@ -29,7 +34,7 @@ pub async fn watch(metrics: Arc<NodeMetrics>, node: NodeHandle) {
             Some(ClockChange::CaughtUp) => tracing::info!("this node's clock has caught up with its newest write"),
             None => {}
         }
-        match clock.check_offset(node.view().time.own_skew_ms) {
+        match clock.check_offset(view.time.own_skew_ms) {
             Some(OffsetChange::Off { seconds }) => tracing::warn!(
                 seconds,
                 "this node's clock is {} s {} the median of the members' clocks; check the time synchronization. \
@@ -39,6 +44,19 @@ pub async fn watch(metrics: Arc<NodeMetrics>, node: NodeHandle) {
             ),
             Some(OffsetChange::Agrees) => tracing::info!("this node's clock agrees with the members' clocks again"),
             None => {}
+        }
+        for (peer, link) in peers.iter_mut().zip(&view.links) {
+            let Some(id) = link.node else { continue };
+            match peer.check_offset(link.clock_skew_ms) {
+                Some(OffsetChange::Off { seconds }) => tracing::warn!(
+                    seconds,
+                    "the clock of node {id} is {} s {} the median of the members' clocks; check its time synchronization",
+                    seconds.abs(),
+                    if seconds > 0 { "ahead of" } else { "behind" },
+                ),
+                Some(OffsetChange::Agrees) => tracing::info!("the clock of node {id} agrees with the others again"),
+                None => {}
+            }
         }
     }
 }
@@ -65,8 +83,8 @@ enum OffsetChange {
 impl ClockWatch {
     fn check(&mut self, newest: WallMs, now: WallMs) -> Option<ClockChange> {
         let behind = newest.0.saturating_sub(now.0);
-        // Writes of other nodes are never further ahead than this.
-        let is_behind = if self.is_behind { behind > 0 } else { behind > MAX_REMOTE_AHEAD_MS };
+        // A peer's clock never takes this node's writes further ahead than this.
+        let is_behind = if self.is_behind { behind > 0 } else { behind > MAX_REMOTE_AHEAD_MS + NOISE_MS };
         if is_behind == std::mem::replace(&mut self.is_behind, is_behind) {
             return None;
         }

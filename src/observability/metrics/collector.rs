@@ -191,6 +191,11 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
     let TransferTotals { sent_keys, sent_bytes, received_keys, received_bytes } = status.moved;
     let view = &status.view;
     let mut counter = |name, help, value| scrape.counter(name, help, &[], value);
+    counter(
+        "causeway_redis_cache_stale_keys_total",
+        "Keys that this node removed because a delete won.",
+        view.stale_keys,
+    );
     counter("causeway_received_ops_total", "Ops received from peers, including redundant ones.", view.received_ops);
     counter("causeway_redundant_ops_total", "Received ops that this node already had.", view.redundant_ops);
     counter("causeway_received_pushes_total", "Received pushes that contained ops.", view.received_pushes);

@@ -49,6 +49,8 @@ pub struct NodeMetrics {
     revision: Option<&'static str>,
     /// In milliseconds.
     newest_timestamp: AtomicU64,
+    /// Of the ops that this node has written.
+    newest_own_timestamp: AtomicU64,
     started: WallMs,
 }
 
@@ -100,6 +102,7 @@ impl NodeMetrics {
             options,
             revision,
             newest_timestamp: AtomicU64::default(),
+            newest_own_timestamp: AtomicU64::default(),
             started: wall_now(),
         }
     }
@@ -122,6 +125,9 @@ impl Observer for NodeMetrics {
         // A load is cheaper than `fetch_max`, and ops from other nodes are rarely the newest.
         if self.newest_timestamp.load(Ordering::Relaxed) < timestamp.0 {
             self.newest_timestamp.fetch_max(timestamp.0, Ordering::Relaxed);
+        }
+        if visible.from.is_none() {
+            self.newest_own_timestamp.store(timestamp.0, Ordering::Relaxed);
         }
         // The primary gets its ordered writes from itself.
         if visible.from.is_some_and(|from| from != self.options.replica.node) {

@@ -1,10 +1,12 @@
 //! The format of the [`Checkpoint`] in every commit.
 
+use std::collections::BTreeMap;
+
 use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
 use crate::causality::{Hlc, VersionVector};
-use crate::replica::{Checkpoint, Totals};
+use crate::replica::{Checkpoint, Suspects, Totals};
 
 const WHAT: &str = "checkpoint";
 const VERSION: u8 = 1;
@@ -24,14 +26,22 @@ struct CheckpointDto {
     conflicts: u64,
     #[n(5)]
     siblings: u64,
+    #[cbor(n(6), skip_if = "BTreeMap::is_empty")]
+    flushed: BTreeMap<usize, VersionVector>,
+    #[n(7)]
+    merged: Option<VersionVector>,
 }
 
 pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
-    let Checkpoint { vector, position, hlc, totals: Totals { keys, conflicts, siblings } } = checkpoint.clone();
-    dto::seal(VERSION, &CheckpointDto { vector, position, hlc, keys, conflicts, siblings })
+    let Checkpoint { vector, position, hlc, totals, suspects } = checkpoint.clone();
+    let Totals { keys, conflicts, siblings } = totals;
+    let Suspects { flushed, merged } = suspects;
+    dto::seal(VERSION, &CheckpointDto { vector, position, hlc, keys, conflicts, siblings, flushed, merged })
 }
 
 pub fn decode(bytes: &[u8]) -> Result<Checkpoint, FormatError> {
-    let CheckpointDto { vector, position, hlc, keys, conflicts, siblings } = dto::open(WHAT, VERSION, bytes)?;
-    Ok(Checkpoint { vector, position, hlc, totals: Totals { keys, conflicts, siblings } })
+    let CheckpointDto { vector, position, hlc, keys, conflicts, siblings, flushed, merged } =
+        dto::open(WHAT, VERSION, bytes)?;
+    let totals = Totals { keys, conflicts, siblings };
+    Ok(Checkpoint { vector, position, hlc, totals, suspects: Suspects { flushed, merged } })
 }

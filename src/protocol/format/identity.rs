@@ -37,11 +37,14 @@ pub struct StoredIdentity {
     /// Whether the node has never caught up with a peer. Releases before 0.5.0 drop this field.
     #[cbor(n(7), skip_if = "std::ops::Not::not")]
     pub is_new: bool,
-    /// For the address of each configured peer that last reported caches, a bit for each of these databases.
+    /// For the address of each configured peer whose caches are known, a bit for each of these databases.
     #[cbor(n(8), skip_if = "BTreeMap::is_empty")]
     pub peer_caches: BTreeMap<String, u16>,
     #[cbor(n(9), skip_if = "StoredRemovals::is_empty")]
     pub removals: StoredRemovals,
+    /// For those of the peers with caches that have named it, the limit of their bytes.
+    #[cbor(n(10), skip_if = "BTreeMap::is_empty")]
+    pub peer_cache_bytes: BTreeMap<String, u64>,
 }
 
 /// The [agreed removals](crate::replica::AgreedRemovals) of nodes.

@@ -9,7 +9,9 @@ use minicbor::{Decode, Encode};
 use super::dto::List;
 use super::{FormatError, dto, op};
 use crate::causality::{Dot, NodeId, WallMs};
-use crate::replica::{CacheDatabases, Echo, Protocol, Push, PushAnswer, Rejection, Statement};
+use crate::replica::{
+    CacheDatabases, CacheRoom, CacheSettings, Echo, Protocol, Push, PushAnswer, Rejection, Statement,
+};
 
 /// The media type of messages between nodes.
 pub const CONTENT_TYPE: &str = "application/vnd.causeway.replication";
@@ -72,6 +74,11 @@ struct StatementDto {
     confirmed_time: Option<WallMs>,
     #[cbor(n(17), skip_if = "BTreeSet::is_empty")]
     removed: BTreeSet<NodeId>,
+    #[n(18)]
+    max_cache_bytes: Option<u64>,
+    /// Set only together with `holds_cache_writes`.
+    #[cbor(n(19), skip_if = "std::ops::Not::not")]
+    refuses_cache_writes: bool,
 }
 
 /// The oldest and the newest version.
@@ -209,8 +216,10 @@ fn write_statement(statement: &Statement) -> StatementDto {
         clock: statement.clock,
         is_full: statement.is_full,
         synced: statement.synced.as_ref().map(dto::write_vector),
-        caches: Some(statement.caches.0).filter(|bits| *bits != 0),
-        holds_cache_writes: statement.holds_cache_writes,
+        caches: Some(statement.caches.databases.0).filter(|bits| *bits != 0),
+        max_cache_bytes: Some(statement.caches.max_bytes).filter(|bytes| *bytes != 0),
+        holds_cache_writes: statement.cache_room != CacheRoom::Free,
+        refuses_cache_writes: statement.cache_room == CacheRoom::Exhausted,
         wants_sync: statement.wants_sync,
         confirmed_time: statement.confirmed_time,
         removed: statement.removed.clone(),
@@ -236,8 +245,15 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         is_full: dto.is_full,
         clock: dto.clock,
         synced: dto.synced.map(|synced| dto::read_vector(what, synced)).transpose()?,
-        caches: CacheDatabases(dto.caches.unwrap_or(0)),
-        holds_cache_writes: dto.holds_cache_writes,
+        caches: CacheSettings {
+            databases: CacheDatabases(dto.caches.unwrap_or(0)),
+            max_bytes: dto.max_cache_bytes.unwrap_or(0),
+        },
+        cache_room: match (dto.holds_cache_writes, dto.refuses_cache_writes) {
+            (false, _) => CacheRoom::Free,
+            (true, false) => CacheRoom::Awaited,
+            (true, true) => CacheRoom::Exhausted,
+        },
         wants_sync: dto.wants_sync,
         confirmed_time: dto.confirmed_time,
         removed: dto.removed,

@@ -13,7 +13,8 @@ use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
 pub use crate::types::MAX_KEY_BYTES;
 use crate::types::{
-    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, KeyCause, Message, Meta, MinProtocol, Name, Value,
+    BulkRemoval, Cause, ElementEntry, End, Entry, Expiry, Invalidation, KeyCause, Message, Meta, MinProtocol, Name,
+    Value,
 };
 
 const WHAT: &str = "op";
@@ -22,6 +23,7 @@ const VERSION: u8 = 1;
 const VERSION_OF_PROTOCOL_3: u8 = 2;
 const VERSION_OF_PROTOCOL_4: u8 = 3;
 const VERSION_OF_PROTOCOL_5: u8 = 4;
+const VERSION_OF_PROTOCOL_7: u8 = 5;
 
 /// The number of the field with the idempotency key; and the first byte of a CBOR text (RFC 8949). The length of a
 /// text below 24 bytes is added to that byte, a greater length follows it.
@@ -80,6 +82,8 @@ struct EntryDto<'a> {
     removals: Option<List<'a, BulkRemoval>>,
     #[n(8)]
     cause: Option<u8>,
+    #[n(9)]
+    invalidation: Option<u8>,
 }
 
 impl<C> Encode<C> for TraceContext {
@@ -97,12 +101,15 @@ impl<'b, C> Decode<'b, C> for TraceContext {
 
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause } = self;
+        let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation } = self;
         let (key, replaces) = (&**key, List::Borrowed(replaces));
         let expiry = expiry.is_set().then_some(expiry);
-        if let Some(cause) = cause {
-            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, *cause as u8)
+        let cause = cause.map(|cause| cause as u8);
+        if let Some(scope) = invalidation {
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause, *scope as u8)
                 .encode(to, context)
+        } else if cause.is_some() {
+            (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals, cause).encode(to, context)
         } else if !removals.is_empty() {
             (key, value, replaces, expiry, touches, meta.as_deref(), elements, removals).encode(to, context)
         } else if meta.is_some() || !elements.is_empty() {
@@ -117,7 +124,7 @@ impl<C> Encode<C> for Entry {
 
 impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause } =
+        let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation } =
             from.decode_with(context)?;
         let (expiry, touches) = (expiry.unwrap_or(Expiry::UNSET), touches.unwrap_or_default());
         let (meta, mut elements) = (meta.map(Into::into), elements.map(List::into_vec).unwrap_or_default());
@@ -128,8 +135,10 @@ impl<'b, C> Decode<'b, C> for Entry {
         let removals = removals.map(List::into_vec).unwrap_or_default();
         let known = |number| KeyCause::of_number(number).ok_or(decode::Error::message("a cause is unknown"));
         let cause = cause.map(known).transpose()?;
+        let known = |number| Invalidation::of_number(number).ok_or(decode::Error::message("a mark is unknown"));
+        let invalidation = invalidation.map(known).transpose()?;
         let replaces = replaces.into_vec();
-        Ok(Self { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause })
+        Ok(Self { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause, invalidation })
     }
 }
 
@@ -249,12 +258,13 @@ fn version_of(op: &Op) -> u8 {
         MinProtocol::V3 => VERSION_OF_PROTOCOL_3,
         MinProtocol::V4 => VERSION_OF_PROTOCOL_4,
         MinProtocol::V5 => VERSION_OF_PROTOCOL_5,
+        MinProtocol::V7 => VERSION_OF_PROTOCOL_7,
     }
 }
 
 /// Decodes an op and checks all rules for ops, so that no later step can fail because of its content.
 pub fn decode(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
+    let (version, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
     let dto: OpDto<'_> = dto::read(WHAT, payload)?;
     // Refuse other encodings: this node would store and forward such an op with other bytes, and lose a part of it.
     let is_exact = dto::is_written_as(&dto, payload);
@@ -313,7 +323,7 @@ impl<'a> OpOutline<'a> {
 
 /// Reads an op of this node's log without its values and elements. Verifies the checksum, but not the rules for ops.
 pub fn outline(bytes: &[u8]) -> Result<OpOutline<'_>, FormatError> {
-    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
     dto::read(WHAT, payload)
 }
 
@@ -336,7 +346,7 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
 
 /// Decodes an op in any encoding, and without checks of its content. Tests hold [`decode()`] against it.
 pub fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
-    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_5, bytes)?;
+    let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)
 }
 

@@ -2,10 +2,13 @@
 //!
 //! Version 1 contains all values. Version 2 exists only in the store: it leaves out the values that are stored
 //! elsewhere. Versions 3 and 4 are the same two for keys that [need](Siblings::min_protocol) protocol 3,
-//! versions 5 and 6 for protocol 4, and 7 and 8 for protocol 5. The records of elements have the same format.
+//! versions 5 and 6 for protocol 4, and 7 and 8 for protocol 5. Versions 9 and 10 have archives of parts, and exist only in the store.
+//! The records of elements have the same format.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
+use minicbor::bytes::ByteSlice;
 use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
@@ -14,10 +17,12 @@ use super::dto::List;
 use super::value::collection_type;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
-use crate::types::{Expiry, Meta, MinProtocol, RecordClass, RecordGroup, Sibling, Siblings, StringDigest, Value};
+use crate::types::{
+    Expiry, Meta, MinProtocol, PartArchive, RecordClass, RecordGroup, Sibling, Siblings, StringDigest, Value,
+};
 
 const WHAT: &str = "key record";
-const NEWEST_VERSION: u8 = 8;
+const NEWEST_VERSION: u8 = 10;
 
 /// A key as the store keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -138,6 +143,9 @@ struct SiblingDto<'a> {
     expiry: Option<Expiry>,
     #[n(5)]
     meta: Option<Cow<'a, Meta>>,
+    /// The number of its parts, and their bytes.
+    #[b(6)]
+    archive: Option<(usize, &'a ByteSlice)>,
 }
 
 impl<C> Encode<C> for Sibling {
@@ -145,14 +153,19 @@ impl<C> Encode<C> for Sibling {
         let value = self.value.is_loaded().then_some(Cow::Borrowed(&self.value));
         let expiry = self.expiry.is_set().then_some(self.expiry);
         let meta = self.meta.as_deref().map(Cow::Borrowed);
-        SiblingDto { dot: self.dot, hlc: self.hlc, arrival: self.arrival, value, expiry, meta }.encode(to, context)
+        let archive = self.archive().map(|archive| (archive.count, archive.bytes[..].into()));
+        let Self { dot, hlc, arrival, .. } = *self;
+        SiblingDto { dot, hlc, arrival, value, expiry, meta, archive }.encode(to, context)
     }
 }
 
 impl<'b, C> Decode<'b, C> for Sibling {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let SiblingDto { dot, hlc, arrival, value, expiry, meta } = from.decode_with(context)?;
-        let value = value.map_or(Value::NotLoaded, Cow::into_owned);
+        let SiblingDto { dot, hlc, arrival, value, expiry, meta, archive } = from.decode_with(context)?;
+        let mut value = value.map_or(Value::NotLoaded, Cow::into_owned);
+        if let (Value::Part(part), Some((count, bytes))) = (&mut value, archive) {
+            Arc::make_mut(part).archive = Some(PartArchive { count, bytes: bytes[..].into() }.into());
+        }
         let meta = meta.map(|meta| meta.into_owned().into());
         Ok(Self { dot, hlc, arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET), meta })
     }
@@ -189,6 +202,7 @@ fn version_of(siblings: &Siblings) -> u8 {
         MinProtocol::V3 => 3,
         MinProtocol::V4 => 5,
         MinProtocol::V5 => 7,
+        MinProtocol::V7 => 9,
     };
     whole + u8::from(!siblings.is_loaded())
 }

@@ -206,7 +206,9 @@ pub(super) fn read_keys(
     if !addresses.is_sorted_by(|left, right| left < right) {
         return Err(FormatError::malformed(what, "its keys are not in order"));
     }
-    let read =
-        |KeyDto { key, siblings, element }| Ok((Address { key: key.into(), element }, siblings::decode(siblings)?));
+    let read = |KeyDto { key, siblings, element }| match siblings::decode(siblings)? {
+        record if record.is_packed() => Err(FormatError::malformed(what, "a record has an archive of parts")),
+        record => Ok((Address { key: key.into(), element }, record)),
+    };
     keys.into_iter().map(read).collect()
 }

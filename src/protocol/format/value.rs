@@ -120,13 +120,13 @@ fn encode_part<Dto: Encode<()>>(dto: Dto) -> Vec<u8> {
 fn decode_whole_part(bytes: &[u8]) -> Result<Part, decode::Error> {
     let (run, total, base, continues): PartDto = minicbor::decode(bytes)?;
     let base = base.map(|(hlc, base)| (Hlc(hlc), base.into()));
-    Ok(Part { run, total: Number::Whole(i128::from_be_bytes(total.into())), base, continues, is_float: false })
+    Ok(Part { total: Number::Whole(i128::from_be_bytes(total.into())), base, continues, ..Part::empty(run) })
 }
 
 fn decode_decimal_part(bytes: &[u8]) -> Result<Part, decode::Error> {
     let (run, total, base, continues, is_float): DecimalPartDto = minicbor::decode(bytes)?;
     let base = base.map(|(hlc, base)| (Hlc(hlc), Number::Decimal(base)));
-    Ok(Part { run, total: Number::Decimal(total), base, continues, is_float })
+    Ok(Part { run, total: Number::Decimal(total), base, continues, is_float, archive: None })
 }
 
 impl<C> Encode<C> for Decimal {

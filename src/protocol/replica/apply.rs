@@ -10,7 +10,7 @@ use super::op::Op;
 use super::removal_scan::RemovalScan;
 use crate::causality::Ancestry;
 use crate::types::{
-    CollectionType, ElementEntry, Entry, Key, KeyStates, KeySummary, RecordChange, Siblings, Unreadable,
+    CollectionType, ElementEntry, Entry, Key, KeyStates, KeySummary, RecordChange, Siblings, Unreadable, Value,
     score_index_diff,
 };
 
@@ -88,11 +88,13 @@ pub struct KeyBefore {
     scans: Vec<RemovalScan>,
     /// What these change in the score index, apart from the records that they hide.
     rescored: Vec<RecordChange>,
+    /// If set, an increment [packs](Siblings::pack) old parts, at least so many.
+    pub(super) least_packed: Option<usize>,
 }
 
 impl KeyBefore {
     pub(super) fn new(summary: KeySummary, siblings: Siblings, elements: Vec<Siblings>) -> Self {
-        Self { summary, siblings, elements, scans: Vec::new(), rescored: Vec::new() }
+        Self { summary, siblings, elements, scans: Vec::new(), rescored: Vec::new(), least_packed: None }
     }
 
     /// Reads all that an entry needs, however long that takes.
@@ -143,7 +145,7 @@ impl KeyBefore {
 
     /// Applies the entry of an op that has this position in the log: first its bulk removals, then the rest.
     pub fn apply(self, op: &Op, position: u64, entry: &Entry) -> KeyUpdate {
-        let Self { summary, mut siblings, elements: stored, scans, rescored: mut changes } = self;
+        let Self { summary, mut siblings, elements: stored, scans, rescored: mut changes, least_packed } = self;
         debug_assert_eq!(scans.len(), entry.removals.len());
         let mut records = stored.clone();
         let mut removals = Vec::new();
@@ -154,6 +156,9 @@ impl KeyBefore {
             removals.push(scan.finish(&mut siblings.tally));
         }
         siblings.apply_entry(op.dot, op.hlc, position, entry, &mut records);
+        if let Some(least) = least_packed {
+            pack_incremented(entry, &mut siblings, &mut records, least);
+        }
         let members = entry.elements.iter().filter(|element| element.name.kind() == CollectionType::SortedSet);
         changes.reserve_exact(records.len() + members.count());
         for ((ElementEntry { name, .. }, before), after) in entry.elements.iter().zip(stored).zip(records) {
@@ -168,10 +173,21 @@ impl KeyBefore {
     }
 }
 
+fn pack_incremented(entry: &Entry, key: &mut Siblings, records: &mut [Siblings], least: usize) {
+    if entry.is_add() {
+        key.pack(None, least);
+    }
+    for (element, record) in entry.elements.iter().zip(records) {
+        if matches!(element.value, Some(Value::Part(_))) {
+            record.pack(Some(&element.name), least);
+        }
+    }
+}
+
 /// Returns what an entry needs of an element's record: nothing if it leaves the record as it is.
 fn needed_part(element: &ElementEntry, record: Siblings) -> Siblings {
     let is_replaced = |dot| element.replaces.contains(&dot);
-    if element.value.is_none() && !record.dots().any(is_replaced) {
+    if element.value.is_none() && !record.is_packed() && !record.dots().any(is_replaced) {
         return Siblings::default();
     }
     record.outlined(is_replaced)

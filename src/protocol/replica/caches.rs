@@ -17,38 +17,34 @@
 use super::effect::View;
 use super::op::Op;
 use crate::causality::{NodeId, VersionVector};
-use crate::types::key_name::{DATABASES, database_of};
+use crate::types::CacheDatabases;
 
-/// A set of databases, with a bit for each.
+/// What the settings of a node say of its caches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CacheDatabases(pub u16);
+pub struct CacheSettings {
+    pub databases: CacheDatabases,
+    /// The limit for their keys and values; 0 without databases, and for a node of release 0.5.0.
+    pub max_bytes: u64,
+}
+
+impl CacheSettings {
+    /// Returns the caches in which the node obeys [invalidations](super::invalidation). Release 0.5.0 knows none.
+    pub(super) fn invalidated(self) -> CacheDatabases {
+        if self.max_bytes > 0 { self.databases } else { CacheDatabases::default() }
+    }
+}
+
+/// Whether the disk of a node has room for writes to caches. They wait or fail at all nodes that reach this one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CacheRoom {
+    #[default]
+    Free,
+    /// Evictions may make room soon.
+    Awaited,
+    Exhausted,
+}
 
 impl CacheDatabases {
-    pub fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-
-    pub fn has(self, database: usize) -> bool {
-        self.0 >> database & 1 == 1
-    }
-
-    pub fn numbers(self) -> impl Iterator<Item = usize> {
-        (0..DATABASES.len()).filter(move |database| self.has(*database))
-    }
-
-    pub fn has_key(self, key: &str) -> bool {
-        !self.is_empty() && self.has(database_of(key))
-    }
-
-    /// Whether a stored key with this prefix can be in one of the databases.
-    pub fn may_have_prefix(self, prefix: &str) -> bool {
-        self.has_key(prefix) || self.numbers().any(|database| DATABASES[database].starts_with(prefix))
-    }
-
-    pub(super) fn common(self, other: Self) -> Self {
-        Self(self.0 & other.0)
-    }
-
     /// Whether the commit of an op may skip its sync. A repeated request must find the op that has its idempotency key.
     pub(super) fn may_lose(self, op: &Op) -> bool {
         !self.is_empty()
@@ -80,19 +76,5 @@ impl View {
     /// Returns what is on the disk after a sync that begins now.
     pub fn after_sync(&self) -> SyncedOps {
         SyncedOps { position: self.position, vector: self.vector.clone() }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn prefix_meets_a_cache_if_one_of_its_keys_can() {
-        let prefixes = ["", "d", "db1", "db1/", "db1/k", "db12/k", "db2/", "k"];
-        let met = |bits| Vec::from_iter(prefixes.into_iter().filter(|it| CacheDatabases(bits).may_have_prefix(it)));
-        assert_eq!(met(0b10), ["", "d", "db1", "db1/", "db1/k"]);
-        assert_eq!(met(0b01), ["", "d", "db1", "k"]);
-        assert!(met(0).is_empty());
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::effect::Effect;
+use crate::causality::Dot;
 use crate::types::{Entry, Siblings};
 
 /// The node remembers at least so many keys, and at most twice as many.
@@ -35,7 +36,8 @@ impl DoublePops {
             return None;
         }
         let is_reported = self.keys.iter_mut().find_map(|keys| keys.get_mut(&hash))?;
-        let doubles = pops.filter(|(pop, record)| pop.replaces.iter().any(|dot| record.get(*dot).is_none())).count();
+        let lacks_some = |record: &Siblings, dots: &[Dot]| dots.iter().any(|dot| record.get(*dot).is_none());
+        let doubles = pops.filter(|(pop, record)| lacks_some(&record.unpacked(), &pop.replaces)).count();
         self.count += doubles as u64;
         (doubles > 0 && !std::mem::replace(is_reported, true)).then(|| Effect::DoublePop { key: entry.key.clone() })
     }

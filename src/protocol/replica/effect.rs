@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Unreadable;
-use super::caches::{CacheDatabases, SyncedOps};
+use super::caches::{CacheRoom, CacheSettings, SyncedOps};
 use super::cluster_clock::ClusterTime;
 use super::idempotency::KeyedOps;
+use super::invalidation::Suspects;
 use super::members::AgreedRemovals;
 use super::message::{Push, PushAnswer, Rejection};
 use super::op::{Op, TraceContext};
@@ -14,8 +15,8 @@ use super::protocol::Protocol;
 use super::two_primaries::TwoPrimaries;
 use crate::causality::{Ancestry, CausalContext, Dot, Hlc, NodeId, Origin, VersionVector, WallMs};
 use crate::types::{
-    Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, NameRange, Number, RecordChange, RemovalMask,
-    Siblings,
+    CacheDatabases, Change, ChangeError, Entry, Horizon, Key, KeySummary, Message, NameRange, Number, RecordChange,
+    RemovalMask, Siblings, StableOps,
 };
 
 /// Milliseconds since the process started; never goes back. The code around the replica supplies it.
@@ -87,8 +88,12 @@ pub enum Input {
     Stored { through: u64 },
     /// A sync between commits has ended.
     Synced(SyncedOps),
-    /// Whether the disk is so full that cache writes must wait, also at peers.
-    HoldsCacheWrites(bool),
+    /// The room for caches on this node's disk has changed.
+    CacheRoom(CacheRoom),
+    /// A [search](View::suspect_search) has found these keys. Like a write or a push, this may stage ops.
+    FoundSuspects(Vec<Key>),
+    /// The search for these suspects has ended, and the replica has got all its keys.
+    Searched(Suspects),
     /// A commit failed. Ops appended but not persisted are lost to this process, though a restart may bring them back.
     /// Nothing more may be appended.
     PersistFailed,
@@ -276,7 +281,7 @@ pub enum WriteError {
         "the write would give too many members of '{key}' another score: read the key again, and write with that context"
     )]
     ContextTooOld { key: Key, limit: usize },
-    /// The answer to [`Change::RemoveExpired`] if all values were renewed or removed meanwhile.
+    /// The answer to [`Change::RemoveExpired`] or [`Change::RemoveSpent`] if nothing of it is due any more.
     #[error("no value is due for removal")]
     NothingExpired,
     #[error("the idempotency key was used before, for the write {dot}, which has other keys or values")]
@@ -379,6 +384,8 @@ pub struct Checkpoint {
     pub position: u64,
     pub hlc: Hlc,
     pub totals: Totals,
+    /// A store that replays ops must [note](Suspects::note_op) them here.
+    pub suspects: Suspects,
 }
 
 /// Counts over all keys of a state.
@@ -451,7 +458,7 @@ pub struct SendOrder {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Visible {
     pub op: Arc<Op>,
-    /// The peer that sent the op, or the primary that proposed it, which may be this node. `None` for a client's write on
+    /// The peer that sent the op, or the primary that proposed it, which may be this node. `None` for another write of
     /// this node.
     pub from: Option<NodeId>,
     /// When this node first received the op.
@@ -494,6 +501,12 @@ pub struct View {
     pub synced: Option<SyncedOps>,
     /// The databases that all members last reported as caches.
     pub caches: CacheDatabases,
+    /// The caches of this node in which no member is known to ignore invalidations. There are none until the node has heard a peer.
+    pub undisputed_caches: CacheDatabases,
+    /// The largest limit for caches that a member has named.
+    pub max_cache_bytes: u64,
+    /// The values in caches that wait for a [search](Self::suspect_search).
+    pub suspects: Suspects,
     /// The ancestry that belongs to `vector`.
     pub ancestry: Arc<Ancestry>,
     /// The visible ops that the log does not contain.
@@ -530,8 +543,12 @@ pub struct View {
     pub time: ClusterTime,
     /// `None` if it is unknown.
     pub horizon: Option<Horizon>,
+    /// `None` if they are unknown.
+    pub stable_ops: Option<StableOps>,
     /// From how many keys this node has removed expired values since the start.
     pub expired_keys: u64,
+    /// How many keys of caches this node has [cleaned up](super::invalidation) since the start.
+    pub stale_keys: u64,
     /// How many messages this node has dropped since the start, because they came too late.
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
@@ -577,8 +594,10 @@ pub struct LinkView {
     pub protocol: Option<Protocol>,
     /// Whether the peer's newest statement asks for a state.
     pub wants_state: bool,
-    /// The databases that the peer last reported as caches.
-    pub caches: CacheDatabases,
-    /// Whether the peer's newest statement asks that cache writes wait.
-    pub holds_cache_writes: bool,
+    /// What the peer last reported; `None` if it has not, or may have got other settings since.
+    pub caches: Option<CacheSettings>,
+    /// By the peer's newest statement.
+    pub cache_room: CacheRoom,
+    /// How far the peer's wall clock is ahead of the median of the members' clocks; 0 if that is unknown.
+    pub clock_skew_ms: i64,
 }

@@ -225,7 +225,9 @@ fn change_hash(key: &str, change: &Change) -> u128 {
         | Change::HyperLogLog(_)
         | Change::Elements(..)
         | Change::RemoveExpired(_)
-        | Change::Caused(..) => (0, 0, None),
+        | Change::RemoveSpent(_)
+        | Change::Caused(..)
+        | Change::Invalidating(..) => (0, 0, None),
         Change::Set(_, ExpiryChange::Set(ttl)) => (1, 0, Some(*ttl)),
         Change::Touch(ttl) => (2, 0, Some(*ttl)),
         Change::Add(add) => (3, add.amount.truncated() as i64, add.ttl),

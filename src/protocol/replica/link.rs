@@ -6,12 +6,14 @@
 //!
 //! After a failure, the link sends only digests, with growing pauses, until the peer answers.
 
+mod caches;
 mod outcomes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::caches::CacheDatabases;
+use super::caches::CacheSettings;
+use super::cluster_clock::ClusterClock;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
 use super::log::LogState;
 use super::message::{Echo, Push, Statement};
@@ -20,6 +22,7 @@ use super::removal::PeerHorizon;
 use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
 use super::{ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, WallMs};
+use crate::types::CacheDatabases;
 
 /// The longest and the first pause between attempts to reach a peer.
 const MAX_RETRY_MS: u64 = 400;
@@ -46,6 +49,8 @@ pub(super) struct Links {
     options: ReplicaOptions,
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
+    /// By the last push of any node.
+    caches_of_sender: Option<CacheDatabases>,
 }
 
 #[derive(Debug, Default)]
@@ -63,8 +68,8 @@ struct Link {
     is_asked: bool,
     /// Whether the last message asked the peer for a sync.
     has_asked_for_sync: bool,
-    /// By the peer's last statement, which may be from before this start.
-    caches: CacheDatabases,
+    /// By the peer's last statement, which may be from before this start; `None` if there is none, or it is [void](caches).
+    caches: Option<CacheSettings>,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
     refusals: u32,
@@ -115,7 +120,7 @@ enum LinkAction {
 }
 
 impl Link {
-    fn view(&self) -> LinkView {
+    fn view(&self, clock_skew_ms: i64) -> LinkView {
         let progress = self.progress.as_ref();
         let statement = progress.map(|progress| &progress.statement);
         // An incarnation that is not synced may be what implies these ops.
@@ -130,12 +135,13 @@ impl Link {
             protocol: statement.map(|statement| statement.protocol),
             wants_state: self.wants_state(),
             caches: self.caches,
-            holds_cache_writes: statement.is_some_and(|statement| statement.holds_cache_writes),
+            cache_room: statement.map(|statement| statement.cache_room).unwrap_or_default(),
+            clock_skew_ms,
         }
     }
 
     fn lacks_sync_request(&self) -> bool {
-        self.has_unsynced_ops() && !self.caches.is_empty() && !self.has_asked_for_sync
+        self.has_unsynced_ops() && self.has_caches() && !self.has_asked_for_sync
     }
 
     fn has_unsynced_ops(&self) -> bool {
@@ -170,7 +176,6 @@ impl Link {
             implied.retain(|dot| !ancestry.covers(&statement.vector, *dot));
         }
         let boot = statement.boot;
-        self.caches = statement.caches;
         // If a statement is still there, it belongs to another boot: the peer has restarted.
         if let Some(old) = self.progress.replace(PeerProgress::new(statement, implied, answered)) {
             self.old_boots.retain(|old| *old != boot);
@@ -268,15 +273,11 @@ impl Link {
 impl Links {
     pub(super) fn new(options: ReplicaOptions) -> Self {
         let link = |(index, node): (usize, &Option<NodeId>)| {
-            let caches = options.caches_of_peers.get(index).copied().unwrap_or_default();
+            let caches = options.caches_of_peers.get(index).copied().flatten();
             Link { node: *node, configured: node.is_some(), caches, ..Link::default() }
         };
-        Self { links: options.peers.iter().enumerate().map(link).collect(), options, hurried: None }
-    }
-
-    /// Returns the databases that all members last reported as caches.
-    pub(super) fn common_caches(&self) -> CacheDatabases {
-        self.links.iter().fold(self.options.caches, |common, link| common.common(link.caches))
+        let links = options.peers.iter().enumerate().map(link).collect();
+        Self { links, options, hurried: None, caches_of_sender: None }
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = Option<NodeId>> {
@@ -288,8 +289,8 @@ impl Links {
         self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.statement))
     }
 
-    pub(super) fn views(&self) -> Vec<LinkView> {
-        self.links.iter().map(Link::view).collect()
+    pub(super) fn views(&self, clock: &ClusterClock) -> Vec<LinkView> {
+        self.links.iter().enumerate().map(|(index, link)| link.view(clock.skew_ms(LinkId(index)))).collect()
     }
 
     pub(super) fn due(&self) -> Option<MonoMs> {
@@ -440,7 +441,7 @@ impl Links {
         };
         link.window.send(now, payload, ops.clone(), link.failures);
         let is_hurried = self.hurried.is_some_and(|at| now.0 < at.0 + self.options.digest_interval_ms);
-        link.has_asked_for_sync = (link.is_asked || is_hurried) && !link.caches.is_empty();
+        link.has_asked_for_sync = (link.is_asked || is_hurried) && link.has_caches();
         let sender = Statement { wants_sync: link.has_asked_for_sync, ..sender };
         link.is_asked = false;
         link.in_state_transfer = state || (link.in_state_transfer && probe);

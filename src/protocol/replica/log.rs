@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::caches::SyncedOps;
 use super::effect::{Append, Checkpoint, Replaces, RequestId, Totals, WriteResults};
+use super::invalidation::Suspects;
 use super::op::Op;
 use crate::causality::{Ancestry, Dot, Hlc, NodeId, VersionVector, WallMs};
 
@@ -25,6 +26,8 @@ pub(super) struct LogState {
     ancestry: Arc<Ancestry>,
     /// The ops that the log no longer contains.
     floor: VersionVector,
+    /// As of the staged ops.
+    suspects: Suspects,
     /// Whether a commit has failed.
     read_only: bool,
 }
@@ -53,6 +56,8 @@ pub(super) struct StagedOp {
 pub(super) enum OpSource {
     /// A client of this node, which waits for an answer. `Replaces` decides the causal context in the answer.
     Client(RequestId, Replaces, Option<Arc<WriteResults>>),
+    /// This node, which deletes [stale values](super::invalidation).
+    CleanUp,
     /// A peer, or the primary that proposed an op of the group. A push is answered once the log is durable up to some
     /// position (`PendingAnswer`).
     Peer(NodeId),
@@ -60,7 +65,7 @@ pub(super) enum OpSource {
 
 impl LogState {
     pub(super) fn new(checkpoint: Checkpoint, ancestry: Ancestry, floor: VersionVector) -> Self {
-        let Checkpoint { vector, position, totals, .. } = checkpoint;
+        let Checkpoint { vector, position, totals, suspects, .. } = checkpoint;
         let applied = LogPrefix { vector, position, totals };
         let (pending, ancestry) = (VecDeque::new(), Arc::new(ancestry));
         Self {
@@ -72,6 +77,7 @@ impl LogState {
             kept_bytes: 0,
             ancestry,
             floor,
+            suspects,
             read_only: false,
         }
     }
@@ -87,6 +93,7 @@ impl LogState {
             kept_bytes: 0,
             ancestry: self.ancestry.clone(),
             floor: self.floor.clone(),
+            suspects: Suspects::default(),
             read_only: self.read_only,
         }
     }
@@ -138,6 +145,14 @@ impl LogState {
         &self.floor
     }
 
+    pub(super) fn suspects(&self) -> &Suspects {
+        &self.suspects
+    }
+
+    pub(super) fn suspects_mut(&mut self) -> &mut Suspects {
+        &mut self.suspects
+    }
+
     pub(super) fn pending_ops(&self) -> usize {
         self.pending.len()
     }
@@ -161,7 +176,7 @@ impl LogState {
 
     pub(super) fn checkpoint(&self, hlc: Hlc) -> Checkpoint {
         let LogPrefix { vector, position, totals } = self.staged.clone();
-        Checkpoint { vector, position, hlc, totals }
+        Checkpoint { vector, position, hlc, totals, suspects: self.suspects.clone() }
     }
 
     pub(super) fn stage(&mut self, append: &Append, source: OpSource, received: WallMs, kept_bytes: usize) {
@@ -171,6 +186,7 @@ impl LogState {
         if !op.parents.is_empty() {
             Arc::make_mut(&mut self.ancestry).insert(op.dot.origin, &op.parents);
         }
+        self.suspects.note_op(&op, &self.staged.vector);
         self.ancestry.advance(&mut self.staged.vector, op.dot);
         for update in &append.states {
             self.staged.totals.remove(update.before.values);

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::caches::CacheDatabases;
+use super::caches::{CacheRoom, CacheSettings};
 use super::op::Op;
 use super::protocol::Protocol;
 use crate::causality::{Dot, NodeId, VersionVector, WallMs};
@@ -35,10 +35,8 @@ pub struct Statement {
     pub removed: BTreeSet<NodeId>,
     /// The visible ops that are on the node's disk; `None` if all are.
     pub synced: Option<VersionVector>,
-    /// The databases that the node's settings name as caches.
-    pub caches: CacheDatabases,
-    /// Whether the node's disk is so full that cache writes must wait.
-    pub holds_cache_writes: bool,
+    pub caches: CacheSettings,
+    pub cache_room: CacheRoom,
     /// In a push: whether the answer must wait until the receiver has synced.
     pub wants_sync: bool,
 }
@@ -58,8 +56,8 @@ impl Statement {
             confirmed_time: None,
             removed: BTreeSet::new(),
             synced: None,
-            caches: CacheDatabases::default(),
-            holds_cache_writes: false,
+            caches: CacheSettings::default(),
+            cache_room: CacheRoom::Free,
             wants_sync: false,
         }
     }

@@ -75,7 +75,7 @@
 //! # Caches
 //!
 //! There is one exception to the rule that only durable ops are applied: a commit that only writes to cache databases skips its
-//! sync ([`caches`]).
+//! sync ([`caches`]). And in a cache, a delete also removes the concurrent writes of its key ([`invalidation`]).
 //!
 //! # Versions
 //!
@@ -105,6 +105,7 @@ mod draft;
 mod duplicate_ids;
 mod effect;
 mod idempotency;
+mod invalidation;
 mod link;
 mod log;
 mod members;
@@ -131,7 +132,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use apply::{ApplyError, KeptBytes, KeyBefore};
-pub use caches::{CacheDatabases, SyncedOps};
+pub use caches::{CacheRoom, CacheSettings, SyncedOps};
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 use cluster_clock::{ClusterClock, PeerTimes};
 use deferred::{DeferredWork, Scans};
@@ -146,6 +147,7 @@ pub use effect::{
 };
 use idempotency::IdempotencyCache;
 pub use idempotency::{IDEMPOTENCY_TTL_MS, KeyedOps, MAX_IDEMPOTENCY_KEY_BYTES};
+pub use invalidation::{SuspectSearch, Suspects};
 use link::Links;
 use log::LogState;
 use members::UnknownMembers;
@@ -165,8 +167,8 @@ pub use two_primaries::TwoPrimaries;
 pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{Dot, Incarnation, MAX_INCARNATIONS, NodeId, WallMs};
-use crate::types::{Horizon, RemovalBudgets};
-pub use crate::types::{KeyStates, RecordChange, Unreadable};
+pub use crate::types::{CacheDatabases, KeyStates, RecordChange, Unreadable};
+use crate::types::{Key, PeerKnowledge, RemovalBudgets};
 
 /// [`Replica::due`] rounds most times up to a multiple of this, so that one tick serves everything that is due at about
 /// the same time.
@@ -191,6 +193,8 @@ pub struct ReplicaOptions {
     pub removal_budgets: RemovalBudgets,
     /// The most elements that the trim of a list names. A larger one is a bulk removal.
     pub max_trimmed_elements: u64,
+    /// The least number of parts in an [archive](crate::types::PartArchive); at least 2.
+    pub min_packed_parts: usize,
     /// How many records the [scan](removal_scan) of a bulk removal reads before other inputs get their turn.
     pub scan_slice_records: usize,
     /// The memory for the values that one op [keeps](apply). All staged ops together take at most twice as much.
@@ -216,10 +220,9 @@ pub struct ReplicaOptions {
     pub digests_per_interval: usize,
     /// A peer's messages are dropped if their op becomes visible later than this after they were published.
     pub max_message_age_ms: u64,
-    /// The databases that this node's settings name as caches.
-    pub caches: CacheDatabases,
-    /// For each peer, those that it last reported before this start. A peer without an item has reported none.
-    pub caches_of_peers: Vec<CacheDatabases>,
+    pub caches: CacheSettings,
+    /// For each peer, its [`LinkView::caches`] before this start. Items may be missing at the end.
+    pub caches_of_peers: Vec<Option<CacheSettings>>,
 }
 
 impl ReplicaOptions {
@@ -235,6 +238,7 @@ impl ReplicaOptions {
             max_siblings: 64,
             removal_budgets: RemovalBudgets::default(),
             max_trimmed_elements: 1_024,
+            min_packed_parts: 4,
             scan_slice_records: 1_024,
             max_kept_bytes: KeptBytes::DEFAULT_LIMIT,
             max_op_bytes: COMMON_OP_BYTES,
@@ -246,7 +250,7 @@ impl ReplicaOptions {
             digest_interval_ms: 500,
             digests_per_interval: 8,
             max_message_age_ms: 60_000,
-            caches: CacheDatabases::default(),
+            caches: CacheSettings::default(),
             caches_of_peers: Vec::new(),
         }
     }
@@ -276,6 +280,8 @@ pub struct Replica {
     idempotency: IdempotencyCache,
     buffer: DeliveryBuffer,
     deferred: DeferredWork,
+    /// The keys that need a [clean-up](invalidation). It is empty between two inputs.
+    stale_keys: BTreeSet<Key>,
     answers: VecDeque<PendingAnswer>,
     statements: OwnStatements,
     links: Links,
@@ -300,6 +306,7 @@ impl Replica {
             idempotency: IdempotencyCache::new(keyed),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
             deferred: DeferredWork::default(),
+            stale_keys: BTreeSet::new(),
             answers: VecDeque::new(),
             statements: OwnStatements::new(&options, seed.boot),
             links: Links::new(options.clone()),
@@ -341,7 +348,9 @@ impl Replica {
                 self.log.note_sync(synced);
                 self.answer_durable(&mut effects);
             }
-            Input::HoldsCacheWrites(holds) => self.statements.holds_cache_writes = holds,
+            Input::CacheRoom(room) => self.statements.cache_room = room,
+            Input::FoundSuspects(keys) => self.note_found_keys(keys, states),
+            Input::Searched(suspects) => self.log.suspects_mut().remove(&suspects),
             Input::PersistFailed => self.persist_failed(&mut effects),
             Input::ChunkAnswered { link, answer, accepted } => {
                 self.links.note_chunk(now.mono, link, accepted);
@@ -362,13 +371,19 @@ impl Replica {
             Input::Tick => {}
             Input::Resume => self.resume(states, &mut effects),
         }
+        self.clean_up(states, &mut effects);
         if may_offer {
-            self.duplicate_ids.expire(now.mono, &mut effects);
-            let is_damaged = self.statements.is_damaged;
-            let statement = || self.statements.next(now, self.cluster_clock.time(), &self.log, &self.deferred);
-            self.links.offer_all(now.mono, &self.log, is_damaged, statement, &mut effects);
+            self.offer(&mut effects);
         }
         effects
+    }
+
+    fn offer(&mut self, effects: &mut Vec<Effect>) {
+        let now = self.now;
+        self.duplicate_ids.expire(now.mono, effects);
+        let is_damaged = self.statements.is_damaged;
+        let statement = || self.statements.next(now, self.cluster_clock.time(), &self.log, &self.deferred);
+        self.links.offer_all(now.mono, &self.log, is_damaged, statement, effects);
     }
 
     fn answered(&mut self, link: LinkId, carried: &[Dot], answer: PushAnswer, effects: &mut Vec<Effect>) {
@@ -407,10 +422,6 @@ impl Replica {
         }
     }
 
-    fn horizon(&self) -> Option<Horizon> {
-        removal::horizon(self.links.horizons(), self.now, self.cluster_clock.time(), self.statements.disk_shortage)
-    }
-
     fn cluster_time(&self) -> WallMs {
         self.cluster_clock.time().at(self.now.mono)
     }
@@ -441,9 +452,12 @@ impl Replica {
             position: self.log.applied().position,
             synced: self.log.synced().cloned(),
             caches: self.links.common_caches(),
+            undisputed_caches: self.links.undisputed_caches().unwrap_or_default(),
+            max_cache_bytes: self.links.max_cache_bytes(),
+            suspects: self.log.suspects().clone(),
             ancestry: self.log.ancestry().clone(),
             floor: self.log.floor().clone(),
-            links: self.links.views(),
+            links: self.links.views(&self.cluster_clock),
             totals: self.log.applied().totals,
             read_only: self.log.is_read_only(),
             out_of_incarnations: self.own.is_out_of_incarnations(&self.log),
@@ -461,7 +475,9 @@ impl Replica {
             agreed_removals: self.agreed_removals.clone(),
             time: self.cluster_clock.time(),
             horizon: self.horizon(),
+            stable_ops: self.stable_ops(),
             expired_keys: self.statistics.expired_keys,
+            stale_keys: self.statistics.stale_keys,
             late_messages: self.statistics.late_messages,
             double_pops: self.statistics.pops.count,
             late_entries: self.statistics.late_entries,

@@ -13,8 +13,8 @@ use siphasher::sip::SipHasher13;
 use super::effect::{AppliedRemoval, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
-    BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings, RecordChange, ResetNeed,
-    Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
+    BlockCounts, CacheDatabases, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings,
+    RecordChange, ResetNeed, Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -190,6 +190,7 @@ pub struct StagedState<'a> {
     pub position: u64,
     pub cluster_time: WallMs,
     pub(super) writable: u32,
+    pub(super) invalidated: CacheDatabases,
 }
 
 impl<'a> StagedState<'a> {
@@ -201,6 +202,7 @@ impl<'a> StagedState<'a> {
             process: self.overlay.0.hasher().hash_one(()),
             writable: self.writable,
             max_trimmed: self.max_trimmed,
+            invalidated: self.invalidated,
         }
     }
 

@@ -112,13 +112,14 @@ impl Preparation<'_> {
         };
         self.base.unwrap_or(self.keys).prefetch(changes.iter().map(|(key, _)| key));
         for (key, change) in changes {
+            let (change, invalidation) = change.without_invalidation();
             let (change, cause) = change.without_cause();
             let is_removal = matches!(change, Change::RemoveExpired(_));
             let Some((entry, before)) = self.entry(&mut writer, key, change, &mut prepared)? else {
                 continue;
             };
             prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
-            prepared.entries.push(Entry { cause, ..entry });
+            prepared.entries.push(Entry { cause, invalidation, ..entry });
             prepared.before.keys.push(before);
         }
         Ok(prepared)
@@ -151,7 +152,7 @@ impl Preparation<'_> {
             }
         }
         let siblings = self.keys.siblings(&key, self.states)?;
-        let prepared = writer.entry(key, change, &siblings, || self.replica.horizon())?;
+        let prepared = writer.entry(key, change, &siblings, self.replica)?;
         Ok(prepared.map(|PreparedEntry { entry, elements, notes, sum }| {
             write.sums.extend(sum);
             if !entry.removals.is_empty() {

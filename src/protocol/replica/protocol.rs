@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use super::effect::Write;
+use super::effect::{Append, KeyUpdate, Write};
 use super::op::Op;
 use crate::types::{Entry, MinProtocol};
 
@@ -25,7 +25,7 @@ pub struct Protocol {
 
 impl Protocol {
     /// The versions that this program speaks. The oldest is the newest of release 0.5.0.
-    pub const OWN: Self = Self { oldest: 6, newest: 6 };
+    pub const OWN: Self = Self { oldest: 6, newest: 7 };
 
     /// Whether the two ranges have a version in common.
     pub fn meets(self, other: Self) -> bool {
@@ -43,11 +43,22 @@ impl fmt::Display for Protocol {
 impl Op {
     /// Returns the oldest version of the protocol that a peer must speak to read the op.
     pub fn min_protocol(&self) -> MinProtocol {
-        if self.is_ordered {
-            return MinProtocol::V5;
-        }
-        let of_messages = if self.publication.is_some() { MinProtocol::V4 } else { MinProtocol::V1 };
-        self.entries.iter().map(Entry::min_protocol).fold(of_messages, MinProtocol::max)
+        let of_op = match self.publication {
+            _ if self.is_ordered => MinProtocol::V5,
+            Some(_) => MinProtocol::V4,
+            None => MinProtocol::V1,
+        };
+        self.entries.iter().map(Entry::min_protocol).fold(of_op, MinProtocol::max)
+    }
+}
+
+impl Append {
+    /// Returns the oldest version of the protocol whose stores can hold the op, and the records after it.
+    pub fn min_protocol(&self) -> MinProtocol {
+        let has_archive = |update: &KeyUpdate| {
+            update.siblings.is_packed() || update.elements.iter().any(|change| change.after.is_packed())
+        };
+        if self.states.iter().any(has_archive) { MinProtocol::V7 } else { self.op.min_protocol() }
     }
 }
 
@@ -62,6 +73,11 @@ impl Write {
 /// Whether an op with an idempotency key needs [`Op::request`].
 pub(super) fn needs_request_record(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1)
+}
+
+/// Whether a node may write invalidations, and store archives of parts. Both close the way back to the release before.
+pub(super) fn has_newest_forms(writable: u32) -> bool {
+    writable >= MinProtocol::V7 as u32
 }
 
 /// Whether an entry can be applied without its key's values, if it replaces them all.

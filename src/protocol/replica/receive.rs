@@ -56,6 +56,7 @@ impl Replica {
         let carries_ops = !push.ops.is_empty();
         self.statistics.received_pushes += u64::from(carries_ops);
         if sender != self.options.node {
+            self.links.note_sender(push.sender.caches);
             self.unknown_members.note(self.now.wall, sender, &self.links, effects);
         }
         self.links.heard_from(self.now, push.sender, &self.log, &mut self.cluster_clock, effects);

@@ -13,13 +13,14 @@
 //! shell finds the keys with [`View::due_removals`], and submits [`Change::RemoveExpired`](crate::types::Change).
 //! In an ordered database, only the primary removes, because another node's removal could overtake a committed renewal.
 
+use super::Replica;
 use super::cluster_clock::ClusterTime;
 use super::effect::{MonoMs, Now, View};
 use super::log::LogState;
 use super::members::majority;
 use super::message::Statement;
-use crate::causality::{NodeId, WallMs};
-use crate::types::{Horizon, Removal};
+use crate::causality::{NodeId, VersionVector, WallMs};
+use crate::types::{Horizon, PeerKnowledge, Removal, StableOps};
 
 /// How long each member waits for the one before it.
 const TURN_MS: u64 = 60_000;
@@ -37,6 +38,8 @@ pub enum DiskShortage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerHorizon {
     reached: Option<MonoMs>,
+    /// The node and the ops of the last answer whose ops this node has.
+    received: Option<(NodeId, VersionVector)>,
     /// A statement with ops that this node lacks, and when it was asked for. Newer statements don't replace it: under
     /// load, the newest is always ahead of this node.
     awaited: Option<(MonoMs, Statement)>,
@@ -51,9 +54,11 @@ impl PeerHorizon {
         self.was_full = statement.is_full.then_some(sent);
         if has_all(statement) {
             (self.reached, self.awaited) = (Some(sent), None);
+            self.received = Some((statement.node, statement.vector.clone()));
             return;
         }
-        if let Some((asked, _)) = self.awaited.take_if(|(_, awaited)| has_all(awaited)) {
+        if let Some((asked, awaited)) = self.awaited.take_if(|(_, awaited)| has_all(awaited)) {
+            self.received = Some((awaited.node, awaited.vector));
             self.reached = self.reached.max(Some(asked));
         }
         // A restarted peer may have lost the awaited ops.
@@ -72,8 +77,21 @@ impl PeerHorizon {
     }
 }
 
+impl PeerKnowledge for Replica {
+    fn horizon(&self) -> Option<Horizon> {
+        horizon(self.links.horizons(), self.now, self.cluster_clock.time(), self.statements.disk_shortage)
+    }
+
+    /// Returns `None` if a peer was never heard, or if two processes have one id: a statement then speaks for only one of them.
+    fn stable_ops(&self) -> Option<StableOps> {
+        let peers = self.links.horizons().map(|peer| peer.received.clone()).collect::<Option<_>>()?;
+        let stable = StableOps { own: self.options.node, peers, ancestry: self.log.ancestry().clone() };
+        self.duplicate_ids.view().is_empty().then_some(stable)
+    }
+}
+
 /// Returns the horizon in cluster time; `None` if this node must not remove anything.
-pub(super) fn horizon<'a>(
+fn horizon<'a>(
     peers: impl ExactSizeIterator<Item = &'a PeerHorizon>,
     now: Now,
     time: ClusterTime,

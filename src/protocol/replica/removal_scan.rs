@@ -176,7 +176,7 @@ impl RemovalScan {
     /// Adds a record of the range `index` to the findings. Returns whether a value of it survives.
     fn count(&mut self, index: usize, name: &Name, record: &Siblings) -> bool {
         let left = self.mask.apply(name, record.clone());
-        if left.len() == record.len() {
+        if left.unpacked_len() == record.unpacked_len() {
             return left.has_value();
         }
         let extent = &mut self.ranges[index].extent;
@@ -196,7 +196,7 @@ impl RemovalScan {
 
     fn uncount(&mut self, name: &Name, record: &Siblings) {
         let left = self.mask.apply(name, record.clone());
-        if left.len() < record.len() && !name.is_by_score() {
+        if left.unpacked_len() < record.unpacked_len() && !name.is_by_score() {
             self.taken.change(name.kind(), record.class(name), None);
             self.left.change(name.kind(), left.class(name), None);
         }
@@ -259,9 +259,9 @@ impl RemovalScan {
     /// Returns what the removal leaves of a record that its entry names. Only such a record can keep a tombstone if the scan
     /// was skipped, so this counts it.
     pub(super) fn apply_to_named(&mut self, name: &Name, record: Siblings) -> Siblings {
-        let siblings = record.len();
+        let siblings = record.unpacked_len();
         let left = self.mask.apply(name, record);
-        if self.progress == ScanProgress::Skipped && left.len() < siblings {
+        if self.progress == ScanProgress::Skipped && left.unpacked_len() < siblings {
             debug_assert!(!left.has_value(), "the writer has seen all values");
             self.left.change(name.kind(), None, left.class(name));
         }

@@ -12,7 +12,7 @@ use super::log::{OpSource, StagedOp};
 use super::message::Rejection;
 use super::op::Op;
 use super::overlay::StagedState;
-use super::{KeyStates, Replica, Unreadable};
+use super::{KeyStates, Replica, Unreadable, protocol};
 use crate::causality::{CausalContext, Dot};
 
 /// One input stages ops with about this much memory, and defers the rest. A whole delivery buffer would hold up clients for
@@ -34,6 +34,7 @@ impl Replica {
             position: self.log.staged().position,
             cluster_time: self.cluster_time(),
             writable: self.writable,
+            invalidated: self.invalidated_caches(),
         }
     }
 
@@ -68,8 +69,10 @@ impl Replica {
         }
         self.own.note_dependency(op.dot);
         let mut states = Vec::with_capacity(keys.len());
-        for (entry, key) in op.entries.iter().zip(keys) {
-            self.statistics.note_entry(entry, &key, matches!(source, OpSource::Client(..)), effects);
+        for (entry, mut key) in op.entries.iter().zip(keys) {
+            key.least_packed = protocol::has_newest_forms(self.writable).then_some(self.options.min_packed_parts);
+            self.statistics.note_entry(entry, &key, !matches!(source, OpSource::Peer(_)), effects);
+            self.note_stale_key(&op, entry, &key, &source);
             let mut update = key.apply(&op, position, entry);
             if entry.may_change_sum() {
                 update.sum = update.siblings.sum(self.cluster_time());
@@ -81,6 +84,9 @@ impl Replica {
         self.idempotency.note(received, position, &op);
         let append = Append { position, op, states };
         self.log.stage(&append, source, received.wall, kept.used);
+        if append.op.dot.counter == 1 {
+            self.links.note_incarnation(append.op.dot.origin.node, &self.log);
+        }
         if !self.links.common_caches().may_lose(&append.op) {
             self.log.require_sync();
         }
@@ -192,6 +198,10 @@ impl Replica {
                     };
                     let outcome = Ok(AcceptedWrite { dot: op.dot, context, replayed: false, results });
                     effects.push(Effect::Written { request, outcome });
+                    None
+                }
+                OpSource::CleanUp => {
+                    own_keys += op.entries.len();
                     None
                 }
                 OpSource::Peer(node) => Some(node),

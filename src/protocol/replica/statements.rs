@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::ReplicaOptions;
-use super::caches::CacheDatabases;
+use super::caches::{CacheRoom, CacheSettings};
 use super::cluster_clock::ClusterTime;
 use super::deferred::DeferredWork;
 use super::effect::Now;
@@ -20,9 +20,9 @@ pub(super) struct OwnStatements {
     /// Whether stored keys are damaged, so that this node needs a peer's state.
     pub(super) is_damaged: bool,
     pub(super) disk_shortage: DiskShortage,
-    caches: CacheDatabases,
+    caches: CacheSettings,
     removed: BTreeSet<NodeId>,
-    pub(super) holds_cache_writes: bool,
+    pub(super) cache_room: CacheRoom,
 }
 
 impl OwnStatements {
@@ -35,7 +35,7 @@ impl OwnStatements {
             disk_shortage: DiskShortage::Nothing,
             caches: options.caches,
             removed: options.removed.clone(),
-            holds_cache_writes: false,
+            cache_room: CacheRoom::Free,
         }
     }
 
@@ -50,7 +50,7 @@ impl OwnStatements {
             removed: self.removed.clone(),
             synced: log.synced().map(|synced| synced.vector.clone()),
             caches: self.caches,
-            holds_cache_writes: self.holds_cache_writes,
+            cache_room: self.cache_room,
             ..Statement::new(self.node, self.boot, self.count, log.applied().vector.clone())
         }
     }

@@ -31,14 +31,20 @@ impl Replica {
         let preparation =
             Preparation { replica: self, log: &self.log, own: &self.own, keys: &self.keys, base: None, states };
         match preparation.prepare(changes, &write, &mut scans) {
-            Ok(Some(prepared)) => self.accept(request, write, prepared, effects),
+            Ok(Some(prepared)) => self.accept(Some(request), write, prepared, effects),
             Ok(None) => self.deferred.push(DeferredTask::Write(request, write), scans),
             Err(error) => effects.push(Effect::Written { request, outcome: Err(error) }),
         }
     }
 
-    /// Makes the op and stages it. `write` still has its changes if it has an idempotency key.
-    fn accept(&mut self, request: RequestId, write: Write, prepared: PreparedWrite, effects: &mut Vec<Effect>) {
+    /// Makes the op and stages it. `write` still has its changes if it has an idempotency key. A clean-up has no request.
+    pub(super) fn accept(
+        &mut self,
+        request: Option<RequestId>,
+        write: Write,
+        prepared: PreparedWrite,
+        effects: &mut Vec<Effect>,
+    ) {
         let Write { entries: changes, replaces, trace, once, messages, is_ordered, may_skip_sync } = write;
         let PreparedWrite { entries, before, notes, sums, removals } = prepared;
         for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
@@ -69,7 +75,8 @@ impl Replica {
             publication,
             is_ordered,
         });
-        self.stage(op, before, OpSource::Client(request, replaces, results), self.now, effects);
+        let source = request.map_or(OpSource::CleanUp, |request| OpSource::Client(request, replaces, results));
+        self.stage(op, before, source, self.now, effects);
         if !may_skip_sync {
             self.log.require_sync();
         }

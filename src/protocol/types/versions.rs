@@ -5,7 +5,7 @@ use super::record::{
     ByteString, CollectionType, DataType, Entry, Expiry, LegacyValue, Meta, Number, Sibling, Siblings, Ttl, Value,
 };
 use super::write::{Change, ExpiryChange};
-use MinProtocol::{V1, V3, V4, V5};
+use MinProtocol::{V1, V3, V4, V5, V7};
 
 /// The oldest version of the protocol that can carry a value, an op or a key. Formats follow it, so that older releases
 /// can read all that needs no newer one.
@@ -20,6 +20,8 @@ pub enum MinProtocol {
     V4 = 4,
     /// Streams; HyperLogLogs; bulk removals; parts of float increments, and their resets.
     V5 = 5,
+    /// Invalidations. A store may have archives of parts.
+    V7 = 7,
 }
 
 impl Change {
@@ -32,18 +34,22 @@ impl Change {
             Self::HyperLogLog(_) => V5,
             Self::Elements(changes, _) if changes.kind != CollectionType::Hash => changes.kind.min_protocol(),
             Self::Touch(_) | Self::Add(_) | Self::Restart(..) | Self::Elements(..) => V3,
-            Self::Delete | Self::RemoveExpired(_) => V1,
+            Self::Delete | Self::RemoveExpired(_) | Self::RemoveSpent(_) => V1,
             Self::Caused(_, change) => change.min_protocol(),
+            Self::Invalidating(..) => V7,
         }
     }
 }
 
 impl Entry {
     pub(crate) fn min_protocol(&self) -> MinProtocol {
-        if !self.removals.is_empty() || self.cause.is_some() {
-            return V5;
+        if self.invalidation.is_some() {
+            return V7;
         }
         let mut needed = of_sibling(self.value.as_ref(), self.meta.as_deref()).max(of_expiry(self.expiry));
+        if !self.removals.is_empty() || self.cause.is_some() {
+            needed = needed.max(V5);
+        }
         for element in &self.elements {
             needed = needed.max(element.name.kind().min_protocol());
             needed = needed.max(of_sibling(element.value.as_ref(), element.meta.as_deref()));
@@ -85,6 +91,7 @@ fn of_value(value: &Value) -> MinProtocol {
     match value {
         Value::String(ByteString::Text(_)) | Value::NotLoaded => V1,
         Value::String(ByteString::Binary(_)) | Value::Legacy(LegacyValue::Part(_) | LegacyValue::Map(_)) => V3,
+        Value::Part(part) if part.archive.is_some() => V7,
         Value::Part(part) => of_total(part.total),
         Value::Head(kind) | Value::Renewal(DataType::Collection(kind)) => kind.min_protocol(),
         Value::Renewal(_) | Value::Member | Value::Score(_) | Value::Tombstone => V4,

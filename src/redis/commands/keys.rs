@@ -10,7 +10,7 @@ const SAME_KEY: CommandError = error("source and destination objects are the sam
 
 pub(super) fn del(call: &mut Call) -> Result<Reply> {
     let keys = call.all_keys()?;
-    keys.iter().map(|key| Ok(usize::from(call.keys.delete(key)?))).sum::<Result<usize>>().map(Reply::from)
+    keys.iter().map(|key| Ok(usize::from(call.keys.invalidate(key)?))).sum::<Result<usize>>().map(Reply::from)
 }
 
 pub(super) fn exists(call: &mut Call) -> Result<Reply> {

@@ -205,7 +205,11 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     if database.is_none() {
         (0..DATABASES.len()).try_for_each(|database| call.turn.enter(database))?;
     }
-    let after = if let Some(UnfinishedCommand::Flush(key)) = call.session.unfinished.take() { Some(key) } else { None };
+    let after = match call.session.unfinished.take() {
+        Some(UnfinishedCommand::Flush(key)) => Some(key),
+        Some(UnfinishedCommand::Flushed) => return Ok(OK),
+        _ => None,
+    };
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
@@ -218,7 +222,12 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
         let is_full = call.keys.is_full() || op_bytes > call.server.options.limits.part_bytes();
         if call.transaction.is_none() && (is_full || walk.read_bytes > MAX_READ_BYTES) {
             call.session.unfinished = Some(UnfinishedCommand::Flush(key));
-            break;
+            return Ok(OK);
+        }
+    }
+    for flushed in (0..DATABASES.len()).filter(|other| database.is_none_or(|only| only == *other)) {
+        if call.keys.invalidate_database(flushed)? && after.is_some() {
+            call.session.unfinished = Some(UnfinishedCommand::Flushed);
         }
     }
     Ok(OK)

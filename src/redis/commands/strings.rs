@@ -105,7 +105,7 @@ pub(super) fn getset(call: &mut Call) -> Result<Reply> {
 pub(super) fn getdel(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let old = call.keys.string(&key)?;
-    call.keys.delete(&key)?;
+    call.keys.invalidate(&key)?;
     Ok(value_of(old))
 }
 

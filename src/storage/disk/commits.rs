@@ -47,7 +47,7 @@ impl CommitState {
         let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, floor, .. } = self;
         let (engine, appends) = (keys.engine(), &batch.appends);
         engine.wait_for_room()?;
-        let needed = appends.iter().map(|append| append.op.min_protocol()).max().unwrap_or_default();
+        let needed = appends.iter().map(Append::min_protocol).max().unwrap_or_default();
         engine.directory.allow(needed)?;
         if batch.skips_sync || appends.iter().any(|append| append.op.evicted_keys() > 0) {
             engine.directory.allow_caches()?;

@@ -203,7 +203,7 @@ impl Snapshot for DiskSnapshot {
         let mut batch = LimitedBatch::new(limit);
         for record in self.records_after(after) {
             let (address, siblings) = record?;
-            let whole = Bytes::from(format::siblings::encode(&siblings));
+            let whole = Bytes::from(format::siblings::encode(&siblings.unpacked()));
             let name = address.element.as_ref().map_or(0, |name| name.as_bytes().len());
             if !batch.add(address.key.len() + name + whole.len(), (address, whole)) {
                 return Ok(KeyChunk { keys: batch.items, is_last: false });

@@ -1,13 +1,17 @@
 //! Cache databases: what is evicted, and when.
 
+mod invalidation;
+
 use std::ops::Range;
 
 use causeway_testkit::redis::caches::{CACHE, connect, size, until_size};
+use causeway_testkit::redis::copy::copy;
 use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes};
 use causeway_testkit::redis::{
-    Client, Generator, RedisNode, cluster, cluster_with, info, next_message, strings, with_all,
+    Client, Generator, RedisNode, assert_error, cluster, cluster_with, info, next_message, start_with_full_disk,
+    strings, with_all,
 };
-use causeway_testkit::{Random, send_ok, sized};
+use causeway_testkit::{Random, send_ok, sized, until};
 use itertools::Itertools;
 use reqwest::Method;
 use serde_json::json;
@@ -134,12 +138,114 @@ async fn a_node_that_is_cut_off_evicts_and_a_concurrent_write_survives() {
     until_size(ports[2], |bytes| bytes <= LIMIT).await;
     assert_eq!(lonely.call("EXISTS both unused"), 0);
     lonely.call(&format!("DEL {}", (0..3_000).map(|number| format!("k{number:05}")).join(" ")));
-    connect(ports[0]).call("SET both new");
+    // With this limit, no node evicts while it catches up.
+    cluster.launches[0] = cluster.launches[0].clone().with("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1GiB");
+    cluster.restart(0).await;
+    connect(ports[0]).call("SET both new; WAIT 1 0");
     cluster.heal();
     cluster.until_converged().await;
     for port in ports {
         connect(port).expect("MGET both unused", json!([["new", null]]));
     }
+}
+
+#[tokio::test]
+async fn expired_keys_make_room_before_any_other_goes() {
+    let node = RedisNode::start(&SMALL_CACHE).await;
+    let mut client = connect(node.port);
+    let value = "v".repeat(VALUE_BYTES);
+    write(&mut client, 0..440);
+    for round in 0..30 {
+        // Some sort before the live keys, and some after them. A collection has its bytes in its elements.
+        let short_lived = |number| match round % 3 {
+            0 => format!("SET a{round}-{number} {value} PX 1"),
+            1 => format!("SET z{round}-{number} {value} PX 1"),
+            _ => format!("HSET z{round}-{number} field {value}; PEXPIRE z{round}-{number} 1"),
+        };
+        client.call(&(0..100).map(short_lived).join("; "));
+        let now_ms = client.time_ms();
+        client.until_after(now_ms + 50).await;
+    }
+    until_size(node.port, |bytes| bytes <= LIMIT).await;
+    assert_eq!((client.call("DBSIZE"), evicted_keys(&mut client)), (json!(440), 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
+    let (mut cluster, ports) = cluster(&[CACHE]).await;
+    write(&mut connect(ports[0]), 0..3_000);
+    cluster.until_converged().await;
+    for node in 0..3 {
+        cluster.launches[node] = with_all(cluster.launches[node].clone(), &SMALL_CACHE);
+    }
+    // The node must remember the limits of its peers.
+    cluster.cut_off(0);
+    cluster.restart(0).await;
+    until_size(ports[0], |bytes| bytes == 3_000 << 10).await;
+    cluster.nodes[0]
+        .until_logged("differ in CAUSEWAY_REDIS_CACHE_MAX_BYTES (node 0: 1048576, node 1: 1073741824")
+        .await;
+    connect(ports[0]).expect("CONFIG GET maxmemory; DBSIZE", json!([["maxmemory", "1073741824"], 3_000]));
+
+    cluster.restart(1).await;
+    cluster.restart(2).await;
+    cluster.heal();
+    cluster.nodes[0].until_logged("% of their keys are evicted").await;
+    cluster.nodes[0].until_logged("the caches are within their limit again").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_of_a_node_without_the_cache_stay_although_the_evicting_node_cannot_hear_it() {
+    let (mut cluster, ports) = cluster(&SMALL_CACHE).await;
+    cluster.api(0).until_status(|status| status["caches"]["databases"] == json!([1])).await;
+    [(0, 2), (2, 0)].iter().for_each(|link| cluster.links[link].cut());
+    cluster.launches[2] = cluster.launches[2].clone().with("CAUSEWAY_REDIS_CACHE", "");
+    cluster.restart(2).await;
+    write(&mut connect(ports[2]), 0..3_000);
+    for restarts in [false, true] {
+        if restarts {
+            cluster.restart(0).await;
+        }
+        cluster.until_converged().await;
+        assert_eq!(cluster.api(0).status().await["caches"]["differing"], json!([1]));
+        assert_eq!(connect(ports[0]).call("DBSIZE"), 3_000);
+    }
+
+    cluster.launches[2] = with_all(cluster.launches[2].clone(), &SMALL_CACHE);
+    cluster.restart(2).await;
+    until_size(ports[2], |bytes| (1..=LIMIT / 10 * 11).contains(&bytes)).await;
+}
+
+/// If each of these writes waited for room, the client would give up.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_are_refused_at_once_while_a_peer_is_at_its_disk_reserve() {
+    let (mut cluster, ports) = cluster(&[CACHE]).await;
+    let mut client = connect(ports[0]);
+    cluster.nodes.remove(2).kill();
+    let full = start_with_full_disk(&cluster.launches[2]).await;
+    let first_reply = async || client.pipeline("SET k 1").pop().filter(|reply| reply != "+OK");
+    assert_error(&until(first_reply, async || full.log()).await, "OOM");
+    for reply in client.pipeline(&["SET k 1"; 30].join("; ")) {
+        assert_error(&reply, "OOM");
+    }
+    client.expect("DEL missing; SELECT 0; SET session 1; SELECT 1", json!([0, "+OK", "+OK", "+OK"]));
+
+    full.kill();
+    cluster.put_back(2).await;
+    until(async || (client.pipeline("SET k 1") == ["+OK"]).then_some(()), async || "no room comes back".into()).await;
+}
+
+#[tokio::test]
+async fn copy_into_a_smaller_cache_says_that_keys_were_evicted() {
+    let source = RedisNode::start(&[]).await;
+    let target = RedisNode::start(&SMALL_CACHE).await;
+    write(&mut source.client(), 0..10);
+    assert!(!copy(source.port, target.port).printed().contains("evicted"));
+    write(&mut connect(source.port), 0..3_000);
+    let summary = copy(source.port, target.port).printed();
+    let (_, evicted) = summary.split_once("TO is a full cache, and has evicted ").expect(&summary);
+    let evicted: usize = evicted.split(' ').next().unwrap().parse().unwrap();
+    assert!((1_000..=evicted_keys(&mut connect(target.port))).contains(&evicted), "{summary}");
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use causeway_testkit::redis::{Client, EMPTY, RedisNode, SMALL_CACHE, cluster, measured};
-use causeway_testkit::send;
+use causeway_testkit::{send, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -233,4 +233,24 @@ async fn a_scan_gets_past_expired_keys_in_few_requests() {
         assert!(requests <= 2, "still at {found:?}");
     }
     assert_eq!(found, ["a", "e5a", "z"]);
+}
+
+#[tokio::test]
+async fn summary_of_pending_entries_reads_few_of_them() {
+    let source = RedisNode::start(&[]).await;
+    let mut client = source.client();
+    client.call("XGROUP CREATE s g $ MKSTREAM");
+    for round in 0..40 {
+        client.script("for _ = 1, 1000 do redis.call('XADD', 's', '*', 'f', 'v') end");
+        client.call(&format!("XREADGROUP GROUP g consumer{} STREAMS s >", round % 2));
+    }
+    let node = RedisNode::restored_copy_of(&source.launch, &[SMALL_CACHE]).await;
+    let cost = async |command: &str| measured(&node.process, async || node.client().call(command)).await.1;
+    let of_all = cost("XPENDING s g IDLE 100000000 - + 1").await;
+    for command in ["XPENDING s g", "XINFO CONSUMERS s g"] {
+        // The store counts the elements of a collection in the background.
+        let is_cheap = async || (cost(command).await < of_all / 4).then_some(());
+        until(is_cheap, async || format!("{command} reads {} of {of_all} bytes", cost(command).await)).await;
+    }
+    assert_eq!(node.client().call("XPENDING s g")[3], json!([["consumer0", "20000"], ["consumer1", "20000"]]));
 }

@@ -161,6 +161,7 @@ impl Links {
         let before = link.lacks(log);
         let peer = statement.node;
         link.replace_progress(statement, implied, log.ancestry());
+        link.update_caches(log);
         let lacks = link.lacks(log);
         link.note_lags(now.mono, &lacks, own, forward_after_ms + stagger_ms);
         let is_clear = |progress: &PeerProgress| progress.unclear(&log.applied().vector, log.ancestry()).is_empty();

@@ -3,7 +3,9 @@
 
 use super::merge::StateMerge;
 use crate::causality::{Ancestry, Dot, Hlc, VersionVector};
-use crate::replica::{ApplyError, Checkpoint, InstalledState, KeptBytes, KeyBefore, KeyStates, KeyUpdate, Op, Totals};
+use crate::replica::{
+    ApplyError, Checkpoint, InstalledState, KeptBytes, KeyBefore, KeyStates, KeyUpdate, Op, Suspects, Totals,
+};
 use crate::types::{Address, Entry, Key, Siblings, join, score_index_changes};
 
 /// A peer's state that is to be merged into this node's, without its keys.
@@ -226,6 +228,7 @@ impl IncomingState {
             position: self.merge.position(),
             hlc: own.hlc.max(self.peer_hlc),
             totals: self.totals,
+            suspects: Suspects { merged: Some(self.vector.clone()), ..own.suspects.clone() },
         };
         Ok(InstalledState { checkpoint, ancestry: self.ancestry.clone(), floor })
     }

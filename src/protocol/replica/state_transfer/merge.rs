@@ -51,6 +51,7 @@ impl StateMerge {
     }
 
     pub fn merge(&self, own: &Siblings, theirs: &Siblings) -> Siblings {
+        let own = &*own.unpacked();
         let has = |siblings: &Siblings, wanted: &Sibling| siblings.iter().any(|sibling| sibling.dot == wanted.dot);
         let kept = own.iter().filter(|sibling| has(theirs, sibling) || !self.theirs.covers(sibling.dot));
         let kept = kept.map(|sibling| {

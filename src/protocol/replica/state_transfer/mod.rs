@@ -15,7 +15,7 @@ pub use merge::{LEAP, StateMerge};
 use super::delivery::ReceivedOp;
 use super::effect::{Effect, InstalledState, LinkView, View};
 use super::{KeyStates, Replica};
-use crate::causality::VersionVector;
+use crate::causality::{Dot, VersionVector};
 
 impl Replica {
     /// Continues from the state into which the store merged a peer's.
@@ -23,7 +23,12 @@ impl Replica {
         let InstalledState { checkpoint, ancestry, floor } = installed;
         self.own.clock.observe(checkpoint.hlc, self.now.wall);
         checkpoint.vector.above(&self.log.staged().vector).for_each(|last| self.own.note_dependency(last));
+        let is_new = |last: &Dot| self.log.ancestry().covered_up_to(&self.log.staged().vector, last.origin) == 0;
+        let restarted = Vec::from_iter(checkpoint.vector.entries().filter(is_new).map(|last| last.origin.node));
         self.log.install(checkpoint, ancestry, floor);
+        for node in restarted {
+            self.links.note_incarnation(node, &self.log);
+        }
         self.statistics.installations += 1;
         self.keys.clear();
         self.deferred.restart();

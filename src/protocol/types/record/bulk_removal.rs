@@ -53,7 +53,10 @@ impl RemovalMask {
             return record;
         }
         let stays = |sibling: &&Sibling| sibling.value.is_tombstone() || !self.has_seen(sibling);
-        let left = Siblings::new(record.iter().filter(stays).cloned().collect());
+        let mut left = Siblings::new(record.unpacked().iter().filter(stays).cloned().collect());
+        if left.len() == record.unpacked_len() {
+            left = record;
+        }
         // The score index lists only members.
         if name.is_by_score() && !left.has_value() { Siblings::default() } else { left }
     }

@@ -37,6 +37,23 @@ pub struct Entry {
     /// At most one for each type.
     pub removals: Vec<BulkRemoval>,
     pub cause: Option<KeyCause>,
+    pub invalidation: Option<Invalidation>,
+}
+
+/// Marks a client's delete in a cache. The entry is applied like any other, but it asks each node to delete what that node had and
+/// the client's node had not seen. Ops store these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Invalidation {
+    /// Of the entry's key.
+    Key = 0,
+    /// Of all keys in its database.
+    Database = 1,
+}
+
+impl Invalidation {
+    pub(crate) fn of_number(number: u8) -> Option<Self> {
+        [Self::Key, Self::Database].into_iter().find(|scope| *scope as u8 == number)
+    }
 }
 
 /// [Removes](super::bulk_removal) all values of one type of elements that a writer had seen. It leaves tombstones alone.
@@ -157,6 +174,7 @@ impl Entry {
             elements: Vec::new(),
             removals: Vec::new(),
             cause: None,
+            invalidation: None,
         }
     }
 
@@ -167,6 +185,13 @@ impl Entry {
 
     pub fn is_add(&self) -> bool {
         self.value.as_ref().is_some_and(Value::is_part)
+    }
+
+    /// Whether the entry writes a value that includes some of those that it replaces or keeps, as opposed to a plain string.
+    pub(crate) fn continues_value(&self) -> bool {
+        use KeyCause::{Append, IncrByFloat, PfAdd, SetBit, SetRange};
+        let is_edit = matches!(self.cause, Some(Append | SetRange | SetBit | IncrByFloat | PfAdd));
+        self.value.as_ref().is_some_and(|value| !value.is_tombstone() && (is_edit || !value.is_string()))
     }
 
     /// Whether the entry only removes.

@@ -2,8 +2,10 @@
 //! [`Entry`] depends neither on what a value means nor on a clock.
 
 mod address;
+mod archive;
 mod block_counts;
 mod bulk_removal;
+mod cache_databases;
 mod data_type;
 mod entry;
 mod expiry;
@@ -23,11 +25,13 @@ mod tally;
 mod value;
 
 pub use address::{Address, End, Key, MAX_KEY_BYTES, Name, NameRange};
+pub use archive::PartArchive;
 pub(crate) use block_counts::MixedMembers;
 pub use block_counts::{BlockCounts, BlockCut};
 pub use bulk_removal::RemovalMask;
+pub use cache_databases::CacheDatabases;
 pub use data_type::{CollectionType, DataType};
-pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, KeyCause};
+pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, Invalidation, KeyCause};
 pub(super) use expiry::MIN_GRACE_MS;
 pub use expiry::{Expiry, Horizon, MAX_TTL_MS, Removal, Ttl};
 pub use hyperloglog::{HyperLogLog, HyperLogLogError, Registers};

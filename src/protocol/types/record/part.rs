@@ -12,6 +12,9 @@
 //!      (unaware of a1)  b2: part 101, in the run of b1
 //! ```
 
+use std::sync::Arc;
+
+use super::archive::PartArchive;
 use super::expiry::DAY_MS;
 use super::number::{Number, Precision};
 use crate::causality::{Dot, Hlc, WallMs};
@@ -30,12 +33,14 @@ pub struct Part {
     pub continues: Option<Dot>,
     /// Whether the op that wrote the part had a float increment. `total` is decimal then.
     pub is_float: bool,
+    /// Set if the part stands for several. No op has such a part.
+    pub archive: Option<Arc<PartArchive>>,
 }
 
 impl Part {
     /// Returns the part with which the op with this counter begins a run, before it adds.
     pub fn empty(run: u64) -> Self {
-        Self { run, total: Number::ZERO, base: None, continues: None, is_float: false }
+        Self { run, total: Number::ZERO, base: None, continues: None, is_float: false, archive: None }
     }
 
     /// Returns the part after an op that adds `amount`.
@@ -63,7 +68,7 @@ pub struct Reset {
 }
 
 impl Reset {
-    /// How long a reset is kept after its part has gone. Increments that it had seen may return after a longer partition.
+    /// How long a reset is kept after its part has gone, unless it is [spent](crate::types::StableOps) earlier. Increments that it had seen may return after a longer partition.
     pub(super) const TTL_MS: u64 = 7 * DAY_MS;
 
     /// Whether the reset undoes some of the part that the op `dot` wrote.

@@ -199,6 +199,11 @@ impl Siblings {
         }
     }
 
+    /// Returns the expiry with the latest end among the values. From that end on, no port shows the key.
+    pub fn last_expiry(&self) -> Option<Expiry> {
+        self.values().map(|sibling| sibling.expiry).reduce(Expiry::last_to_end)
+    }
+
     /// Whether the record has more than tombstones.
     pub fn has_value(&self) -> bool {
         self.values().next().is_some()
@@ -233,7 +238,7 @@ impl Siblings {
         if self.size() <= Name::SHORT_BYTES {
             return self;
         }
-        let needs_names = self.has_several_names() || !self.dots().all(&is_replaced);
+        let needs_names = self.is_packed() || self.has_several_names() || !self.dots().all(&is_replaced);
         let mut all = self.as_slice().to_vec();
         for sibling in all.iter_mut().filter(|sibling| is_replaced(sibling.dot)) {
             if sibling.value.is_string() {
@@ -285,9 +290,11 @@ impl Siblings {
         };
         for (element, record) in entry.elements.iter().zip(elements) {
             let before = record.class(&element.name);
+            record.unpack_for(element.replaces.iter(), element.meta.as_deref());
             record.set(record.except(&element.replaces), sibling(&element.value, Expiry::UNSET, &element.meta));
             self.tally.change(element.name.kind(), before, record.class(&element.name));
         }
+        self.unpack_for(entry.replaces.iter().chain(&entry.touches), entry.meta.as_deref());
         let mut kept = self.except(&entry.replaces);
         for sibling in &mut kept {
             if entry.touches.contains(&sibling.dot) {

@@ -126,7 +126,7 @@ impl Value {
     pub fn size(&self) -> usize {
         match self {
             Self::String(string) => string.as_bytes().len(),
-            Self::Part(_) => size_of::<Part>(),
+            Self::Part(part) => size_of::<Part>() + part.archive.as_ref().map_or(0, |archive| archive.bytes.len()),
             Self::Score(score) => size_of_val(score),
             Self::Legacy(legacy) => legacy.size(),
             Self::Head(_) | Self::Renewal(_) | Self::Member | Self::Tombstone | Self::NotLoaded => 0,

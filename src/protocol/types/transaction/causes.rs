@@ -1,11 +1,13 @@
-//! What an op keeps of its commands for keyspace notifications: the order of their keys, and [causes](KeyCause).
+//! What an op keeps of its commands besides their effects: the order of their keys and their [causes](KeyCause), for keyspace
+//! notifications, and the [marks](Invalidation) of deletes in caches.
 
 use std::collections::BTreeMap;
 
 use super::draft::{Draft, Edit};
 use super::keyspace::Keyspace;
 use super::limits::Result;
-use crate::types::record::{Key, KeyCause};
+use crate::types::record::key_name::stored_key;
+use crate::types::record::{Invalidation, Key, KeyCause, MAX_KEY_BYTES};
 use crate::types::write::Change;
 
 /// Describes the commands that made a draft.
@@ -15,6 +17,8 @@ pub(super) struct DraftSource {
     order: usize,
     /// `None` unless all commands that changed the key have this cause.
     cause: Option<KeyCause>,
+    /// It stays if later commands write the key.
+    invalidation: Option<Invalidation>,
 }
 
 impl Keyspace<'_> {
@@ -23,10 +27,44 @@ impl Keyspace<'_> {
         self.cause = cause;
     }
 
+    /// Like [`delete`](Self::delete). In a cache, it also takes what other nodes write to the key without knowing of it.
+    pub fn invalidate(&mut self, key: &str) -> Result<bool> {
+        let had_value = self.delete(key)?;
+        // No node can have a longer key.
+        if self.op.invalidated.has_key(key) && key.len() <= MAX_KEY_BYTES {
+            self.mark(key, Invalidation::Key)?;
+        }
+        Ok(had_value)
+    }
+
+    /// Ends a flush, which has deleted all keys of the database. The mark is on the key with the empty name. Returns whether it
+    /// has set one.
+    ///
+    /// If the flush took several ops, no write may follow in this one. It could continue a value that came after an earlier op had
+    /// passed its key, and the nodes would not see that this value is stale.
+    pub fn invalidate_database(&mut self, database: usize) -> Result<bool> {
+        let is_cache = self.op.invalidated.has(database);
+        if is_cache {
+            // The client has not asked for this key, so it must not make the op too large.
+            self.limits.op_keys = self.limits.op_keys.saturating_add(1);
+            self.mark(&stored_key(database, b""), Invalidation::Database)?;
+        }
+        Ok(is_cache)
+    }
+
+    fn mark(&mut self, key: &str, scope: Invalidation) -> Result<()> {
+        if !self.drafts.contains_key(key) {
+            self.delete_stored(key)?;
+        }
+        let source = &mut self.drafts.get_mut(key).expect("the key has a draft").source;
+        source.invalidation = source.invalidation.max(Some(scope));
+        Ok(())
+    }
+
     /// Returns the source of a key's draft after a change by the present command.
     pub(super) fn source_of(&self, key: &str) -> DraftSource {
         match self.drafts.get(key) {
-            None => DraftSource { order: self.drafts.len(), cause: self.cause },
+            None => DraftSource { order: self.drafts.len(), cause: self.cause, invalidation: None },
             Some(earlier) if earlier.source.cause == self.cause => earlier.source,
             Some(earlier) => DraftSource { cause: None, ..earlier.source },
         }
@@ -40,6 +78,7 @@ impl Keyspace<'_> {
             Edit::HyperLogLog { has_changed, .. } => has_changed.then_some(KeyCause::PfAdd),
             _ => Some(KeyCause::Set),
         };
+        let invalidation = draft.source.invalidation;
         let change = self.change(key, draft)?;
         let of_effect = match &change {
             Change::Touch(_) if is_set => Some(KeyCause::Set),
@@ -47,8 +86,12 @@ impl Keyspace<'_> {
             Change::Elements(changes, None) if changes.continued.is_some() => Some(KeyCause::LastRemoval),
             _ => None,
         };
-        Ok(match of_commands.or(of_effect) {
+        let change = match of_commands.or(of_effect) {
             Some(cause) => Change::Caused(cause, change.into()),
+            None => change,
+        };
+        Ok(match invalidation {
+            Some(scope) => Change::Invalidating(scope, change.into()),
             None => change,
         })
     }

@@ -114,7 +114,7 @@ impl Keyspace<'_> {
             return Ok(0);
         }
         let record = self.records.element(key, address)?;
-        Ok(record.parts().count() + record.resets().count())
+        Ok(record.unpacked().parts().count() + record.resets().count())
     }
 
     /// Iterates over the elements in a range of this type.

@@ -1,7 +1,7 @@
 //! The limits of a transaction, and why its commands fail.
 
 use crate::causality::NodeId;
-use crate::types::record::Unreadable;
+use crate::types::record::{CacheDatabases, Unreadable};
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 
@@ -66,4 +66,6 @@ pub struct OpSettings {
     pub writable: u32,
     /// The most elements that a trim names.
     pub max_trimmed: u64,
+    /// The databases in which a client's delete is an [invalidation](crate::types::Invalidation).
+    pub invalidated: CacheDatabases,
 }

@@ -22,8 +22,10 @@ mod key_event;
 pub(super) mod legacy;
 mod life;
 mod number;
+mod packing;
 mod scores;
 mod shown;
+mod stable;
 mod stream;
 pub(super) mod values;
 
@@ -39,3 +41,4 @@ pub use scores::score_index_changes;
 pub(crate) use scores::score_index_diff;
 pub use shown::ShownValue;
 pub(super) use shown::{KeyValue, Port};
+pub use stable::StableOps;

@@ -34,6 +34,17 @@ impl ExactSum {
     fn rounded(&self) -> f64 {
         self.0.iter().sum()
     }
+
+    /// Subtracts the rounded sum, and returns it.
+    fn take_rounded(&mut self) -> f64 {
+        let rounded = self.rounded();
+        self.add(-rounded);
+        rounded
+    }
+
+    fn is_zero(&self) -> bool {
+        self.0.iter().all(|term| *term == 0.0)
+    }
 }
 
 /// By how much an origin has changed a score: the exact sum of the two fields.
@@ -60,9 +71,16 @@ impl ScoreChange {
         let mut sum = ExactSum::default();
         self.add_to(&mut sum);
         other.add_to(&mut sum);
-        let high = sum.rounded();
-        sum.add(-high);
+        let high = sum.take_rounded();
         Self { high, low: sum.rounded() }
+    }
+
+    /// Returns the sum of the totals of parts as one total, unless that would round it.
+    pub(super) fn exact_sum(totals: impl Iterator<Item = Number>) -> Option<Number> {
+        let mut sum = ExactSum::default();
+        totals.for_each(|total| Self::of_total(total).add_to(&mut sum));
+        let change = Self { high: sum.take_rounded(), low: sum.take_rounded() };
+        sum.is_zero().then(|| change.to_total())
     }
 
     pub(crate) fn added_to(self, part: Part) -> Part {
@@ -99,6 +117,13 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     if let [only @ Sibling { value: Value::Score(score), .. }] = record.as_slice() {
         return counts(only).then_some(*score);
     }
+    let (score, is_exact) = rounded_score(record, &counts)?;
+    // If the sum must be rounded, its last bit can depend on the order of its terms, and nodes pack their parts differently.
+    if is_exact || !record.is_packed() { Some(score) } else { Some(rounded_score(&record.unpacked(), &counts)?.0) }
+}
+
+/// Also returns whether the score is the exact sum.
+fn rounded_score(record: &Siblings, counts: &impl Fn(&Sibling) -> bool) -> Option<(Score, bool)> {
     let mut counted: Vec<_> = record.values().filter(|sibling| counts(sibling)).collect();
     if counted.is_empty() {
         return None;
@@ -123,7 +148,8 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     let base = newest.map_or(0.0, |base| f64::from_bits(base.number.truncated() as u64));
     sum.add(base);
     // With an infinite base, the sum is NaN.
-    Some(Score::new(sum.rounded()).or(Score::new(base)).unwrap_or(Score::ZERO))
+    let score = Score::new(sum.take_rounded()).or(Score::new(base)).unwrap_or(Score::ZERO);
+    Some((score, sum.is_zero()))
 }
 
 /// Iterates over the addresses of a member in the score index: one for each life in its record. Some may be equal.

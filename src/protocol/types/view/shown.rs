@@ -112,7 +112,7 @@ impl<'a> KeyValue<'a> {
     }
 
     pub(crate) fn has(&self, sibling: &Sibling) -> bool {
-        // A counter can have hundreds of parts, and callers ask for each.
+        // An unpacked counter can have hundreds of parts, and callers ask for each.
         let place = |sibling: &Sibling| (sibling.arrival, sibling.dot);
         self.members.binary_search_by_key(&place(sibling), |member| place(member)).is_ok()
             || self.members.iter().any(|member| member.dot == sibling.dot)

@@ -42,7 +42,7 @@ impl PreparedEntry {
     pub(super) fn touch<'a>(&mut self, siblings: impl IntoIterator<Item = &'a Sibling>) {
         for sibling in siblings {
             if !self.entry.replaces.contains(&sibling.dot) {
-                self.entry.touches.push(sibling.dot);
+                self.entry.touches.extend(sibling.unpacked().iter().map(|touched| touched.dot));
             }
         }
     }
@@ -86,7 +86,7 @@ impl<'a> EntryBuilder<'a> {
 
     /// Replaces the siblings of a record that the client has seen.
     pub(super) fn replace_seen(&self, record: &Siblings) -> Replacement {
-        self.next.replace(record, |sibling| self.has_seen(sibling))
+        self.next.replace(&record.unpacked(), |sibling| self.has_seen(sibling))
     }
 
     /// Returns the expiry of a head that gives a value another time to live, or else keeps its end.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::causality::WallMs;
 use crate::types::record::{
-    ByteString, Cause, CollectionType, Expiry, Key, KeyCause, Name, Number, Score, Siblings, Ttl, Unreadable, Value,
+    ByteString, Cause, CollectionType, Expiry, Invalidation, Key, KeyCause, Name, Number, Score, Siblings, Ttl,
+    Unreadable, Value,
 };
 use crate::types::view::{Collection, ScoreChange};
 
@@ -26,8 +27,12 @@ pub enum Change {
     /// Deletes what is [garbage](Siblings::garbage) at the node's horizon: among the key's siblings, and among
     /// these elements. Only the node itself asks for this.
     RemoveExpired(Vec<Name>),
+    /// Like `RemoveExpired`, for the tombstones that are [spent](crate::types::StableOps).
+    RemoveSpent(Vec<Name>),
     /// Another change, whose entry names its cause.
     Caused(KeyCause, Box<Change>),
+    /// Another change, which may have a cause, and whose entry gets this mark.
+    Invalidating(Invalidation, Box<Change>),
 }
 
 /// Which expiry a written value gets.
@@ -61,8 +66,8 @@ impl Change {
     /// Whether the change only deletes a key or elements. The notes of a stream may change, so that consumers can empty it.
     pub fn only_removes(&self) -> bool {
         match self {
-            Self::Delete | Self::RemoveExpired(_) => true,
-            Self::Caused(_, change) => change.only_removes(),
+            Self::Delete | Self::RemoveExpired(_) | Self::RemoveSpent(_) => true,
+            Self::Caused(_, change) | Self::Invalidating(_, change) => change.only_removes(),
             Self::Elements(changes, None | Some(ExpiryChange::Keep(_))) => {
                 let is_continued = changes.continued.is_some();
                 changes
@@ -78,9 +83,13 @@ impl Change {
     /// Whether the change only gives a key another expiry.
     pub fn is_touch(&self) -> bool {
         match self {
-            Self::Caused(_, change) => change.is_touch(),
+            Self::Caused(_, change) | Self::Invalidating(_, change) => change.is_touch(),
             change => matches!(change, Self::Touch(_)),
         }
+    }
+
+    pub(crate) fn without_invalidation(self) -> (Self, Option<Invalidation>) {
+        if let Self::Invalidating(scope, change) = self { (*change, Some(scope)) } else { (self, None) }
     }
 
     /// Separates a change from its cause.
@@ -98,8 +107,10 @@ impl Change {
             Self::Set(value, _) => value.size(),
             Self::HyperLogLog(write) => write.string.as_bytes().len(),
             Self::Elements(changes, _) => changes.bytes,
-            Self::Caused(_, change) => change.size(),
-            Self::RemoveExpired(names) => names.iter().map(|name| name.as_bytes().len()).sum(),
+            Self::Caused(_, change) | Self::Invalidating(_, change) => change.size(),
+            Self::RemoveExpired(names) | Self::RemoveSpent(names) => {
+                names.iter().map(|name| name.as_bytes().len()).sum()
+            }
             Self::Delete | Self::Touch(_) | Self::Add(_) | Self::Restart(..) => 0,
         }
     }

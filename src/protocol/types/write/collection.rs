@@ -126,6 +126,7 @@ fn increment(
     stored: &Siblings,
     add: impl FnOnce(Part) -> Part,
 ) -> (Option<Value>, Replacement) {
+    let stored = &*next.with_own_part(stored);
     let is_shown = |sibling: &Sibling| collection.shows(sibling) && sibling.meta().name.as_ref() == stored.long_name();
     let own = next.own_part(stored.iter().filter(|sibling| is_shown(sibling)));
     let part = Value::Part(add(own).into());

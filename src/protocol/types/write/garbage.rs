@@ -1,9 +1,11 @@
 //! Removes the [garbage](crate::types::DueGarbage) of a key.
 
 use super::builder::{EntryBuilder, PreparedEntry};
+use super::next_op::Replacement;
 use super::{legacy, removal};
-use crate::types::record::{CollectionType, Horizon, Name, Sibling, Unreadable, Value};
-use crate::types::view::DueGarbage;
+use crate::types::record::{CollectionType, Horizon, Name, RecordClass, Sibling, Unreadable, Value};
+use crate::types::view::legacy::needs_tombstones;
+use crate::types::view::{DueGarbage, StableOps};
 
 /// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
 /// An expired collection with more elements than these goes at once, too.
@@ -47,6 +49,30 @@ pub(super) fn remove(
         return Ok(None);
     }
     Ok(Some(entry.finish_removal(replacement)))
+}
+
+/// Removes the spent tombstones among these elements, and those of the key if no record of an element is left. Returns `None` if
+/// there are none.
+pub(super) fn remove_spent(
+    mut entry: EntryBuilder<'_>,
+    names: Vec<Name>,
+    stable: &StableOps,
+) -> Result<Option<PreparedEntry>, Unreadable> {
+    let key = entry.siblings;
+    for name in names.into_iter().filter(|_| !key.tally.is_empty() && !needs_tombstones(key)) {
+        let record = entry.records.element(&entry.key, &name)?;
+        let is_dead = matches!(record.class(&name), Some(RecordClass::Dead(_)));
+        if is_dead && record.iter().all(|sibling| stable.is_spent(&record, sibling)) {
+            let replacement = Replacement { dots: record.dots().collect(), resets: Vec::new() };
+            entry.push(entry.removal_of(name, replacement), record);
+        }
+    }
+    let mut replacement = Replacement::default();
+    if entry.tally_after().is_empty() {
+        replacement.dots.extend(key.iter().filter(|sibling| stable.is_spent(key, sibling)).map(|sibling| sibling.dot));
+    }
+    let is_idle = replacement.dots.is_empty() && entry.elements.is_empty();
+    Ok((!is_idle).then(|| entry.finish_removal(replacement)))
 }
 
 fn remove_element(entry: &mut EntryBuilder<'_>, garbage: &DueGarbage, name: Name) -> Result<(), Unreadable> {

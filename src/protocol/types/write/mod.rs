@@ -19,4 +19,4 @@ pub(super) use change::{ElementChange, ElementEdit, ListTrim};
 pub(crate) use next_op::NextOp;
 pub use removal::{NamingBudget, READ_BYTES_PER_BYTE, RemovalBudgets};
 pub(crate) use seen::ClientKnowledge;
-pub(crate) use writer::EntryWriter;
+pub(crate) use writer::{EntryWriter, PeerKnowledge};

@@ -1,5 +1,6 @@
 //! The op that a write is about to become, and what its siblings get from it: expiries, parts and resets.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 
 use super::change::{ExpiryChange, Restart};
@@ -50,6 +51,12 @@ impl NextOp {
         Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
     }
 
+    /// Returns a record in a form that shows this origin's part, if it has one. It has at most one.
+    pub(super) fn with_own_part(self, record: &Siblings) -> Cow<'_, Siblings> {
+        let is_loose = record.iter().any(|sibling| self.is_own_part(sibling) && sibling.archive().is_none());
+        if is_loose { Cow::Borrowed(record) } else { record.unpacked() }
+    }
+
     /// Returns the part to which this origin adds: its own among the shown siblings, or else a new one. The part gets the
     /// precision of the others, so that their base stays a number if a concurrent removal takes them.
     pub(crate) fn own_part<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> Part {
@@ -82,7 +89,7 @@ impl NextOp {
         self.replace_undoing(record, is_garbage, |_| false)
     }
 
-    /// Whatever replaces a sibling carries its resets on, one for each origin.
+    /// Whatever replaces a sibling carries its resets on, one for each origin. Both conditions hold for all parts of an archive, or for none.
     pub(super) fn replace_undoing(
         self,
         record: &Siblings,
@@ -90,21 +97,24 @@ impl NextOp {
         is_undone: impl Fn(&Sibling) -> bool,
     ) -> Replacement {
         let Replacement { mut dots, mut resets } = Replacement::default();
-        for sibling in record.iter().filter(|sibling| is_replaced(sibling)) {
+        for replaced in record.iter().filter(|sibling| is_replaced(sibling)) {
             // Most records have one sibling, and a large write has such a vector for each element.
-            dots.reserve_exact(record.len() - dots.len());
-            dots.push(sibling.dot);
-            for reset in &sibling.meta().resets {
+            dots.reserve_exact(record.unpacked_len() - dots.len());
+            for reset in &replaced.meta().resets {
                 if self.now < reset.kept_until() || record.has_part_of(reset) {
                     resets.push(*reset);
                 }
             }
-            // This origin's own part needs no reset, because no later one can exist.
-            if let Some(part) = sibling.value.part()
-                && !self.is_own(sibling.dot)
-                && is_undone(sibling)
-            {
-                resets.push(Reset { part: sibling.dot, run: part.run, total: part.total, at: self.now });
+            for sibling in &*replaced.unpacked() {
+                dots.push(sibling.dot);
+                // This origin's own part needs no reset, because no later one can exist.
+                let Some(part) = sibling.value.part().filter(|_| !self.is_own(sibling.dot)) else { continue };
+                if is_undone(replaced) {
+                    resets.push(Reset { part: sibling.dot, run: part.run, total: part.total, at: self.now });
+                } else {
+                    // The part may return until its origin has this op, even if the older carriers of its resets are stable.
+                    resets.extend(record.resets().filter(|reset| reset.concerns(sibling.dot, part)));
+                }
             }
         }
         resets.sort_by_key(|reset| (reset.part.origin, Reverse((reset.part.counter, reset.at))));

@@ -7,6 +7,14 @@ use super::removal::RemovalBudgets;
 use super::seen::ClientKnowledge;
 use super::{collection, counter, garbage, key};
 use crate::types::record::{Horizon, Key, KeyStates, Siblings};
+use crate::types::view::StableOps;
+
+/// What a node knows of the ops that its peers have. Only removals of garbage ask.
+pub(crate) trait PeerKnowledge {
+    fn horizon(&self) -> Option<Horizon>;
+
+    fn stable_ops(&self) -> Option<StableOps>;
+}
 
 /// What all entries of an op are made with.
 pub(crate) struct EntryWriter<'a> {
@@ -18,15 +26,19 @@ pub(crate) struct EntryWriter<'a> {
 }
 
 impl EntryWriter<'_> {
-    /// Returns the entry of a change; `None` for a removal of expired values that finds none.
+    /// Returns the entry of a change; `None` for a removal of garbage that finds none.
     pub(crate) fn entry(
         &mut self,
         key: Key,
         change: Change,
         siblings: &Siblings,
-        horizon: impl FnOnce() -> Option<Horizon>,
+        peers: &impl PeerKnowledge,
     ) -> Result<Option<PreparedEntry>, ChangeError> {
         let Self { next, records, seen, ref mut budgets } = *self;
+        let siblings = &*match change {
+            Change::Add(_) if seen.context.is_none() => next.with_own_part(siblings),
+            _ => siblings.unpacked(),
+        };
         let entry = EntryBuilder {
             next,
             records,
@@ -48,10 +60,14 @@ impl EntryWriter<'_> {
             Change::Restart(restart, expiry) => counter::restart(entry, restart, expiry)?,
             Change::Elements(changes, Some(expiry)) => collection::write(entry, *changes, expiry)?,
             Change::Elements(changes, None) => collection::empty(entry, *changes)?,
-            Change::Caused(..) => unreachable!("the caller has taken the cause"),
+            Change::Caused(..) | Change::Invalidating(..) => unreachable!("the caller has taken the marks"),
             Change::RemoveExpired(names) => {
-                let Some(horizon) = horizon() else { return Ok(None) };
+                let Some(horizon) = peers.horizon() else { return Ok(None) };
                 return Ok(garbage::remove(entry, names, horizon)?);
+            }
+            Change::RemoveSpent(names) => {
+                let Some(stable) = peers.stable_ops() else { return Ok(None) };
+                return Ok(garbage::remove_spent(entry, names, &stable)?);
             }
         }))
     }

@@ -3,7 +3,7 @@
 use causeway_protocol::types::{ConsumerGroup, End, GroupLag, GroupName, KeyspaceError, StreamId, StreamSummary};
 
 use super::entries::BLOCK_ENTRIES;
-use super::pending::{PendingCounts, idle_ms};
+use super::pending::idle_ms;
 use super::{entries_reply, exists, group_of_stream, help, misused_subcommand};
 use crate::call::Call;
 use crate::commands::server::subcommand_error;
@@ -127,11 +127,11 @@ impl StreamReport<'_, '_, '_> {
 
     /// A consumer has one time, that of its last delivery. Noting each attempt would make a write of every empty read.
     fn consumers(&mut self, at: GroupName) -> Result<Reply> {
-        let counts = PendingCounts::of(self.call, at)?.by_consumer;
+        let counts = self.call.keys.pending_counts(at)?;
         let mut rows = Vec::new();
         for consumer in self.call.keys.consumers(at)? {
             let (name, seen_ms) = consumer?;
-            let pending = counts.get(&*name).copied().unwrap_or(0).into();
+            let pending = counts.get(&*name).copied().unwrap_or(0).cast_signed().into();
             let mut fields: InfoFields = vec![("name", name.clone().into())];
             match self.listed {
                 None => {

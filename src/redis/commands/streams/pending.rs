@@ -1,6 +1,6 @@
 //! Acknowledging, listing and claiming pending entries.
 
-use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use causeway_protocol::types::{GroupName, PendingEntry, StreamId};
 
@@ -66,38 +66,16 @@ pub(in crate::commands) fn xpending(call: &mut Call) -> Result<Reply> {
     Ok(Reply::Array(rows))
 }
 
-#[derive(Default)]
-pub(super) struct PendingCounts {
-    first: Option<StreamId>,
-    last: Option<StreamId>,
-    pub(super) by_consumer: BTreeMap<Vec<u8>, usize>,
-}
-
-impl PendingCounts {
-    /// Reads all pending entries of a group.
-    pub(super) fn of(call: &Call, at: GroupName) -> Result<Self> {
-        let mut counts = Self::default();
-        let mut size = ReplySize::default();
-        for pending in call.keys.pending_entries(at, None, StreamId::ZERO..=StreamId::MAX)? {
-            let (id, pending) = pending?;
-            if !counts.by_consumer.contains_key(&*pending.consumer) {
-                size.add(call.turn, 2, pending.consumer.len())?;
-            }
-            counts.first.get_or_insert(id);
-            counts.last = Some(id);
-            *counts.by_consumer.entry(pending.consumer.into()).or_default() += 1;
-        }
-        Ok(counts)
-    }
-}
-
 fn summary(call: &Call, at: GroupName) -> Result<Reply> {
     group_of_key(call, at, "")?;
-    let PendingCounts { first, last, by_consumer } = PendingCounts::of(call, at)?;
-    let total: usize = by_consumer.values().sum();
-    let rows = by_consumer.iter().map(|(name, count)| Reply::array([&name[..], count.to_string().as_bytes()]));
+    let (first, last) = call.keys.pending_ids(at)?.map(RangeInclusive::into_inner).unzip();
+    let counts = call.keys.pending_counts(at)?;
+    let mut size = ReplySize::default();
+    counts.keys().try_for_each(|consumer| size.add(call.turn, 2, consumer.len()))?;
+    let total: u64 = counts.values().sum();
+    let rows = counts.iter().map(|(name, count)| Reply::array([&name[..], count.to_string().as_bytes()]));
     let consumers = if total == 0 { Reply::NullArray } else { Reply::array(rows) };
-    Ok(Reply::array([total.into(), first.into(), last.into(), consumers]))
+    Ok(Reply::array([total.cast_signed().into(), first.into(), last.into(), consumers]))
 }
 
 /// What `XCLAIM` or `XAUTOCLAIM` asks for, and what it has found so far.

@@ -204,7 +204,7 @@ impl SweepStep {
         let stored = read::decode(&engine.reader, prefix, value)?;
         let shown = version.elements.masks_of(prefix).apply(name, stored.clone());
         let mut rewrites = Rewrites::new();
-        if shown.len() < stored.len() || !shown.has_value() {
+        if shown.unpacked_len() < stored.unpacked_len() || !shown.has_value() {
             let put = |key: &[u8], value: Option<&[u8]>| rewrites.push((key.into(), value.map(Into::into)));
             prefix.change(version.elements.layout, name, &stored, &shown, put);
         }

@@ -9,6 +9,7 @@
 //!
 //! The last two are the *reset index*. Before its [migration](crate::disk::migration::elements), an engine has only the first row.
 
+use std::borrow::Cow;
 use std::ops::{Bound, Range};
 
 use causeway_protocol::causality::Origin;
@@ -144,7 +145,7 @@ impl ElementPrefix {
 
     /// Returns the keys that a record has in the reset index.
     pub(super) fn listings(&self, name: &Name, record: &Siblings) -> Vec<Vec<u8>> {
-        listings(record).map(|listing| self.listing(name, listing)).collect()
+        listings(&record.unpacked()).map(|listing| self.listing(name, listing)).collect()
     }
 
     fn listing(&self, name: &Name, listing: ResetListing) -> Vec<u8> {
@@ -176,7 +177,12 @@ impl ElementPrefix {
                 put(&self.tombstone(name), None);
             }
         }
-        for listing in listings(before).merge_join_by(listings(after), Ord::cmp) {
+        // Most increments leave the archives as they are, and so the listings of their parts.
+        let [before, after] = match before.archives().eq(after.archives()) {
+            true => [before, after].map(Cow::Borrowed),
+            false => [before, after].map(Siblings::unpacked),
+        };
+        for listing in listings(&before).merge_join_by(listings(&after), Ord::cmp) {
             match listing {
                 EitherOrBoth::Left(old) => put(&self.listing(name, old), None),
                 EitherOrBoth::Right(new) => put(&self.listing(name, new), Some(&[])),

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use causeway_protocol::format::FormatError;
 use causeway_protocol::format::identity::{self, StoredIdentity};
+use causeway_protocol::replica::{CacheDatabases, CacheSettings};
 use causeway_protocol::types::MinProtocol;
 
 use super::DiskStorage;
@@ -36,7 +37,9 @@ const PROTOCOL_5_FORMAT: u32 = 9;
 /// Adds the [journal](super::journal), evictions, and commits without a sync. An older release would write without the group, and
 /// leave a journal that seems valid.
 const PROTOCOL_6_FORMAT: u32 = 10;
-pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_6_FORMAT;
+/// Adds the forms of protocol 7.
+const PROTOCOL_7_FORMAT: u32 = 11;
+pub(super) const NEWEST_FORMAT: u32 = PROTOCOL_7_FORMAT;
 
 /// What a store remembers about the versions in its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,19 +62,29 @@ impl DiskStorage {
         Ok(self.generations.directory.update(|identity| identity.peer_versions = peers)?)
     }
 
-    /// Returns the databases that the peer at each address last reported as caches, with a bit for each.
-    pub fn peer_caches(&self) -> BTreeMap<String, u16> {
-        self.generations.directory.identity.lock().peer_caches.clone()
+    /// Returns what the peer at each address last reported of its caches.
+    pub fn peer_caches(&self) -> BTreeMap<String, CacheSettings> {
+        let identity = self.generations.directory.identity.lock();
+        let settings = |(address, bits): (&String, &u16)| {
+            let max_bytes = identity.peer_cache_bytes.get(address).copied().unwrap_or(0);
+            (address.clone(), CacheSettings { databases: CacheDatabases(*bits), max_bytes })
+        };
+        identity.peer_caches.iter().map(settings).collect()
     }
 
     /// Replaces the [`peer_caches`](Self::peer_caches), durably.
-    pub fn store_peer_caches(&self, peers: BTreeMap<String, u16>) -> Result<(), StorageError> {
-        Ok(self.generations.directory.update(|identity| identity.peer_caches = peers)?)
+    pub fn store_peer_caches(&self, peers: BTreeMap<String, CacheSettings>) -> Result<(), StorageError> {
+        let with_limit = peers.iter().filter(|(_, caches)| caches.max_bytes > 0);
+        Ok(self.generations.directory.update(|identity| {
+            identity.peer_caches = peers.iter().map(|(address, it)| (address.clone(), it.databases.0)).collect();
+            identity.peer_cache_bytes = with_limit.map(|(address, it)| (address.clone(), it.max_bytes)).collect();
+        })?)
     }
 }
 
 fn held_protocol(identity: &StoredIdentity) -> MinProtocol {
     match identity.format {
+        PROTOCOL_7_FORMAT.. => MinProtocol::V7,
         PROTOCOL_5_FORMAT.. => MinProtocol::V5,
         PROTOCOL_4_FORMAT => MinProtocol::V4,
         PROTOCOL_3_FORMAT.. if !identity.is_plain => MinProtocol::V3,
@@ -105,6 +118,7 @@ impl LockedDirectory {
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
         match needed {
             MinProtocol::V1 => Ok(()),
+            MinProtocol::V7 => self.raise_format(PROTOCOL_7_FORMAT),
             MinProtocol::V5 => self.raise_format(PROTOCOL_5_FORMAT),
             MinProtocol::V4 => self.raise_format(PROTOCOL_4_FORMAT),
             MinProtocol::V3 => {

@@ -73,6 +73,7 @@ impl Replay for Recovery<'_> {
             Ok(KeyBefore::read(entry, records, ancestry, &mut kept)?.apply(&op, position, entry))
         })?;
         ancestry.insert(op.dot.origin, &op.parents);
+        checkpoint.suspects.note_op(&op, &checkpoint.vector);
         ancestry.advance(&mut checkpoint.vector, op.dot);
         Ok(())
     }

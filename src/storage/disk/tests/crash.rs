@@ -2,8 +2,11 @@
 
 use std::io::Write;
 
+use causeway_protocol::replica::{self, CacheDatabases, CacheSettings, Input, ReplicaOptions, RequestId};
+use causeway_protocol::types::{Change, Invalidation};
 use proptest::prelude::*;
 
+use super::node::{StoredNode, options};
 use super::*;
 
 /// A store with a few commits, its log file, and where each commit ends.
@@ -115,4 +118,21 @@ fn unfinished_log_file_does_not_prevent_opening() {
     let directory = written();
     fs::write(path(&directory).join("store/log/ops.new"), "cause").unwrap();
     assert_eq!(values(&directory.open().0.siblings("k").unwrap()), ["v"]);
+}
+
+/// The end of a commit does not list the suspects, so a start finds them in the ops.
+#[test]
+fn search_after_a_flush_is_still_due_after_a_crash() {
+    let caches = CacheSettings { databases: CacheDatabases(0b10), max_bytes: 1 << 20 };
+    let mut node = StoredNode::open(OnDisk::new(), ReplicaOptions { caches, ..options(0) }, 0);
+    let flush = Change::Invalidating(Invalidation::Database, Change::Delete.into());
+    for (key, change) in [("db1/page", Change::Delete), ("db1/", flush)] {
+        node.feed(Input::Write { request: RequestId(1), write: replica::Write::new(vec![(key.into(), change)]) });
+        node.settle();
+    }
+    let due = node.replica.checkpoint().suspects;
+    assert_eq!(due.flushed[&1].len(), 1);
+    let crashed = copy(&path(&node.directory));
+    let (_store, recovered) = crashed.open();
+    assert_eq!(recovered.checkpoint.suspects, due);
 }

@@ -74,6 +74,7 @@ fn identity_of_format(format: u32) -> StoredIdentity {
         is_plain: false,
         is_new: false,
         peer_caches: Default::default(),
+        peer_cache_bytes: Default::default(),
         removals: Default::default(),
     }
 }
@@ -184,7 +185,7 @@ fn a_newer_format_is_refused() {
     for bytes in [identity::encode(&newer), frame::seal(migration::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
-        assert!(matches!(refusal(&directory), OpenError::NewerFormat { found: 11, newest: 10, .. }));
+        assert!(matches!(refusal(&directory), OpenError::NewerFormat { found: 12, newest: 11, .. }));
         assert_eq!(contents(&path(&directory)), before);
     }
 }

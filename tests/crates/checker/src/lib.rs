@@ -7,13 +7,14 @@
 //!
 //! [`values`] checks expiries and counters, which takes a view into the nodes. [`data_types`] judges what nodes show
 //! of strings, counters, hashes and sets. [`linearizability`] judges the replies that clients get from ordered databases.
-//! [`streams`] judges a stream and its consumer groups.
+//! [`streams`] judges a stream and its consumer groups, and [`invalidations`] the deletes in a cache.
 
 mod build;
 pub mod data_types;
 mod ghosts;
 pub mod history;
 pub mod hyperloglogs;
+pub mod invalidations;
 pub mod linearizability;
 mod model;
 mod nodes;

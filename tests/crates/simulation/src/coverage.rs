@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::Suite;
-use crate::data_types::streams;
+use crate::data_types::{invalidations, streams};
 
 /// Every situation that must occur in a run of many schedules.
 pub const EXPECTED: &[&str] = &[
@@ -177,6 +177,10 @@ pub const TYPES: &[&str] = &[
     "part on a plain number",
     "renewal of a counter or collection",
     "tombstone",
+    "spent tombstone removed",
+    "counter with an archive",
+    "field with an archive",
+    "score with an archive",
     "clearing",
     "bulk removal",
     "bulk trim",
@@ -211,7 +215,9 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [TYPES, streams::SITUATIONS, EXPECTED, EXTENDED, MESSAGES, CACHES].iter().any(|list| list.contains(&what)),
+            [TYPES, streams::SITUATIONS, invalidations::SITUATIONS, EXPECTED, EXTENDED, MESSAGES, CACHES]
+                .iter()
+                .any(|list| list.contains(&what)),
             "'{what}' is not in the list"
         );
         *self.0.entry(what).or_default() += 1;
@@ -243,6 +249,7 @@ impl Coverage {
             Suite::Caches => &[CACHES, &["split", "sync error", "log trimmed", "state installed"]],
             Suite::Types => &[TYPES],
             Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
+            Suite::Invalidations => &[invalidations::SITUATIONS],
             Suite::Streams => &[streams::SITUATIONS],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))

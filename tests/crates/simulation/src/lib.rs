@@ -31,7 +31,7 @@ use std::any::Any;
 
 use causeway_checker::{Report, Violation, check, values};
 use causeway_protocol::types::Change;
-use data_types::hyperloglogs;
+use data_types::{hyperloglogs, invalidations};
 
 /// Microseconds of simulated time.
 pub type Micros = u64;
@@ -46,6 +46,7 @@ pub enum Suite {
     Types,
     HyperLogLogs,
     Streams,
+    Invalidations,
 }
 
 impl Suite {
@@ -57,6 +58,7 @@ impl Suite {
             Self::Messages => schedule::generate_with_messages(seed).steps.len(),
             Self::Caches => schedule::generate_with_caches(seed).steps.len(),
             Self::HyperLogLogs => hyperloglogs::generate(seed).moves.len(),
+            Self::Invalidations => invalidations::generate(seed).moves.len(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
             Self::Streams => data_types::streams::generate(seed).moves.len(),
         }
@@ -71,6 +73,7 @@ impl Suite {
             Self::Caches => schedule::generate_with_caches(seed),
             Self::Streams => return data_types::streams::play(&data_types::streams::generate(seed), only, traced),
             Self::HyperLogLogs => return hyperloglogs::play(&hyperloglogs::generate(seed), only, traced),
+            Self::Invalidations => return invalidations::play(&invalidations::generate(seed), only, traced),
             Self::Types => {
                 let mut scenario = data_types::scenario::generate(seed);
                 only.inspect(|places| scenario.keep_only(places));

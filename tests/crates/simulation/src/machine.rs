@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
-use causeway_protocol::replica::{Append, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
+use causeway_protocol::replica::{Append, CacheSettings, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
 use fastrand::Rng;
 
 use crate::Micros;
@@ -136,7 +136,9 @@ impl Machine {
         options.max_siblings = settings.siblings;
         options.digests_per_interval = settings.digests_per_interval;
         if settings.caches == CacheNodes::All || (settings.caches == CacheNodes::AllButFirst && index > 0) {
-            options.caches = CACHES;
+            // Without a limit, its peers take the node for one of release 0.5.0, and make no clean-ups. The checker of these
+            // schedules knows only the ops of clients.
+            options.caches = CacheSettings { databases: CACHES, max_bytes: 0 };
         }
         let seed = Seed { boot, random: self.rng.u64(..) };
         // The cache hides many reads of the store, so only some processes have it.
@@ -201,9 +203,10 @@ impl Process {
     }
 }
 
-/// Returns the default options for one of so many nodes.
+/// Returns the options for one of so many nodes. It packs parts as early as it can.
 pub fn replica_options(node: NodeId, nodes: usize) -> ReplicaOptions {
-    ReplicaOptions::new("simulated", node, peers(node, nodes).map(|peer| Some(NodeId(peer as u32))).collect())
+    let peers = peers(node, nodes).map(|peer| Some(NodeId(peer as u32))).collect();
+    ReplicaOptions { min_packed_parts: 2, ..ReplicaOptions::new("simulated", node, peers) }
 }
 
 /// The addresses that a node pushes to, in the order of its links.

@@ -31,6 +31,9 @@ struct Arguments {
     /// Play schedules with a cache database and power cuts.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams"])]
     caches: bool,
+    /// Play short schedules with deletes, flushes and evictions in a cache, and judge what stays.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams", "caches"])]
+    invalidations: bool,
 }
 
 #[derive(Subcommand)]
@@ -64,12 +67,14 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages, hyperloglogs, streams, caches } = Arguments::parse();
+    let Arguments { command, extended, types, messages, hyperloglogs, streams, caches, invalidations } =
+        Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
         (_, true, _) => Suite::Types,
         (.., true) => Suite::Messages,
         _ if caches => Suite::Caches,
+        _ if invalidations => Suite::Invalidations,
         _ if streams => Suite::Streams,
         _ if hyperloglogs => Suite::HyperLogLogs,
         _ => Suite::Plain,

@@ -154,6 +154,17 @@ impl Volume {
         self.states().filter(|(_, siblings)| siblings.summary().removal.is_some_and(is_due)).map(removal).collect()
     }
 
+    /// Returns a removal for each key that has a spent tombstone, with all its elements. The replica must take no others.
+    pub fn spent_tombstones(&self, view: &View) -> Vec<(Key, Change)> {
+        let Some(stable) = &view.stable_ops else { return Vec::new() };
+        let has_spent = |record: &Siblings| record.iter().any(|sibling| stable.is_spent(record, sibling));
+        let removal = |(key, siblings): (&Key, &Siblings)| {
+            let (names, records): (Vec<_>, Vec<_>) = self.elements(key, &NameRange::all()).flatten().unzip();
+            (has_spent(siblings) || records.iter().any(has_spent)).then(|| (key.clone(), Change::RemoveSpent(names)))
+        };
+        self.states().filter_map(removal).collect()
+    }
+
     /// Encoded ops of these ranges in log order, at most `limit`. Trimmed ops are left out, but there must be no gap
     /// between the others.
     pub fn ops(&self, ranges: &[OpRange], limit: usize) -> Vec<(Dot, Arc<[u8]>)> {
@@ -213,7 +224,8 @@ impl Volume {
     pub fn chunk(&self, after: Option<&Address>, limit: usize) -> (Vec<(Address, Vec<u8>)>, bool) {
         let behind = self.records.after(after);
         let is_last = behind.len() <= limit;
-        let chunk = behind.into_iter().take(limit).map(|(address, held)| (address, format::siblings::encode(&held)));
+        let chunk =
+            behind.into_iter().take(limit).map(|(address, held)| (address, format::siblings::encode(&held.unpacked())));
         (chunk.collect(), is_last)
     }
 

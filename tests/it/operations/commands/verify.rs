@@ -79,7 +79,8 @@ fn store(directory: &Path, node: u32, values: &[(String, String)]) {
     let append = Append { position: 1, op: Arc::new(op), states: states.collect() };
     let count = values.len() as u64;
     let totals = Totals { keys: count, conflicts: 0, siblings: count };
-    let checkpoint = Checkpoint { vector: [dot].into_iter().collect(), position: 1, hlc, totals };
+    let checkpoint =
+        Checkpoint { vector: [dot].into_iter().collect(), position: 1, hlc, totals, ..Checkpoint::default() };
     storage.commit(&[append].into(), &checkpoint).unwrap();
 }
 

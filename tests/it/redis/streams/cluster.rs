@@ -161,3 +161,23 @@ async fn removed_group_stays_away_despite_a_concurrent_read() {
         assert_eq!(deliver(&mut there), replay);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn summary_of_pending_entries_counts_each_once_after_two_nodes_have_delivered_some() {
+    let (cluster, ports) = cluster(&[]).await;
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    here.call("XGROUP CREATE s g $ MKSTREAM");
+    for thousand in 0..6 {
+        here.call(&Vec::from_iter((1..=1_000).map(|id| format!("XADD s {}-0 f v", thousand * 1_000 + id))).join("; "));
+    }
+    here.call("XREADGROUP GROUP g stuck COUNT 4000 STREAMS s >; XGROUP CREATECONSUMER s g idle");
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    here.call("XREADGROUP GROUP g first COUNT 1000 STREAMS s >; XCLAIM s g first 0 7-0");
+    until_newer(&mut there, &mut here).await;
+    there.call("XREADGROUP GROUP g second COUNT 2 STREAMS s >; XCLAIM s g second 0 7-0");
+    let summary = json!([5_000, "1-0", "5000-0", [["first", "998"], ["second", "3"], ["stuck", "3999"]]]);
+    expect_everywhere(&cluster, ports, "XPENDING s g", json!([summary])).await;
+    let consumers = here.call("XINFO CONSUMERS s g");
+    assert_eq!(Vec::from_iter(consumers.as_array().unwrap().iter().map(|row| &row[3])), [998, 0, 3, 3_999]);
+}

@@ -3,15 +3,17 @@
 use std::path::Path;
 
 use causeway_testkit::redis::caches::{CACHE, connect, size, until_size};
-use causeway_testkit::redis::{Client, RealRedis, cluster, info};
+use causeway_testkit::redis::{Client, RealRedis, SHORT_LOG, cluster, info};
 use causeway_testkit::usage::memory;
-use causeway_testkit::{Random, scaled, tree};
+use causeway_testkit::{Random, scaled, tree, until};
 use itertools::Itertools;
 
 const VALUE_BYTES: usize = 8_000;
 /// The program has so many times the keys that the cache holds.
 const KEYS_FACTOR: f64 = 100.0;
 const KEYS_PER_REQUEST: usize = 16;
+/// About what a counter with its key counts in the size of a cache.
+const COUNTER_BYTES: usize = 150;
 
 /// Returns a key whose chance is inverse to its rank. Its name says nothing of that rank.
 fn zipf_key(random: &mut Random, cached_keys: usize) -> String {
@@ -100,4 +102,34 @@ async fn long_cache_stays_flat_through_faults_and_hits_like_valkey() {
     let (ours, theirs) = (hit_rate(misses), hit_rate(misses_of_valkey(requests, cached_keys).await));
     println!("hit rate: {ours:.3}, and Valkey's {theirs:.3}");
     assert!(ours >= 0.95 * theirs);
+}
+
+/// Node 0 evicts, so each eviction leaves a reset for the part of node 1.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes a million counters to three nodes"]
+async fn long_stream_of_counters_leaves_disk_and_memory_flat() {
+    let limit = scaled(4 << 20);
+    let limit_text = limit.to_string();
+    let settings = [CACHE, ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", &limit_text), SHORT_LOG];
+    let (cluster, ports) = cluster(&settings).await;
+    let empty = cluster.api(0).get("/fingerprint").await.json()["fingerprint"].clone();
+    let mut client = connect(ports[1]);
+    let mut counters = 0..;
+    let mut usage = Vec::new();
+    for fills in 1..=30 {
+        for _ in 0..limit / COUNTER_BYTES / 500 {
+            client.call(&counters.by_ref().take(500).map(|number| format!("INCR counter{number:09}")).join("; "));
+        }
+        let disk = (0..3).map(|id| disk_mib(&cluster.launches[id].data_dir(id as u32))).max().unwrap();
+        let resident = cluster.nodes.iter().map(|node| memory(node.id()).unwrap().resident >> 20).max().unwrap();
+        println!("{fills} times the limit written: {disk} MiB of disk, {resident} MiB of memory");
+        usage.push([disk, resident]);
+    }
+    for kind in 0..2 {
+        let [earlier, last] = [&usage[..15], &usage[15..]].map(|part| part.iter().map(|it| it[kind]).max().unwrap());
+        assert!(last <= earlier + earlier / 4, "{usage:?}");
+    }
+    client.call("FLUSHDB");
+    let is_empty = async || (cluster.api(0).get("/fingerprint").await.json()["fingerprint"] == empty).then_some(());
+    until(is_empty, async || "tombstones stay".into()).await;
 }

@@ -1,6 +1,8 @@
 //! Pending entries. Each has a note by its id, and an *assignment* by its consumer.
 
-use std::ops::RangeInclusive;
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 use super::groups::GroupName;
 use super::{addresses, decoded};
@@ -10,6 +12,12 @@ use crate::types::transaction::elements::NewElement;
 use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
 use crate::types::view::Element;
+
+/// Counting the notes of a range by their ranks costs about as much as reading so many.
+const COUNT_COST: u64 = 128;
+
+/// For each consumer that has pending entries, their number.
+type PendingCounts = BTreeMap<Arc<[u8]>, u64>;
 
 impl GroupName<'_> {
     fn pending(self, id: StreamId) -> Vec<u8> {
@@ -50,8 +58,83 @@ impl Keyspace<'_> {
 
     /// Returns the number of a group's pending entries, without reading them all.
     pub fn pending_count(&self, at: GroupName<'_>) -> Result<u64> {
-        let ranks = self.ranks_in(at.key, Stream, &addresses(StreamId::ZERO..=StreamId::MAX, |id| at.pending(id)))?;
+        let ranks = self.pending_ranks(at)?;
         Ok(ranks.end - ranks.start)
+    }
+
+    /// Returns the ranks of a group's pending entries among all elements of the stream.
+    fn pending_ranks(&self, at: GroupName<'_>) -> Result<Range<u64>> {
+        self.ranks_in(at.key, Stream, &addresses(StreamId::ZERO..=StreamId::MAX, |id| at.pending(id)))
+    }
+
+    /// Returns the first and the last id of a group's pending entries.
+    pub fn pending_ids(&self, at: GroupName<'_>) -> Result<Option<RangeInclusive<StreamId>>> {
+        self.ids_at(at.key, self.pending_ranks(at)?)
+    }
+
+    fn ids_at(&self, key: &str, ranks: Range<u64>) -> Result<Option<RangeInclusive<StreamId>>> {
+        if ranks.is_empty() {
+            return Ok(None);
+        }
+        let id_at =
+            |rank| -> Result<_> { Ok(self.element_at(key, Stream, rank)?.map(|it| StreamId::of_name(&it.name))) };
+        Ok(id_at(ranks.start)?.zip(id_at(ranks.end - 1)?).map(|(first, last)| first..=last))
+    }
+
+    /// Counts the pending entries of each consumer, without reading them all.
+    pub fn pending_counts(&self, at: GroupName<'_>) -> Result<PendingCounts> {
+        let consumers = self.consumers(at)?.map(|consumer| Ok(consumer?.0)).collect::<Result<Vec<_>>>()?;
+        let mut counts = PendingCounts::new();
+        self.count_pending(at, &consumers, self.pending_ranks(at)?, &mut counts)?;
+        Ok(counts)
+    }
+
+    /// Adds the pending entries with these ranks to `counts`. They belong to some of the `consumers`.
+    ///
+    /// Each has an assignment to its consumer. One that two nodes have delivered also has one to the rival, so there are then more
+    /// assignments than entries. Halving the range finds these.
+    fn count_pending(
+        &self,
+        at: GroupName<'_>,
+        consumers: &[Arc<[u8]>],
+        ranks: Range<u64>,
+        counts: &mut PendingCounts,
+    ) -> Result<()> {
+        let Some(ids) = self.ids_at(at.key, ranks.clone())? else { return Ok(()) };
+        let entries = ranks.end - ranks.start;
+        let cost = COUNT_COST * consumers.len().max(1) as u64;
+        if entries > cost {
+            let assigned = self.assignments(at, consumers, &ids)?;
+            let rivals = assigned.values().sum::<u64>().abs_diff(entries);
+            if rivals == 0 {
+                assigned.into_iter().for_each(|(consumer, count)| *counts.entry(consumer).or_default() += count);
+                return Ok(());
+            }
+            if entries > cost.saturating_mul(rivals) {
+                let consumers = Vec::from_iter(assigned.into_keys());
+                let middle = ranks.start.midpoint(ranks.end);
+                self.count_pending(at, &consumers, ranks.start..middle, counts)?;
+                return self.count_pending(at, &consumers, middle..ranks.end, counts);
+            }
+        }
+        for pending in self.pending_entries(at, None, ids)? {
+            *counts.entry(pending?.1.consumer[..].into()).or_default() += 1;
+        }
+        Ok(())
+    }
+
+    fn assignments(
+        &self,
+        at: GroupName<'_>,
+        consumers: &[Arc<[u8]>],
+        ids: &RangeInclusive<StreamId>,
+    ) -> Result<PendingCounts> {
+        let mut counts = PendingCounts::new();
+        for consumer in consumers {
+            let ranks = self.ranks_in(at.key, Stream, &addresses(ids.clone(), |id| at.assignment(consumer, id)))?;
+            counts.extend((!ranks.is_empty()).then(|| (consumer.clone(), ranks.end - ranks.start)));
+        }
+        Ok(counts)
     }
 
     /// The caller must also [see the consumer](Self::see_consumer).

@@ -16,8 +16,8 @@ use causeway_protocol::format::role::OrderedSettings;
 use causeway_protocol::format::siblings::{KeyRecord, ValuePointer};
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    CacheDatabases, Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection, RequestRecord, Statement, Totals,
-    TraceContext,
+    CacheDatabases, CacheRoom, CacheSettings, Checkpoint, Echo, Op, Protocol, Push, PushAnswer, Rejection,
+    RequestRecord, Statement, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{Address, Entry, Expiry, LegacyValue, Map, Sibling, Siblings, StringDigest, Ttl, Value};
 
@@ -99,7 +99,13 @@ pub(super) fn key_record_with_digest() -> KeyRecord {
 
 pub(super) fn checkpoint() -> Checkpoint {
     let totals = Totals { keys: 10, conflicts: 2, siblings: 13 };
-    Checkpoint { vector: vector(), position: 42, hlc: Hlc(0x0197_1234_5678_0003), totals }
+    Checkpoint {
+        vector: vector(),
+        position: 42,
+        hlc: Hlc(0x0197_1234_5678_0003),
+        totals,
+        suspects: Suspects::default(),
+    }
 }
 
 pub(super) fn base() -> Base {
@@ -118,6 +124,7 @@ pub(super) fn identity() -> StoredIdentity {
         is_plain: false,
         is_new: false,
         peer_caches: Default::default(),
+        peer_cache_bytes: Default::default(),
         removals: Default::default(),
     }
 }
@@ -347,8 +354,9 @@ pub(super) fn answer_with_clock() -> PushAnswer {
 }
 
 pub(super) fn answer_with_caches() -> PushAnswer {
-    let (synced, caches) = (Some([dot(1, 2, 3)].into_iter().collect()), CacheDatabases(6));
-    let receiver = Statement { synced, caches, holds_cache_writes: true, wants_sync: true, ..answer().receiver };
+    let synced = Some([dot(1, 2, 3)].into_iter().collect());
+    let caches = CacheSettings { databases: CacheDatabases(6), max_bytes: 0 };
+    let receiver = Statement { synced, caches, cache_room: CacheRoom::Awaited, wants_sync: true, ..answer().receiver };
     PushAnswer { receiver, ..answer() }
 }
 

@@ -1,13 +1,14 @@
-//! The examples of the fields that release 0.6.0 adds to protocol 6 and directory format 10. Release 0.5.0 skips them.
+//! The examples of what release 0.6.0 adds: fields that release 0.5.0 skips, and the forms of protocol 7 and directory format 11.
 
-use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::causality::{Hlc, NodeId, WallMs};
 use causeway_protocol::format::group::reports::{SideReport, WriterClaim};
 use causeway_protocol::format::identity::{StoredIdentity, StoredRemovals};
 use causeway_protocol::format::report::{MembersReport, NodeReport};
 use causeway_protocol::format::role::RoleReport;
-use causeway_protocol::replica::{PushAnswer, Rejection};
+use causeway_protocol::replica::{CacheRoom, Checkpoint, Op, PushAnswer, Rejection, Suspects};
+use causeway_protocol::types::{Decimal, Entry, Invalidation, KeyCause, Number, Part, Sibling, Siblings, Value};
 
-use super::examples;
+use super::examples::{self, dot};
 use super::examples_of_protocol_6::{report_with_group, role_reports_with_voter};
 
 pub(super) const AGREED_REMOVAL: Rejection = Rejection::Removed { by: NodeId(1), is_agreed: true };
@@ -42,4 +43,48 @@ pub(super) fn report_with_obstacle() -> NodeReport {
     group.obstacle = Some("an obstacle".to_owned());
     group.warnings = vec!["a warning".to_owned()];
     NodeReport { members: Some(MembersReport { is_removed: true, ..MembersReport::default() }), ..report }
+}
+
+pub(super) fn answer_with_cache_limit() -> PushAnswer {
+    let mut answer = examples::answer_with_caches();
+    answer.receiver.caches.max_bytes = 1 << 30;
+    answer.receiver.cache_room = CacheRoom::Exhausted;
+    answer
+}
+
+pub(super) fn identity_with_cache_limits() -> StoredIdentity {
+    StoredIdentity { peer_cache_bytes: [("http://a".to_owned(), 1 << 30)].into(), ..examples::identity_with_caches() }
+}
+
+pub(super) fn invalidations() -> Op {
+    let delete =
+        Entry { invalidation: Some(Invalidation::Key), ..Entry::new("db1/k".into(), None, vec![dot(1, 2, 3)]) };
+    let flush = Entry {
+        cause: Some(KeyCause::Flush),
+        invalidation: Some(Invalidation::Database),
+        ..Entry::new("db1/".into(), None, Vec::new())
+    };
+    Op::new(dot(4, 5, 7), Hlc(99), vec![delete, flush])
+}
+
+pub(super) fn checkpoint_with_suspects() -> Checkpoint {
+    let checkpoint = examples::checkpoint();
+    let flushed = [(1, [dot(1, 2, 3)].into_iter().collect())].into();
+    Checkpoint { suspects: Suspects { flushed, merged: Some(checkpoint.vector.clone()) }, ..checkpoint }
+}
+
+/// The parts of five starts of one node, with a total in each form.
+pub(super) fn counter_with_many_parts() -> Siblings {
+    let amounts =
+        [Number::Whole(-7), Number::Whole(1 << 100), Number::Decimal(Decimal { units: 5 }), 1.into(), 2.into()];
+    let part = |(start, amount): (u64, Number)| {
+        Sibling::new(dot(1, start, 9), Hlc(100 - start), start, Value::Part(Part::empty(3).plus(amount).into()))
+    };
+    Siblings::new((1..).zip(amounts).map(part).collect())
+}
+
+pub(super) fn counter_with_archive() -> Siblings {
+    let mut counter = counter_with_many_parts();
+    counter.pack(None, 2);
+    counter
 }

@@ -92,6 +92,23 @@ golden!(agreed_removal, "protocol6", added::AGREED_REMOVAL, message::encode_reje
 golden!(answer_with_removed, "protocol6", added::answer_with_removed(), encode_answer, decode_answer);
 golden!(role_report_with_side, "protocol6", added::role_report_with_side(), role::encode, role::decode);
 golden!(report_with_obstacle, "protocol6", added::report_with_obstacle(), encode_report, decode_report);
+golden!(answer_with_cache_limit, "protocol6", added::answer_with_cache_limit(), encode_answer, decode_answer);
+golden!(
+    identity_with_cache_limits,
+    "directory10",
+    added::identity_with_cache_limits(),
+    identity::encode,
+    identity::decode
+);
+golden!(
+    checkpoint_with_suspects,
+    "directory10",
+    added::checkpoint_with_suspects(),
+    checkpoint::encode,
+    checkpoint::decode
+);
+golden!(invalidations, "protocol7", added::invalidations(), op::encode, op::decode);
+golden!(counter_with_archive, "directory11", added::counter_with_archive(), siblings::encode, siblings::decode);
 golden!(journal_record, "directory10", sixth::journal_record(), journal::encode, journal::decode);
 golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::decode);
 golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
@@ -126,6 +143,12 @@ golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(paren
     bytes
 ));
 golden!(push, "protocol6", examples::push_with_ops(), write_push, message::decode_push);
+
+#[test]
+fn stored_archive_has_its_parts() {
+    let stored = siblings::decode(&unhex(fixture!("directory11/counter_with_archive.hex").trim())).unwrap();
+    assert_eq!((stored.len(), &*stored.unpacked()), (2, &added::counter_with_many_parts()));
+}
 
 #[test]
 fn statement_of_an_old_release_is_refused() {

@@ -188,11 +188,11 @@ fn properties_hold_in_more_cases() {
 #[test]
 fn newer_version_is_not_reported_as_damage() {
     for (name, decode) in DECODERS {
-        let newer = frame::seal(9, |bytes| bytes.extend_from_slice(b"who knows"));
-        assert!(matches!(decode(&newer), Err(FormatError::Version { found: 9, .. })), "{name}");
+        let newer = frame::seal(99, |bytes| bytes.extend_from_slice(b"who knows"));
+        assert!(matches!(decode(&newer), Err(FormatError::Version { found: 99, .. })), "{name}");
     }
     let error = op::decode(&frame::seal(9, |_| {})).unwrap_err();
-    assert_eq!(error.to_string(), "op has version 9, the newest known here is 4");
+    assert_eq!(error.to_string(), "op has version 9, the newest known here is 5");
 }
 
 #[test]

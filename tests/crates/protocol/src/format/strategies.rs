@@ -9,12 +9,12 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::base::Base;
 use causeway_protocol::format::state_transfer::{ChunkAnswer, ChunkOutcome, StateHead, TransferChunk};
 use causeway_protocol::replica::{
-    CacheDatabases, Checkpoint, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection, RequestRecord, Statement,
-    Totals, TraceContext,
+    CacheDatabases, CacheRoom, CacheSettings, Checkpoint, Echo, Op, Protocol, Publication, Push, PushAnswer, Rejection,
+    RequestRecord, Statement, Suspects, Totals, TraceContext,
 };
 use causeway_protocol::types::{
-    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, KeyCause,
-    LegacyValue, Map, Message, Meta, MinProtocol, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
+    Address, BulkRemoval, Cause, CollectionType, DataType, Decimal, ElementEntry, End, Entry, Expiry, Invalidation,
+    KeyCause, LegacyValue, Map, Message, Meta, MinProtocol, Name, Number, Part, Reset, Score, Sibling, Siblings, Value,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -190,7 +190,8 @@ fn any_op_without_messages() -> impl Strategy<Value = Op> {
             let touches = if expiry.is_set() { replaces.split_off(kept) } else { Vec::new() };
             let removals = removals.take().into_iter().collect();
             let cause = KeyCause::of_number(hlc as u8);
-            Entry { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause }
+            let invalidation = [Invalidation::Key, Invalidation::Database].get(hlc as usize % 9).copied();
+            Entry { key: key.into(), value, replaces, expiry, touches, meta, elements, removals, cause, invalidation }
         });
         let is_ordered = hlc % 7 == 0;
         let op = Op { parents, deps, trace, idempotency_key, is_ordered, ..Op::new(dot, Hlc(hlc), entries.collect()) };
@@ -208,12 +209,10 @@ pub(super) fn any_siblings() -> impl Strategy<Value = Siblings> {
 
 pub(super) fn any_checkpoint() -> impl Strategy<Value = Checkpoint> {
     let totals = any::<[u64; 3]>().prop_map(|[keys, conflicts, siblings]| Totals { keys, conflicts, siblings });
-    (any_vector(), any::<u64>(), any_hlc(), totals).prop_map(|(vector, position, hlc, totals)| Checkpoint {
-        vector,
-        position,
-        hlc,
-        totals,
-    })
+    let suspects = (btree_map(0..16_usize, any_vector(), 0..3), option::of(any_vector()))
+        .prop_map(|(flushed, merged)| Suspects { flushed, merged });
+    (any_vector(), any::<u64>(), any_hlc(), totals, suspects)
+        .prop_map(|(vector, position, hlc, totals, suspects)| Checkpoint { vector, position, hlc, totals, suspects })
 }
 
 pub(super) fn any_base() -> impl Strategy<Value = Base> {
@@ -223,14 +222,14 @@ pub(super) fn any_base() -> impl Strategy<Value = Base> {
 
 fn any_statement() -> impl Strategy<Value = Statement> {
     let fields = (any_node(), any::<(u64, u64, bool, bool)>(), any_vector(), any_protocol(), option::of(any_time()));
-    let of_caches = (option::of(any_vector()), any::<(u16, bool, bool)>());
+    let of_caches = (option::of(any_vector()), any::<(u16, u64, usize, bool)>());
     let statements = fields.prop_map(|(node, (boot, number, wants_state, is_full), vector, protocol, clock)| {
         Statement { protocol, wants_state, is_full, clock, ..Statement::new(node, boot, number, vector) }
     });
-    (statements, of_caches).prop_map(|(statement, (synced, (caches, holds_cache_writes, wants_sync)))| Statement {
+    (statements, of_caches).prop_map(|(statement, (synced, (databases, max_bytes, room, wants_sync)))| Statement {
         synced,
-        caches: CacheDatabases(caches),
-        holds_cache_writes,
+        caches: CacheSettings { databases: CacheDatabases(databases), max_bytes },
+        cache_room: [CacheRoom::Free, CacheRoom::Awaited, CacheRoom::Exhausted][room % 3],
         wants_sync,
         ..statement
     })

@@ -134,6 +134,10 @@ impl SmallCluster {
                 names.truncate(self.layout.size_limit);
             }
         }
+        let spent = member.volume.spent_tombstones(&member.replica.view());
+        let spent = Vec::from_iter(spent.into_iter().filter(|(key, _)| entries.iter().all(|(due, _)| due != key)));
+        self.record.coverage.count_if(!spent.is_empty(), "spent tombstone removed");
+        entries.extend(spent);
         let is_due = |key: &usize| entries.iter().any(|(due, _)| *due == self.keys[*key]);
         let requests = (0..self.keys.len()).filter(is_due).map(|key| (key, KeyRequest::Removal)).collect();
         let before = self.ops.len();

@@ -3,13 +3,14 @@
 use causeway_checker::data_types::{Millis, OpMask, Release};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
-    Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, Seed, SendOrder,
+    Append, CacheSettings, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, Seed, SendOrder,
 };
 use causeway_protocol::types::{KeyStates, Keyspace, NamingBudget};
 
 use super::ports::LIMITS;
 use super::scenario::Layout;
 use crate::machine::replica_options;
+use crate::schedule::CACHES;
 use crate::volume::{Commit, StateBuilder, Volume};
 
 pub(super) struct SimulatedMember {
@@ -126,5 +127,8 @@ fn replica(id: NodeId, layout: Layout, seed: Seed, recovered: Recovered) -> Repl
     // The scenario decides when a peer answers, so a digest must always be under way.
     options.digest_interval_ms = 0;
     options.dot_cache_bytes = (seed.random % 2) << 18;
+    if layout.has_cache {
+        options.caches = CacheSettings { databases: CACHES, max_bytes: 1 << 20 };
+    }
     Replica::new(options, seed, recovered)
 }

@@ -7,6 +7,7 @@
 mod clients;
 mod exchange;
 pub mod hyperloglogs;
+pub mod invalidations;
 mod member;
 mod old_forms;
 pub(crate) mod ports;
@@ -203,6 +204,7 @@ impl SmallCluster {
             let outcome = oracle.observe(*durable, &read).and_then(|()| score_order::check_records(volume, key));
             outcome.map_err(|violation| located(violation, node, key))?;
             rare_paths::count_scores(&mut self.record.coverage, volume, key);
+            rare_paths::count_archives(&mut self.record.coverage, volume, key);
         }
         Ok(())
     }

@@ -54,6 +54,14 @@ pub(super) fn has_scores(records: &dyn KeyStates, key: &str) -> bool {
     records.elements(key, &NameRange::in_order(CollectionType::SortedSet)).next().is_some()
 }
 
+pub(super) fn count_archives(coverage: &mut Coverage, records: &dyn KeyStates, key: &str) {
+    coverage.count_if(records.siblings(key).is_ok_and(|record| record.is_packed()), "counter with an archive");
+    for (name, _) in records.elements(key, &NameRange::all()).flatten().filter(|(_, record)| record.is_packed()) {
+        let is_score = name.kind() == CollectionType::SortedSet;
+        coverage.count(if is_score { "score with an archive" } else { "field with an archive" });
+    }
+}
+
 /// Looks at the records of a key's sorted set.
 pub(super) fn count_scores(coverage: &mut Coverage, records: &dyn KeyStates, key: &str) {
     if !has_scores(records, key) {

@@ -38,6 +38,8 @@ pub struct Layout {
     /// The value of every limit that counts elements. The oracle does not know it.
     pub size_limit: usize,
     pub forms: Forms,
+    /// Whether database 1 is a cache.
+    pub has_cache: bool,
 }
 
 /// Which forms the nodes write.
@@ -127,7 +129,22 @@ struct ScenarioGenerator {
 pub fn generate(seed: u64) -> TypesScenario {
     let all = [Types::Unranked, Types::Ranked, Types::Unranked, Types::Ranked, Types::Bulk, Types::Copied];
     let types = all[(seed / 8) as usize % all.len()];
-    generate_moves(seed, Forms::of(seed), types, true)
+    let mut scenario = generate_moves(seed, Forms::of(seed), types, true);
+    if seed % 5 == 4 {
+        add_restarts(&mut scenario);
+    }
+    scenario
+}
+
+/// Restarts a node after most of its requests. Its numbers then have many parts, as in an old cluster.
+fn add_restarts(scenario: &mut TypesScenario) {
+    let mut rng = Rng::with_seed(scenario.seed);
+    for (pause, next) in std::mem::take(&mut scenario.moves) {
+        let restart =
+            if let Move::Request { node, commits: true, .. } = next { Some(Move::Restart(node)) } else { None };
+        scenario.moves.push((pause, next));
+        scenario.moves.extend(restart.filter(|_| rng.u8(0..4) > 0).map(|restart| (0, restart)));
+    }
 }
 
 /// Generates only random moves, so that the seeds that tests have stored keep their meaning.
@@ -188,7 +205,7 @@ impl ScenarioGenerator {
             },
         );
         let limit_choice = rng.usize(0..SIZE_LIMITS.len());
-        let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms };
+        let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms, has_cache: false };
         let usages: &[_] = match types {
             Types::Unranked => {
                 &[String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed]

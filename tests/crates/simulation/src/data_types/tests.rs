@@ -1,12 +1,13 @@
 //! A batch of generated scenarios, and some in which release 0.3.0 loses or repeats writes, although all nodes and clocks are healthy.
 
-use causeway_checker::data_types::RedisCommand::{self, Del, Expire, Put, Raise, Ranked, Read, Remove};
+use causeway_checker::data_types::RedisCommand::{self, Del, Expire, IncrBy, Put, Raise, Ranked, Read, Remove};
 use causeway_checker::data_types::ValueKind::{Hash, List, Set};
 use causeway_checker::data_types::{RankedCommand, Release, Scalar, Side};
+use causeway_protocol::types::{KeyStates, NameRange};
 
-use super::play;
 use super::scenario::Move::DeliverEverywhere;
 use super::scenario::{Forms, KeyCall, KeyCommand, Layout, Move, TypesScenario};
+use super::{SmallCluster, play};
 use crate::Suite;
 
 const A: usize = 0;
@@ -31,7 +32,7 @@ fn add_member(name: usize) -> RedisCommand {
 }
 
 fn broken_property(forms: Forms, moves: &[Move]) -> Option<&'static str> {
-    let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms };
+    let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms, has_cache: false };
     let moves = moves.iter().map(|next| (PAUSE_MS, next.clone())).collect();
     let (_, report) = play(&TypesScenario { seed: 0, layout, moves }, false);
     report.violations.first().map(|violation| violation.property)
@@ -52,6 +53,7 @@ fn assert_schedules_pass(suite: Suite, seeds: u64) {
 fn generated_scenarios_pass() {
     assert_schedules_pass(Suite::Types, 60);
     assert_schedules_pass(Suite::HyperLogLogs, 20);
+    assert_schedules_pass(Suite::Invalidations, 60);
 }
 
 /// Mutation testing relies on this batch.
@@ -61,6 +63,7 @@ fn more_generated_scenarios_pass() {
     let count = std::env::var("CAUSEWAY_TEST_SCHEDULES").map_or(300, |count| count.parse().expect("a number"));
     assert_schedules_pass(Suite::Types, count);
     assert_schedules_pass(Suite::HyperLogLogs, 100);
+    assert_schedules_pass(Suite::Invalidations, 300);
 }
 
 #[test]
@@ -123,4 +126,24 @@ fn copied_element_does_not_hide_another_of_the_same_op() {
         Move::Request { node: A, call: KeyCall::Commands(vec![(0, KeyCommand::Copy { to: 1 })]), commits: true },
     ];
     assert_eq!(broken_property(Forms::New, &moves), None);
+}
+
+/// An increment reads and writes its whole record, so the record must not grow with the restarts.
+#[test]
+fn numbers_have_few_siblings_after_many_restarts() {
+    let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms: Forms::New, has_cache: false };
+    let mut cluster = SmallCluster::new(&TypesScenario { seed: 0, layout, moves: Vec::new() }, false);
+    for round in 0..20 {
+        let node = round % 2;
+        let increments = transaction(node, &[(0, IncrBy(1 << round)), (1, Raise(Hash, 0, 1 << (20 + round)))]);
+        for next in [increments, Move::Restart(node), DeliverEverywhere] {
+            cluster.make(&next).expect("the oracle agrees");
+        }
+    }
+    let volume = &cluster.nodes[A].volume;
+    let (_, field) = volume.elements("k1", &NameRange::all()).flatten().next().expect("the hash has a field");
+    for record in [volume.siblings("k0").expect("no record is damaged"), field] {
+        assert_eq!((record.len(), record.unpacked_len()), (3, 20));
+    }
+    cluster.finish().expect("the oracle agrees");
 }

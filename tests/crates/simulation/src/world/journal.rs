@@ -69,7 +69,7 @@ impl World {
     pub(super) fn journal_commit(&mut self, machine: usize, commit: &Commit) {
         let volume = &self.machines[machine].volume;
         let read = |key| volume.siblings(key).expect("nothing damages simulated records");
-        let keys = commit.keys().map(|key| (key.clone(), read(key).iter().map(stored).collect())).collect();
+        let keys = commit.keys().map(|key| (key.clone(), read(key).unpacked().iter().map(stored).collect())).collect();
         self.observe(machine, &volume.vector(), Fact::Committed { keys });
     }
 
@@ -79,8 +79,10 @@ impl World {
             return;
         }
         let volume = &self.machines[machine].volume;
-        let keys =
-            volume.states().map(|(key, siblings)| (key.clone(), siblings.iter().map(stored).collect())).collect();
+        let keys = volume
+            .states()
+            .map(|(key, siblings)| (key.clone(), siblings.unpacked().iter().map(stored).collect()))
+            .collect();
         let Checkpoint { vector, totals, .. } = volume.checkpoint();
         self.observe(machine, &vector, Fact::Stored { keys, totals: [totals.keys, totals.conflicts, totals.siblings] });
     }
@@ -106,7 +108,12 @@ fn accepted(write: &Write, op: &Op) -> journal::Write {
             Change::Delete => journal::Change::Delete,
             Change::Touch(ttl) => journal::Change::Touch(millis(*ttl)),
             Change::Add(Add { amount, .. }) => journal::Change::Add(amount.truncated()),
-            Change::Restart(..) | Change::Elements(..) | Change::HyperLogLog(_) | Change::Caused(..) => {
+            Change::Restart(..)
+            | Change::Elements(..)
+            | Change::HyperLogLog(_)
+            | Change::Caused(..)
+            | Change::Invalidating(..)
+            | Change::RemoveSpent(_) => {
                 unreachable!("extended schedules have only strings, and counters that get only adds")
             }
             Change::RemoveExpired(_) => {

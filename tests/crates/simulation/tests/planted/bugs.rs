@@ -98,12 +98,13 @@ pub(crate) const BUGS: &[Bug] = &[
     bug("cached-dots-outlive-a-state-transfer", STATE_TRANSFER).replace("«self.keys.clear()»;", "()"),
     bug("overlay-dropped-too-early", OVERLAY).replace("«staged.position > through»\n        });", "false"),
     bug("acknowledged-before-it-is-durable", WRITE).replace(
-        "«self.stage(op, before, OpSource::Client(request, replaces, results), self.now, effects)»;",
+        "«self.stage(op, before, source, self.now, effects)»;",
         "{
-            self.stage(op, before, OpSource::Client(request, replaces, results.clone()), self.now, effects);
+            let results = if let OpSource::Client(_, _, results) = &source { results.clone() } else { None };
+            self.stage(op, before, source, self.now, effects);
             let context = crate::causality::CausalContext::of_state(self.log.staged().vector.clone());
             let outcome = Ok(super::effect::AcceptedWrite { dot, context, replayed: false, results });
-            effects.push(Effect::Written { request, outcome });
+            effects.extend(request.map(|request| Effect::Written { request, outcome }));
         }",
     ),
     bug("position-not-kept", LOG).replace("staged: «applied.clone()»", "LogPrefix { position: 0, ..applied.clone() }"),

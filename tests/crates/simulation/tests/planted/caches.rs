@@ -3,13 +3,39 @@
 use crate::bugs::{Bug, WRITE, bug};
 
 const CACHES: &str = "src/protocol/replica/caches.rs";
+const CAUSES: &str = "src/protocol/types/transaction/causes.rs";
+const DATABASES: &str = "src/protocol/types/record/cache_databases.rs";
+const INCOMING: &str = "src/protocol/replica/state_transfer/incoming.rs";
+const INVALIDATION: &str = "src/protocol/replica/invalidation.rs";
 const LINK: &str = "src/protocol/replica/link.rs";
 const LOG: &str = "src/protocol/replica/log.rs";
 
 pub(crate) const CACHE_BUGS: &[Bug] = &[
     bug("http-write-skips-its-sync", WRITE).replace("if «!may_skip_sync» {", "false"),
     bug("any-key-skips-its-sync", CACHES).replace("all(|entry| «self.has_key(&entry.key)»)", "true"),
-    bug("one-node-makes-a-cache", CACHES).replace("«self.0 & other.0»", "self.0 | other.0"),
+    bug("one-node-makes-a-cache", DATABASES).replace("«self.0 & other.0»", "self.0 | other.0"),
     bug("unsynced-ops-of-a-peer-count", LINK).replace("«statement.synced.as_ref()».unwrap_or", "None"),
     bug("sync-covers-later-commits", LOG).replace("«synced.position < self.applied.position»", "false"),
+];
+
+pub(crate) const INVALIDATION_BUGS: &[Bug] = &[
+    bug("missing-key-gets-no-mark", CAUSES)
+        .replace("if «self.op.invalidated.has_key(key)» &&", "had_value && self.op.invalidated.has_key(key)"),
+    bug("later-write-drops-the-mark", CAUSES).replace(
+        "Some(earlier) if earlier.source.cause == self.cause => «earlier.source»,",
+        "DraftSource { invalidation: None, ..earlier.source }",
+    ),
+    bug("eviction-invalidates", INVALIDATION)
+        .replace("«entry.invalidation.is_some()» && leaves_value()", "entry.is_delete()"),
+    bug("each-invalidation-cleans-up", INVALIDATION).replace("is_some() && «leaves_value()»", "true"),
+    bug("own-value-comes-back-for-good", INVALIDATION).replace("= «has_come_back»\n", "false"),
+    bug("suspect-value-is-continued", INVALIDATION)
+        .replace("«replaces_suspect(&entry.replaces, &before.siblings)»", "false"),
+    bug("elements-are-not-searched", INVALIDATION).replace("«self.suspects.merged.is_some()» && !siblings", "false"),
+    bug("new-collection-goes-with-a-found-one", INVALIDATION)
+        .replace("«search.may_hide_suspect(&siblings)» ||", "!siblings.tally.is_empty()"),
+    bug("search-ends-a-later-flush", INVALIDATION)
+        .replace("«walked.flushed.get(database) != Some(ops)»", "!walked.flushed.contains_key(database)"),
+    bug("restart-forgets-suspects", LOG).replace("suspects: «self.suspects.clone()»", "Suspects::default()"),
+    bug("state-makes-no-suspects", INCOMING).replace("merged: «Some(self.vector.clone())»", "None"),
 ];

@@ -4,6 +4,7 @@ use crate::bugs::{Bug, INCOMING_STATE, OVERLAY, STATE_MERGE, bug};
 use crate::extended::{BUILDER, KEY_WRITE, NEXT_OP};
 
 const APPLY: &str = "src/protocol/replica/apply.rs";
+const ARCHIVE: &str = "src/protocol/types/record/archive.rs";
 const LEGACY_WRITE: &str = "src/protocol/types/write/legacy.rs";
 const COLLECTION: &str = "src/protocol/types/view/collection.rs";
 const COLLECTION_WRITE: &str = "src/protocol/types/write/collection.rs";
@@ -17,19 +18,21 @@ const LIFE: &str = "src/protocol/types/view/life.rs";
 const LIST: &str = "src/protocol/types/transaction/list.rs";
 const MASK: &str = "src/protocol/types/record/bulk_removal.rs";
 const NUMBER: &str = "src/protocol/types/view/number.rs";
+const PACKING: &str = "src/protocol/types/view/packing.rs";
 const PART: &str = "src/protocol/types/record/part.rs";
 const REMOVAL_WRITE: &str = "src/protocol/types/write/removal.rs";
 const SCAN: &str = "src/protocol/replica/removal_scan.rs";
 const SCORES: &str = "src/protocol/types/view/scores.rs";
 const SEEN: &str = "src/protocol/types/write/seen.rs";
 const SPAN: &str = "src/protocol/types/transaction/span.rs";
+const STABLE: &str = "src/protocol/types/view/stable.rs";
 const VALUES: &str = "src/protocol/types/view/values.rs";
 const STATISTICS: &str = "src/protocol/replica/statistics.rs";
 const WRITER: &str = "src/protocol/types/write/writer.rs";
 
 pub(crate) const TYPES_BUGS: &[Bug] = &[
     // The rules of release 0.2.0.
-    bug("delete-undoes-no-increments", NEXT_OP).replace("&& «!self.is_own(sibling.dot)»", "false"),
+    bug("delete-undoes-no-increments", NEXT_OP).replace("|_| «!self.is_own(sibling.dot)»", "false"),
     bug("increment-of-a-plain-number-overwrites-it", WRITER).replace(
         "«counter::add(entry, add)?»",
         "match siblings.only_string().and_then(|_| siblings.latest()?.value.base(add.amount.precision())) {
@@ -154,6 +157,10 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("skipped-scan-ignores-changes", SCAN).replace("«self.progress == ScanProgress::Skipped» ||", "false"),
     bug("gap-not-split", SCAN).replace("«self.split_gap(name)»", "()"),
     bug("surviving-score-not-indexed", SCAN).replace("«self.rescored.insert(name.clone())»", "false"),
+    bug("archive-stays-for-an-op-that-names-its-part", ARCHIVE).replace("«!names.all(is_loose)»", "false"),
+    bug("undone-part-is-packed", PACKING).replace("«resets.undone(sibling.dot, part).is_none()»", "true"),
+    bug("parts-of-two-lives-share-an-archive", PACKING).replace("«part.is_like(first)»", "true"),
+    bug("reset-is-spent-before-the-peers-have-it", STABLE).replace("«self.has(sibling.dot)»", "true"),
 ];
 
 pub(crate) const HYPERLOGLOG_BUGS: &[Bug] = &[

@@ -46,8 +46,13 @@ struct StreamGenerator {
 
 pub fn generate(seed: u64) -> StreamScenario {
     let mut rng = Rng::with_seed(seed ^ 0x7374_7265_616d_0000);
-    let layout =
-        Layout { nodes: rng.usize(2..=3), keys: 0, size_limit: *pick(&mut rng, &[1, 2, 3, 10_000]), forms: Forms::New };
+    let layout = Layout {
+        nodes: rng.usize(2..=3),
+        keys: 0,
+        size_limit: *pick(&mut rng, &[1, 2, 3, 10_000]),
+        forms: Forms::New,
+        has_cache: false,
+    };
     let limits = DeliveryLimits {
         bytes: *pick(&mut rng, &[20, usize::MAX, usize::MAX]),
         skipped: *pick(&mut rng, &[1, 2, usize::MAX]),

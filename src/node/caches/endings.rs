@@ -1,0 +1,75 @@
+//! About how many bytes of the caches belong to keys that have expired. Such keys stay in the store for a grace period.
+//!
+//! The keys are counted in groups by their end. The bytes of a collection's elements are unknown when its end changes, so a group
+//! counts their records instead.
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::types::Siblings;
+
+/// An end is rounded up by about this part of its time to live, so that there are few groups.
+const STEPS_PER_TTL: u64 = 32;
+const MIN_STEP_MS: u64 = 32;
+
+#[derive(Clone, Copy, Default, PartialEq)]
+struct KeySizes {
+    /// Without those of elements.
+    own_bytes: i64,
+    records: i64,
+}
+
+impl AddAssign for KeySizes {
+    fn add_assign(&mut self, other: Self) {
+        self.own_bytes += other.own_bytes;
+        self.records += other.records;
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Endings {
+    all: KeySizes,
+    /// Only keys with an end are among these.
+    by_end: BTreeMap<WallMs, KeySizes>,
+}
+
+impl Endings {
+    /// Counts a key that has so many bytes without its elements (`sign` 1), or takes it back (-1).
+    pub(super) fn count(&mut self, siblings: &Siblings, own_bytes: i64, sign: i64) {
+        // A key without a value has no bytes.
+        let Some(expiry) = siblings.last_expiry().filter(|_| own_bytes > 0) else { return };
+        let key = KeySizes { own_bytes: sign * own_bytes, records: sign * siblings.tally.records() as i64 };
+        self.all += key;
+        if let Some(end) = expiry.end() {
+            let step_ms = (expiry.ttl_ms / STEPS_PER_TTL).max(MIN_STEP_MS).next_power_of_two();
+            self.add_group(WallMs(end.0.saturating_add(step_ms - end.0 % step_ms)), key);
+        }
+    }
+
+    fn add_group(&mut self, end: WallMs, keys: KeySizes) {
+        let group = self.by_end.entry(end).or_default();
+        *group += keys;
+        if *group == KeySizes::default() {
+            self.by_end.remove(&end);
+        }
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.all += other.all;
+        for (end, keys) in &other.by_end {
+            self.add_group(*end, *keys);
+        }
+    }
+
+    /// Returns how many of the caches' `bytes` have expired. It also merges the groups that have ended, which keeps their number small.
+    pub(super) fn expired_bytes(&mut self, now: WallMs, bytes: u64) -> u64 {
+        let mut expired = KeySizes::default();
+        while let Some(first) = self.by_end.first_entry().filter(|first| *first.key() <= now) {
+            expired += first.remove();
+        }
+        self.add_group(WallMs(0), expired);
+        let bytes_per_record = (bytes.cast_signed() - self.all.own_bytes) / self.all.records.max(1);
+        (expired.own_bytes + expired.records * bytes_per_record).try_into().unwrap_or(0)
+    }
+}

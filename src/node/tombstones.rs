@@ -1,0 +1,214 @@
+//! The task that removes tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) removes them
+//! after a week.
+//!
+//! Each node queues the tombstones that it writes, and the primary those of the group. The queue is bounded and volatile. If it has
+//! overflowed, as while a member is away, the node walks over all keys once the peers have caught up. The replica checks each
+//! tombstone again, so nothing here is needed for exact counts.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use causeway_consensus::ConsensusGroup;
+use causeway_protocol::causality::{Dot, NodeId};
+use causeway_protocol::replica::{Visible, Write, WriteError};
+use causeway_protocol::types::key_name::database_of;
+use causeway_protocol::types::{Address, Change, Name, NameRange, RecordClass, Siblings, StableOps, Unreadable, Value};
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::expiry::remove;
+use super::{NodeHandle, SubmitError};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The memory of the queue.
+const MAX_QUEUED_BYTES: usize = 8 << 20;
+/// About the memory of a queued tombstone, besides its key and name.
+const TOMBSTONE_BYTES: usize = 96;
+/// The limits of one op. Clients' writes wait while the owner reads its records.
+const MAX_RECORDS: usize = 512;
+const MAX_BYTES: usize = 256 << 10;
+/// The most records that a walk reads from one snapshot.
+const MAX_VISITS: usize = 4_096;
+
+#[derive(Default)]
+pub(super) struct TombstoneQueue(Mutex<QueuedTombstones>);
+
+#[derive(Default)]
+struct QueuedTombstones {
+    /// With the op that wrote each, in the order of the log.
+    addresses: VecDeque<(Dot, Address)>,
+    bytes: usize,
+    /// The last op with tombstones that are not in the queue.
+    missed: Option<Dot>,
+}
+
+fn bytes_of(Address { key, element }: &Address) -> usize {
+    TOMBSTONE_BYTES + key.len() + element.as_ref().map_or(0, |name| name.as_bytes().len())
+}
+
+impl TombstoneQueue {
+    /// Queues the tombstones of an op, if it is the turn of the node `own` to remove them.
+    pub(super) fn note(&self, Visible { op, from, .. }: &Visible, own: NodeId) {
+        if from.is_some_and(|from| from != own) {
+            return;
+        }
+        for entry in &op.entries {
+            let elements = entry.elements.iter().filter(|element| element.value == Some(Value::Tombstone));
+            let of_key = (entry.value == Some(Value::Tombstone)).then_some(None);
+            for element in elements.map(|element| Some(element.name.clone())).chain(of_key) {
+                self.push(op.dot, Address { key: entry.key.clone(), element });
+            }
+        }
+    }
+
+    fn push(&self, op: Dot, address: Address) {
+        let mut queue = self.0.lock();
+        if queue.bytes > MAX_QUEUED_BYTES {
+            queue.missed = Some(op);
+        } else {
+            queue.bytes += bytes_of(&address);
+            queue.addresses.push_back((op, address));
+        }
+    }
+
+    /// Takes the tombstones of stable ops, as many as suit one op. Also returns the last of these ops.
+    fn take(&self, stable: &StableOps) -> Option<(Dot, Vec<Address>)> {
+        let mut queue = self.0.lock();
+        let mut batch = TombstoneBatch::default();
+        let mut last = None;
+        while !batch.is_full()
+            && let Some((op, address)) = queue.addresses.pop_front_if(|(op, _)| stable.has(*op))
+        {
+            queue.bytes -= bytes_of(&address);
+            batch.push(address);
+            last = Some(op);
+        }
+        if queue.addresses.is_empty() {
+            queue.addresses.shrink_to(MAX_RECORDS);
+        }
+        Some((last?, batch.addresses))
+    }
+
+    fn note_missed(&self, op: Dot) {
+        self.0.lock().missed.get_or_insert(op);
+    }
+}
+
+#[derive(Default)]
+struct TombstoneBatch {
+    addresses: Vec<Address>,
+    bytes: usize,
+}
+
+impl TombstoneBatch {
+    fn push(&mut self, address: Address) {
+        self.bytes += bytes_of(&address);
+        self.addresses.push(address);
+    }
+
+    fn is_full(&self) -> bool {
+        self.addresses.len() >= MAX_RECORDS || self.bytes >= MAX_BYTES
+    }
+}
+
+/// Never returns.
+pub async fn keep_removing_tombstones(node: NodeHandle) {
+    let queue = &node.shared.tombstones;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let view = node.view();
+        let Some(stable) = view.stable_ops.as_ref().filter(|_| node.health().check_writable().is_ok()) else {
+            continue;
+        };
+        while let Some((op, addresses)) = queue.take(stable) {
+            if remove_spent(&node, addresses).await.is_err() {
+                queue.note_missed(op);
+                break;
+            }
+        }
+        let missed = queue.0.lock().missed.take_if(|op| stable.has(*op));
+        if let Some(op) = missed
+            && remove_all_spent(&node, stable).await.is_err()
+        {
+            queue.note_missed(op);
+        }
+    }
+}
+
+async fn remove_all_spent(node: &NodeHandle, stable: &StableOps) -> Result<(), SubmitError> {
+    let mut after = None;
+    loop {
+        let (walking, stable) = (node.clone(), stable.clone());
+        // The store notes a damaged record, and the owner logs it.
+        let Ok(Ok((found, passed))) = spawn_blocking(move || walk(&walking, &stable, after)).await else {
+            return Ok(());
+        };
+        remove_spent(node, found).await?;
+        after = passed;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Returns the next spent tombstones, and the last record that it has passed, unless no more follow.
+fn walk(
+    node: &NodeHandle,
+    stable: &StableOps,
+    after: Option<Address>,
+) -> Result<(Vec<Address>, Option<Address>), Unreadable> {
+    let snapshot = node.snapshot()?;
+    let mut batch = TombstoneBatch::default();
+    let mut visits = 0;
+    let mut is_last = |address: &Address, record: &Siblings| {
+        if record.iter().any(|sibling| stable.is_spent(record, sibling)) {
+            batch.push(address.clone());
+        }
+        visits += 1;
+        visits == MAX_VISITS || batch.is_full()
+    };
+    let (last_key, mut last_element) = after.map_or((None, None), |after| (Some(after.key), after.element));
+    let unfinished = last_key.clone().filter(|_| last_element.is_some());
+    let unfinished = unfinished.map(|key| snapshot.siblings(&key).map(|siblings| (key, siblings)));
+    for stored in unfinished.into_iter().chain(snapshot.walk("", last_key.as_deref())) {
+        let (key, siblings) = stored?;
+        let range = last_element.take().into_iter().fold(NameRange::all(), NameRange::after);
+        let has_dead = siblings.tally.groups().iter().any(|group| matches!(group.class, RecordClass::Dead(_)));
+        for element in has_dead.then(|| snapshot.records().elements(&key, &range)).into_iter().flatten() {
+            let (name, record) = element?;
+            let address = Address { key: key.clone(), element: Some(name) };
+            if is_last(&address, &record) {
+                return Ok((batch.addresses, Some(address)));
+            }
+        }
+        // The key comes after its elements, so that the next step can begin with the next key.
+        let address = Address::from(key);
+        if is_last(&address, &siblings) {
+            return Ok((batch.addresses, Some(address)));
+        }
+    }
+    Ok((batch.addresses, None))
+}
+
+/// In an ordered database, only the primary removes.
+async fn remove_spent(node: &NodeHandle, mut addresses: Vec<Address>) -> Result<(), SubmitError> {
+    addresses.sort_unstable();
+    addresses.dedup();
+    let of_key = |addresses: &[Address]| {
+        let names: Vec<Name> = addresses.iter().filter_map(|address| address.element.clone()).collect();
+        (addresses[0].key.clone(), Change::RemoveSpent(names))
+    };
+    let changes = addresses.chunk_by(|one, other| one.key == other.key).map(of_key);
+    let ordered = node.ordering().removed_by_primary();
+    let (of_group, own): (Vec<_>, Vec<_>) = changes.partition(|(key, _)| ordered.has(database_of(key)));
+    let proposal = node.ordering().group().and_then(ConsensusGroup::proposal);
+    let of_group = proposal.as_ref().map(|proposal| (Some(proposal), of_group));
+    for (proposal, entries) in [(None, own)].into_iter().chain(of_group).filter(|(_, entries)| !entries.is_empty()) {
+        match remove(node, proposal, Write { may_skip_sync: true, ..Write::new(entries) }).await {
+            Ok(()) | Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,228 @@
+//! In a cache, a delete wins. A client's delete there is marked as an [`Invalidation`], and the nodes remove what it had not seen.
+//! They do that with ordinary deletes of their own, the *clean-ups*. So the rules for applying ops stay, and no clock decides.
+//!
+//! ```text
+//! op   command                              siblings of k at A    at B
+//! a1   SET k old                            a1
+//! b1   DEL k (unaware of a1)                a1                    nothing
+//!      the nodes meet                       a1, which b1 left     a1, which came after b1
+//! a2   clean-up, in the commit of b1 at A   nothing               nothing, once a2 has come
+//! ```
+//!
+//! That works because the writer of a stale value has it when the invalidation arrives. A node cleans a key up in these cases:
+//!
+//! | case | why |
+//! |---|---|
+//! | a peer's invalidation has left a value that was there before | the rule |
+//! | a value of this node comes back from a peer, after a power cut or a restore | its invalidation may have come first |
+//! | the key has a [suspect](Suspects) value | a flush names only the keys that it has seen, and a state hides all invalidations |
+//! | a write continues a suspect value | the value would no longer be found by its dot |
+//!
+//! The shell finds the keys of the third case with a walk. In the other cases, the clean-up is staged together with its cause, so
+//! one commit has both. The suspects are a part of the checkpoint. So no crash can lose a clean-up that is due.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::apply::KeyBefore;
+use super::deferred::Scans;
+use super::effect::{Effect, View, Write};
+use super::log::OpSource;
+use super::op::Op;
+use super::preparation::Preparation;
+use super::{KeyStates, Replica, Unreadable, protocol};
+use crate::causality::{Ancestry, Dot, NodeId, VersionVector};
+use crate::types::key_name::database_of;
+use crate::types::{CacheDatabases, Change, Entry, Invalidation, Key, NameRange, Siblings, Value};
+
+/// The most keys in one clean-up.
+const MAX_KEYS: usize = 256;
+
+/// The values in caches that may be stale, by the ops that wrote them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Suspects {
+    /// For each flushed database, all ops that this node had before the flush.
+    pub flushed: BTreeMap<usize, VersionVector>,
+    /// The ops of the last installed state. Of these, only this node's own are suspect.
+    pub merged: Option<VersionVector>,
+}
+
+impl Suspects {
+    pub fn is_empty(&self) -> bool {
+        self.flushed.is_empty() && self.merged.is_none()
+    }
+
+    /// Notes the flushes of an op. `before` has the ops that came earlier in this node's log.
+    pub fn note_op(&mut self, op: &Op, before: &VersionVector) {
+        for entry in op.entries.iter().filter(|entry| entry.invalidation == Some(Invalidation::Database)) {
+            self.flushed.insert(database_of(&entry.key), before.clone());
+        }
+    }
+
+    /// Forgets the suspects that a walk has looked for. Those that came since stay.
+    pub(super) fn remove(&mut self, walked: &Self) {
+        self.flushed.retain(|database, ops| walked.flushed.get(database) != Some(ops));
+        self.merged.take_if(|ops| walked.merged.as_ref() == Some(ops));
+    }
+
+    /// Forgets the suspects outside of these databases.
+    pub(super) fn limit_to(&mut self, caches: CacheDatabases) {
+        self.flushed.retain(|database, _| caches.has(*database));
+        self.merged.take_if(|_| caches.is_empty());
+    }
+}
+
+/// Tells which values of a node are suspect.
+pub struct SuspectSearch<'a> {
+    suspects: &'a Suspects,
+    caches: CacheDatabases,
+    own: NodeId,
+    ancestry: &'a Ancestry,
+}
+
+impl SuspectSearch<'_> {
+    /// Iterates over the databases that may have a suspect value.
+    pub fn databases(&self) -> impl Iterator<Item = usize> {
+        let Suspects { flushed, merged } = self.suspects;
+        self.caches.numbers().filter(|database| merged.is_some() || flushed.contains_key(database))
+    }
+
+    fn is_suspect(&self, key: &str, dot: Dot) -> bool {
+        let covers = |ops: Option<&VersionVector>| ops.is_some_and(|ops| self.ancestry.covers(ops, dot));
+        covers(self.suspects.flushed.get(&database_of(key)))
+            || (dot.origin.node == self.own && covers(self.suspects.merged.as_ref()))
+    }
+
+    fn has_suspect(&self, key: &str, record: &Siblings) -> bool {
+        record.unpacked().deletable().any(|dot| self.is_suspect(key, dot))
+    }
+
+    /// Whether the elements of a key may be suspect although its heads are not. After a flush, a write to a collection has met a suspect
+    /// head. But in a merged state, a peer's head may stand for own elements.
+    fn may_hide_suspect(&self, siblings: &Siblings) -> bool {
+        self.suspects.merged.is_some() && !siblings.tally.is_empty()
+    }
+
+    /// Whether a key of the [`databases`](Self::databases) has a suspect value. It may read all elements.
+    pub fn finds(&self, key: &str, siblings: &Siblings, records: &dyn KeyStates) -> Result<bool, Unreadable> {
+        if self.has_suspect(key, siblings) {
+            return Ok(true);
+        }
+        if !self.may_hide_suspect(siblings) {
+            return Ok(false);
+        }
+        for element in records.elements(key, &NameRange::all()) {
+            if self.has_suspect(key, &element?.1) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether an entry carries a suspect value on under a new dot.
+    fn is_continued_by(&self, entry: &Entry, before: &KeyBefore) -> bool {
+        let replaces_suspect = |replaced: &[Dot], record: &Siblings| {
+            let record = record.unpacked();
+            // The replica does not read a record whose values are all replaced.
+            let is_value = |dot: &&Dot| record.is_empty() || record.deletable().any(|value| value == **dot);
+            replaced.iter().filter(is_value).any(|dot| self.is_suspect(&entry.key, *dot))
+        };
+        let mut elements = entry.elements.iter().zip(&before.elements);
+        let adds_to_suspect = elements.any(|(element, record)| {
+            matches!(element.value, Some(Value::Part(_))) && replaces_suspect(&element.replaces, record)
+        });
+        before.summary.values > 0
+            && entry.continues_value()
+            && (adds_to_suspect || replaces_suspect(&entry.replaces, &before.siblings))
+    }
+}
+
+impl View {
+    /// Returns the search that the shell of the node `own` must make, on a state that has at least the ops of this view. It then
+    /// feeds the keys that it finds, and [`Input::Searched`](super::Input::Searched).
+    pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
+        let Suspects { flushed, merged } = &self.suspects;
+        let is_visible = flushed.values().chain(merged).all(|ops| self.includes(ops));
+        let search =
+            SuspectSearch { suspects: &self.suspects, caches: self.undisputed_caches, own, ancestry: &self.ancestry };
+        (is_visible && search.databases().next().is_some()).then_some(search)
+    }
+}
+
+impl Replica {
+    /// Returns the databases in which this node marks the deletes of its clients.
+    pub(super) fn invalidated_caches(&self) -> CacheDatabases {
+        if protocol::has_newest_forms(self.writable) {
+            self.links.undisputed_caches().unwrap_or_default()
+        } else {
+            CacheDatabases::default()
+        }
+    }
+
+    fn suspect_search(&self) -> SuspectSearch<'_> {
+        SuspectSearch {
+            suspects: self.log.suspects(),
+            caches: self.links.undisputed_caches().unwrap_or_default(),
+            own: self.options.node,
+            ancestry: self.log.ancestry(),
+        }
+    }
+
+    /// Notes if the key of an entry needs a clean-up. Call it before the entry is staged.
+    pub(super) fn note_stale_key(&mut self, op: &Op, entry: &Entry, before: &KeyBefore, source: &OpSource) {
+        if !self.options.caches.databases.has_key(&entry.key) {
+            return;
+        }
+        let is_of_peer = matches!(source, OpSource::Peer(_));
+        let leaves_value = || before.siblings.unpacked().deletable().any(|dot| !entry.replaces.contains(&dot));
+        let has_come_back = is_of_peer && op.dot.origin.node == self.options.node && !entry.is_delete();
+        let is_stale = has_come_back
+            || (is_of_peer && entry.invalidation.is_some() && leaves_value())
+            || (!self.log.suspects().is_empty() && self.suspect_search().is_continued_by(entry, before));
+        if is_stale {
+            self.stale_keys.insert(entry.key.clone());
+        }
+    }
+
+    /// Takes the keys that a search has found, unless they were overwritten meanwhile.
+    pub(super) fn note_found_keys(&mut self, mut keys: Vec<Key>, states: &dyn KeyStates) {
+        let search = self.suspect_search();
+        keys.retain(|key| {
+            let siblings = self.keys.siblings(key, states).unwrap_or_default();
+            search.may_hide_suspect(&siblings) || search.has_suspect(key, &siblings)
+        });
+        self.stale_keys.extend(keys);
+    }
+
+    /// Stages the clean-ups that the last input has made due.
+    pub(super) fn clean_up(&mut self, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
+        if self.stale_keys.is_empty() && self.log.suspects().is_empty() {
+            return;
+        }
+        let stale: BTreeSet<Key> = std::mem::take(&mut self.stale_keys);
+        // Until it has heard a peer, a node can't tell whether its own setting is right.
+        let Some(caches) = self.links.undisputed_caches() else { return };
+        self.log.suspects_mut().limit_to(caches);
+        let has_value = |key: &Key| self.keys.siblings(key, states).is_ok_and(|siblings| siblings.has_value());
+        let keys = Vec::from_iter(stale.into_iter().filter(|key| caches.has_key(key) && has_value(key)));
+        for chunk in keys.chunks(MAX_KEYS) {
+            if !self.delete_stale(chunk, states, effects) {
+                // The op was too large, or a key is damaged. The state that repairs it makes this node's values suspect.
+                for key in chunk.chunks(1) {
+                    self.delete_stale(key, states, effects);
+                }
+            }
+        }
+    }
+
+    /// Returns whether it has staged the op.
+    fn delete_stale(&mut self, keys: &[Key], states: &dyn KeyStates, effects: &mut Vec<Effect>) -> bool {
+        let changes = keys.iter().map(|key| (key.clone(), Change::Delete)).collect();
+        let write = Write { may_skip_sync: true, ..Write::new(Vec::new()) };
+        let preparation =
+            Preparation { replica: self, log: &self.log, own: &self.own, keys: &self.keys, base: None, states };
+        let Ok(Some(prepared)) = preparation.prepare(changes, &write, &mut Scans::new()) else { return false };
+        self.statistics.stale_keys += keys.len() as u64;
+        self.accept(None, write, prepared, effects);
+        true
+    }
+}

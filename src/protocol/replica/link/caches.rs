@@ -1,0 +1,70 @@
+//! What the members have reported of their caches. A wrong setting of one node must delete nothing.
+//!
+//! A node can restart with other settings, and its writes can arrive through a third node before any statement does. So a report is
+//! *void* once this node has an incarnation of the peer that the peer's statement lacks.
+
+use super::{Link, Links};
+use crate::causality::NodeId;
+use crate::replica::caches::CacheSettings;
+use crate::replica::log::LogState;
+use crate::replica::message::Statement;
+use crate::types::CacheDatabases;
+
+/// Whether no staged op of a node comes from a later start than this statement of it.
+fn is_current(statement: &Statement, log: &LogState) -> bool {
+    let staged = &log.staged().vector;
+    let has = |vector, origin| log.ancestry().covered_up_to(vector, origin) > 0;
+    let is_ahead = statement.vector.entries_of(statement.node).any(|last| !has(staged, last.origin));
+    is_ahead || staged.entries_of(statement.node).all(|last| has(&statement.vector, last.origin))
+}
+
+impl Link {
+    pub(super) fn update_caches(&mut self, log: &LogState) {
+        let statement = self.progress.as_ref().map(|progress| &progress.statement);
+        self.caches = statement.filter(|statement| is_current(statement, log)).map(|statement| statement.caches);
+    }
+
+    /// Whether the peer may have commits without a sync.
+    pub(super) fn has_caches(&self) -> bool {
+        let reported = self.progress.as_ref().map(|progress| progress.statement.caches).or(self.caches);
+        reported.is_some_and(|caches| !caches.databases.is_empty())
+    }
+}
+
+impl Links {
+    /// Call this when the log has got an incarnation of a node.
+    pub(in crate::replica) fn note_incarnation(&mut self, node: NodeId, log: &LogState) {
+        let is_known = node == self.options.node || node == NodeId::GROUP || self.nodes().any(|id| id == Some(node));
+        // A peer of which only the address is known may have any other id.
+        for link in self.links.iter_mut().filter(|link| link.node.map_or(!is_known, |peer| peer == node)) {
+            link.update_caches(log);
+        }
+    }
+
+    /// Notes the caches in a push, whose sender may have no link yet.
+    pub(in crate::replica) fn note_sender(&mut self, caches: CacheSettings) {
+        self.caches_of_sender = Some(caches.invalidated());
+    }
+
+    /// Returns the databases that all members last reported as caches.
+    pub(in crate::replica) fn common_caches(&self) -> CacheDatabases {
+        let reported = self.links.iter().map(|link| link.caches.unwrap_or_default().databases);
+        reported.fold(self.options.caches.databases, CacheDatabases::common)
+    }
+
+    /// Returns the caches of this node in which no member is known to ignore invalidations; `None` if it has caches and peers, and has heard none.
+    pub(in crate::replica) fn undisputed_caches(&self) -> Option<CacheDatabases> {
+        let own = self.options.caches.databases;
+        if own.is_empty() || self.links.is_empty() {
+            return Some(CacheDatabases::default());
+        }
+        let reported = self.links.iter().filter_map(|link| Some(link.caches?.invalidated()));
+        Some(reported.reduce(CacheDatabases::common).or(self.caches_of_sender)?.common(own))
+    }
+
+    /// The largest limit counts, so that one node with a wrong one does not empty the caches of all.
+    pub(in crate::replica) fn max_cache_bytes(&self) -> u64 {
+        let reported = self.links.iter().filter_map(|link| Some(link.caches?.max_bytes));
+        reported.fold(self.options.caches.max_bytes, u64::max)
+    }
+}

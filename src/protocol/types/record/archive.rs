@@ -1,0 +1,167 @@
+//! Archives of parts. A number has a part for each process that has ever added to it, and no process may take over an older one's.
+//! So that an increment need not read and write them all, a node *packs* the old parts of a record into one sibling:
+//!
+//! ```text
+//! the record on any node                 the same record, packed
+//! a1: part 5    (first start of a)       a7: part 8, with the archive of a1 and a7
+//! a7: part 3    (second start)
+//! a9: part 1    (third start)            a9: part 1
+//! ```
+//!
+//! Readers take that sibling for a part like any other. It has the dot of the newest packed part, and the sum of all.
+//!
+//! Packing is local, like the order of arrival: ops, states and fingerprints never show an archive. Whatever treats some of the packed
+//! parts differently from the others must [unpack](Siblings::unpacked) the record first. No reset of a record concerns a packed part.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use minicbor::data::Type;
+use minicbor::{Decoder, Encoder, decode};
+
+use super::meta::Meta;
+use super::number::{Decimal, Number};
+use super::part::Part;
+use super::siblings::{Sibling, Siblings};
+use super::value::Value;
+use crate::causality::{Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
+
+const INFALLIBLE: &str = "writing to memory can't fail";
+
+/// Parts without a base, which [are alike](Sibling::is_like).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartArchive {
+    pub(crate) count: usize,
+    /// A sequence of CBOR items for each part. Its times and its arrival are differences from those of the part before it.
+    pub(crate) bytes: Box<[u8]>,
+}
+
+/// The clock reading of a part, the time at which it was written, and its arrival.
+type Moments = [u64; 3];
+
+impl PartArchive {
+    pub(crate) fn of(parts: &[Sibling]) -> Self {
+        let mut to = Encoder::new(Vec::new());
+        let mut previous = Moments::default();
+        for sibling in parts {
+            let part = sibling.value.part().expect("only parts are packed");
+            let Dot { origin, counter } = sibling.dot;
+            to.u32(origin.node.0).and_then(|to| to.u64(origin.incarnation.0)).expect(INFALLIBLE);
+            to.u64(counter).and_then(|to| to.u64(part.run)).expect(INFALLIBLE);
+            let moments = [sibling.hlc.0, sibling.meta().written.0, sibling.arrival];
+            for (moment, before) in moments.into_iter().zip(previous) {
+                to.i64(moment.wrapping_sub(before).cast_signed()).expect(INFALLIBLE);
+            }
+            previous = moments;
+            write_total(&mut to, part);
+        }
+        Self { count: parts.len(), bytes: to.into_writer().into() }
+    }
+
+    /// `packed` has this archive, and all that its parts have in common.
+    fn parts(&self, packed: &Sibling, continues: Option<Dot>) -> Result<Vec<Sibling>, decode::Error> {
+        let mut from = Decoder::new(&self.bytes);
+        let mut moments = Moments::default();
+        let mut parts = Vec::with_capacity(self.count);
+        while from.position() < self.bytes.len() {
+            let origin = Origin::new(NodeId(from.u32()?), Incarnation(from.u64()?));
+            let dot = origin.dot(from.u64()?);
+            let run = from.u64()?;
+            for moment in &mut moments {
+                *moment = moment.wrapping_add_signed(from.i64()?);
+            }
+            let [hlc, written, arrival] = moments;
+            let (total, is_float) = read_total(&mut from)?;
+            let value = Value::Part(Part { total, continues, is_float, ..Part::empty(run) }.into());
+            let meta = Meta { written: WallMs(written), ..packed.meta().clone() }.shared();
+            parts.push(Sibling { dot, hlc: Hlc(hlc), arrival, value, expiry: packed.expiry, meta });
+        }
+        Ok(parts)
+    }
+}
+
+/// A decimal begins with whether a float increment wrote it. A large number lacks its trailing zeros: the total of a score has many.
+fn write_total(to: &mut Encoder<Vec<u8>>, part: &Part) {
+    let bits = match part.total {
+        Number::Whole(whole) => whole,
+        Number::Decimal(decimal) => to.bool(part.is_float).map(|_| decimal.units).expect(INFALLIBLE),
+    };
+    let length = size_of::<i128>() - bits.trailing_zeros() as usize / 8;
+    match i64::try_from(bits) {
+        Ok(small) => to.i64(small).expect(INFALLIBLE),
+        Err(_) => to.bytes(&bits.to_be_bytes()[..length]).expect(INFALLIBLE),
+    };
+}
+
+fn read_total(from: &mut Decoder<'_>) -> Result<(Number, bool), decode::Error> {
+    let is_float = if from.datatype()? == Type::Bool { Some(from.bool()?) } else { None };
+    let bits = if from.datatype()? == Type::Bytes {
+        let mut all = [0; size_of::<i128>()];
+        all.iter_mut().zip(from.bytes()?).for_each(|(byte, stored)| *byte = *stored);
+        i128::from_be_bytes(all)
+    } else {
+        from.i64()?.into()
+    };
+    Ok(match is_float {
+        Some(is_float) => (Number::Decimal(Decimal { units: bits }), is_float),
+        None => (Number::Whole(bits), false),
+    })
+}
+
+impl Sibling {
+    pub fn archive(&self) -> Option<&Arc<PartArchive>> {
+        self.value.part()?.archive.as_ref()
+    }
+
+    /// Whether two parts differ only in what an archive keeps of each.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let shared = |sibling: &Self| Meta { written: WallMs(0), ..sibling.meta().clone() };
+        let continues = |sibling: &Self| sibling.value.part().map(|part| part.continues);
+        self.expiry == other.expiry && continues(self) == continues(other) && shared(self) == shared(other)
+    }
+
+    /// Returns the parts of the sibling's archive, or else the sibling itself.
+    pub(crate) fn unpacked(&self) -> Cow<'_, [Self]> {
+        match self.value.part() {
+            Some(Part { archive: Some(archive), continues, .. }) => {
+                archive.parts(self, *continues).expect("this node has written the archive, with a checksum").into()
+            }
+            _ => std::slice::from_ref(self).into(),
+        }
+    }
+}
+
+impl Siblings {
+    pub fn archives(&self) -> impl Iterator<Item = &Arc<PartArchive>> {
+        self.iter().filter_map(Sibling::archive)
+    }
+
+    pub fn is_packed(&self) -> bool {
+        self.archives().next().is_some()
+    }
+
+    /// Returns the record as it is on every node.
+    pub fn unpacked(&self) -> Cow<'_, Self> {
+        if !self.is_packed() {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(self.with(self.iter().flat_map(|sibling| sibling.unpacked().into_owned()).collect()))
+    }
+
+    /// Returns the number of siblings that the [unpacked](Self::unpacked) record has.
+    pub fn unpacked_len(&self) -> usize {
+        self.iter().map(|sibling| sibling.archive().map_or(1, |archive| archive.count)).sum()
+    }
+
+    /// Unpacks the record if an entry may concern a packed part: by a dot that it `names`, or by a reset in its `meta`.
+    pub(super) fn unpack_for<'a>(&mut self, mut names: impl Iterator<Item = &'a Dot>, meta: Option<&Meta>) {
+        if !self.is_packed() {
+            return;
+        }
+        let is_loose = |dot: &Dot| self.get(*dot).is_some_and(|sibling| sibling.archive().is_none());
+        let has_new_reset = meta.is_some_and(|meta| meta.resets.iter().any(|new| self.resets().all(|old| old != new)));
+        if has_new_reset || !names.all(is_loose) {
+            *self = self.unpacked().into_owned();
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Decides which parts of a record go into an [archive](crate::types::PartArchive). Readers must see no difference.
+
+use std::collections::BTreeMap;
+
+use super::number::RecordResets;
+use super::scores::ScoreChange;
+use crate::types::record::{CollectionType, Meta, Name, Number, Part, PartArchive, Sibling, Siblings, Value};
+
+impl Siblings {
+    /// Packs the old parts of a key, or of the `element` with this address. A new archive gets at least `least` parts.
+    pub fn pack(&mut self, element: Option<&Name>, least: usize) {
+        if self.len() <= least && !self.is_packed() {
+            return;
+        }
+        let is_score = element.is_some_and(|name| name.kind() == CollectionType::SortedSet);
+        let (mut old, mut kept) = self.split_off_old_parts();
+        let mut has_packed = false;
+        while let Some(first) = old.first().copied() {
+            let alike = Vec::from_iter(old.extract_if(.., |part| part.is_like(first)));
+            let is_enough = alike.len() >= least || (alike.len() > 1 && alike.iter().any(|it| it.archive().is_some()));
+            match is_enough.then(|| packed(&alike, is_score)).flatten() {
+                Some(archive) => {
+                    kept.push(archive);
+                    has_packed = true;
+                }
+                None => kept.extend(alike.into_iter().cloned()),
+            }
+        }
+        if has_packed {
+            *self = self.with(kept);
+        }
+    }
+
+    /// Returns the parts that may be packed, and all other siblings. The last part of each node probably goes on.
+    fn split_off_old_parts(&self) -> (Vec<&Sibling>, Vec<Sibling>) {
+        let loose = self.parts().filter(|part| part.archive().is_none());
+        let last_of_node = BTreeMap::from_iter(loose.map(|part| (part.dot.origin.node, part.dot)));
+        let resets = RecordResets::of(self);
+        let (old, others): (Vec<_>, Vec<_>) = self.iter().partition(|sibling| {
+            let Some(part) = sibling.value.part() else { return false };
+            let is_plain = part.base.is_none() && sibling.meta().resets.is_empty();
+            let is_last = last_of_node.get(&sibling.dot.origin.node) == Some(&sibling.dot);
+            is_plain && !is_last && resets.undone(sibling.dot, part).is_none()
+        });
+        (old, others.into_iter().cloned().collect())
+    }
+}
+
+/// Returns the sibling that stands for parts that are alike; `None` if no part can hold their sum.
+fn packed(alike: &[&Sibling], is_score: bool) -> Option<Sibling> {
+    let totals = alike.iter().filter_map(|sibling| Some(sibling.value.part()?.total));
+    let total = if is_score { ScoreChange::exact_sum(totals)? } else { totals.fold(Number::ZERO, |sum, it| sum + it) };
+    let mut parts = Vec::from_iter(alike.iter().flat_map(|sibling| sibling.unpacked().into_owned()));
+    parts.sort_by_key(|part| part.arrival);
+    let newest = parts.iter().max_by_key(|part| part.age())?;
+    let written = parts.iter().map(|part| part.meta().written).max()?;
+    let part = Part { total, archive: Some(PartArchive::of(&parts).into()), ..newest.value.part()?.clone() };
+    Some(Sibling {
+        arrival: parts.last()?.arrival,
+        value: Value::Part(part.into()),
+        meta: Meta { written, ..newest.meta().clone() }.shared(),
+        ..*newest
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::super::scores::score;
+    use super::*;
+    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
+    use crate::types::record::Score;
+
+    /// Returns a part for each change of a score. Each is of another start of one of three nodes.
+    fn record_of(changes: &[(u64, ScoreChange)]) -> Siblings {
+        let part = |(number, (incarnation, change)): (u64, &(u64, ScoreChange))| {
+            let dot = Origin::new(NodeId(number as u32 % 3), Incarnation(*incarnation)).dot(number + 1);
+            Sibling::new(dot, Hlc(number), number, Value::Part(change.added_to(Part::empty(1)).into()))
+        };
+        Siblings::new((0..).zip(changes).map(part).collect())
+    }
+
+    proptest! {
+        /// A concurrent increment starts from an older score, so that the sum may have to be rounded.
+        #[test]
+        fn packing_changes_no_bit_of_a_score(
+            increments in prop::collection::vec((any::<u64>(), -1e3..1e3, -8..8, prop::bool::weighted(0.1)), 6..40),
+        ) {
+            let mut shown = 0.0;
+            let mut changes = Vec::new();
+            for (incarnation, digits, power, is_concurrent) in increments {
+                let old = if is_concurrent { 0.1 } else { shown };
+                let new = old + digits * 10_f64.powi(power);
+                let [old, new] = [old, new].map(|score| Score::new(score).expect("it is finite"));
+                changes.push((incarnation, ScoreChange::between(old, new)));
+                shown = score(&record_of(&changes), |_| true).expect("it has parts").get();
+            }
+            let record = record_of(&changes);
+            let mut packed = record.clone();
+            packed.pack(Some(&Name::new(CollectionType::SortedSet, b"member")), 2);
+            prop_assert_eq!(score(&packed, |_| true), score(&record, |_| true));
+            prop_assert_eq!(&*packed.unpacked(), &record);
+        }
+    }
+}

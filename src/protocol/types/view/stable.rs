@@ -1,0 +1,40 @@
+//! When a reset is *spent*, so that its tombstone may go before its week is over.
+//!
+//! An op is *stable* at a node once each peer has stated that it has the op, and the node has all that these statements include. No
+//! write that did not know of the op can come after that. A reset is needed only for such a write, so it is spent if its tombstone is
+//! stable and no part of its run is there.
+
+use std::sync::Arc;
+
+use crate::causality::{Ancestry, Dot, NodeId, VersionVector};
+use crate::types::record::{Reset, Sibling, Siblings};
+
+#[derive(Clone, Debug)]
+pub struct StableOps {
+    pub(crate) own: NodeId,
+    /// For each peer, the ops of a statement that this node has wholly.
+    pub(crate) peers: Vec<(NodeId, VersionVector)>,
+    pub(crate) ancestry: Arc<Ancestry>,
+}
+
+impl StableOps {
+    /// Whether an op that this node has is stable.
+    pub fn has(&self, op: Dot) -> bool {
+        self.peers.iter().all(|(_, ops)| self.ancestry.covers(ops, op))
+    }
+
+    /// Whether a sibling of a record is a tombstone that no node needs any more.
+    pub fn is_spent(&self, record: &Siblings, sibling: &Sibling) -> bool {
+        let is_spent = |reset: &Reset| self.speaks_for(reset.part.origin.node, sibling) && !record.has_part_of(reset);
+        sibling.value.is_tombstone() && self.has(sibling.dot) && sibling.meta().resets.iter().all(is_spent)
+    }
+
+    /// Whether the statements include all increments of a writer that did not know of a stable tombstone. They don't for a node
+    /// that is not listed. The group's increments are in no statement until they are committed, but precede its own tombstones.
+    fn speaks_for(&self, writer: NodeId, tombstone: &Sibling) -> bool {
+        match writer {
+            NodeId::GROUP => tombstone.dot.origin.node == NodeId::GROUP,
+            _ => writer == self.own || self.peers.iter().any(|(peer, _)| *peer == writer),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Judges what a cache holds when its nodes have met. Each write leaves a *token* of its own, so the values tell which writes have
+//! survived.
+//!
+//! | property | what must hold |
+//! |---|---|
+//! | `delete-wins` | No token stays that was written without knowing of a client's delete of its key, or of a flush. |
+//! | `write-stays` | Any other token stays, unless a later request has overwritten, deleted or evicted it. |
+//!
+//! The nodes may remove a key as a whole if any write to it was concurrent with such a delete. They may also remove the keys that a
+//! node has written, if that node then installs a state or loses ops. A request that rewrites another node's string has read it,
+//! like a client that gets a value and sets it again: it answers only for its own token.
+
+use std::collections::BTreeSet;
+
+use crate::Violation;
+
+pub type Token = u32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CacheStep {
+    Overwrite(Token),
+    /// Adds to a string, a counter or a collection.
+    Extend(Token),
+    /// A client's delete, or a flush that has deleted the key.
+    Delete,
+    /// A flush that has passed the key in an earlier op.
+    LateFlush,
+    Evict,
+}
+
+/// A request that has become an op.
+#[derive(Clone, Debug)]
+pub struct CacheRequest {
+    pub node: usize,
+    /// With the number of each key.
+    pub steps: Vec<(usize, CacheStep)>,
+    /// The numbers of the requests that its node had.
+    pub past: BTreeSet<usize>,
+}
+
+#[derive(Default)]
+pub struct CacheOracle {
+    pub requests: Vec<CacheRequest>,
+    /// The tokens that a node has rewritten, although another one wrote them.
+    pub copied: BTreeSet<Token>,
+    /// The nodes that have installed a state or lost durable ops.
+    pub disturbed: BTreeSet<usize>,
+    /// How many tokens had to go only because a delete wins, and how many had to stay.
+    pub stale_tokens: u64,
+    pub kept_tokens: u64,
+}
+
+/// One step on the judged key.
+#[derive(Clone, Copy)]
+struct KeyStep<'a> {
+    number: usize,
+    /// Its place in the request.
+    place: usize,
+    request: &'a CacheRequest,
+    step: CacheStep,
+}
+
+impl KeyStep<'_> {
+    fn knows(&self, other: &Self) -> bool {
+        if self.number == other.number { self.place > other.place } else { self.request.past.contains(&other.number) }
+    }
+
+    fn token(&self) -> Option<Token> {
+        if let CacheStep::Overwrite(token) | CacheStep::Extend(token) = self.step { Some(token) } else { None }
+    }
+
+    fn is_invalidation(&self) -> bool {
+        matches!(self.step, CacheStep::Delete | CacheStep::LateFlush)
+    }
+}
+
+impl CacheOracle {
+    /// `kept` has the numbers of the requests that the nodes have; a crash has taken the others. In a database that is no cache, a
+    /// delete takes only what it has seen.
+    pub fn judge(
+        &mut self,
+        key: usize,
+        is_cache: bool,
+        kept: &BTreeSet<usize>,
+        shown: &BTreeSet<Token>,
+    ) -> Result<(), Violation> {
+        let mut steps = Vec::new();
+        for &number in kept {
+            let request = &self.requests[number];
+            let of_key = request.steps.iter().enumerate().filter(|(_, (other, _))| *other == key);
+            steps.extend(of_key.map(|(place, (_, step))| KeyStep { number, place, request, step: *step }));
+        }
+        let is_replaced = |write: &KeyStep<'_>| {
+            let replaces = |other: &&KeyStep<'_>| !matches!(other.step, CacheStep::Extend(_) | CacheStep::LateFlush);
+            steps.iter().filter(replaces).any(|other| other.knows(write))
+        };
+        let invalidations = || steps.iter().filter(|step| is_cache && step.is_invalidation());
+        let is_missed_by = |write: &KeyStep<'_>, delete: &KeyStep<'_>| {
+            !write.knows(delete) && (!delete.knows(write) || delete.step == CacheStep::LateFlush)
+        };
+        let writes = || steps.iter().filter(|step| step.token().is_some());
+        let may_go_whole = writes().any(|write| {
+            invalidations().any(|delete| is_missed_by(write, delete))
+                || (is_cache && self.disturbed.contains(&write.request.node))
+        });
+        for write in writes() {
+            let token = write.token().expect("it is a write");
+            let is_stale = invalidations().any(|delete| !write.knows(delete)) && !self.copied.contains(&token);
+            let must_stay = !is_replaced(write) && !may_go_whole;
+            self.stale_tokens += u64::from(is_stale && !is_replaced(write));
+            self.kept_tokens += u64::from(must_stay);
+            let (property, fault) = match shown.contains(&token) {
+                true if is_stale => ("delete-wins", "stays, although it did not know of a delete"),
+                false if must_stay => ("write-stays", "is gone, although nothing has removed it"),
+                _ => continue,
+            };
+            let message = format!("key {key}: token {token} of request {} {fault}", write.number);
+            return Err(Violation { property, events: Vec::new(), message });
+        }
+        Ok(())
+    }
+}

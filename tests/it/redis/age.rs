@@ -1,0 +1,90 @@
+//! What old clusters keep of their counters: the parts of earlier starts, and the resets of deletes.
+
+use causeway_testkit::redis::caches::CACHE;
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes};
+use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::until_removal_ran;
+use causeway_testkit::{Api, Cluster, until};
+use serde_json::{Value, json};
+
+const INCREMENTS: &str = "INCR n; INCRBYFLOAT f 0.1; HINCRBY h f 1; ZINCRBY z 1 m";
+const READS: &str = "GET n; GET f; HGET h f; ZSCORE z m";
+
+/// It covers tombstones, too.
+async fn fingerprint(api: &Api) -> Value {
+    api.get("/fingerprint").await.json()["fingerprint"].clone()
+}
+
+async fn until_stored(cluster: &Cluster, expected: &Value) {
+    cluster.until_converged().await;
+    for node in &cluster.nodes {
+        let is_expected = async || (fingerprint(&node.api).await == *expected).then_some(());
+        until(is_expected, async || "tombstones stay".into()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn numbers_of_many_starts_stay_exact_through_deletes_transfers_and_backups() {
+    let (mut cluster, ports) = cluster(&[SHORT_LOG]).await;
+    for round in 0..10 {
+        Client::connect(ports[round % 2]).call(&format!("{INCREMENTS}; WAIT 2 0"));
+        cluster.restart(round % 2).await;
+    }
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    here.call(&format!("{INCREMENTS}; EXPIRE n 10000; {INCREMENTS}"));
+    cluster.until_converged().await;
+    assert_eq!(cluster.nodes[2].times_logged(r#""to":11"#), 1, "the node has packed parts");
+    RedisNode::restored_copy_of(&cluster.launches[0], &[])
+        .await
+        .client()
+        .expect(READS, json!(["12", "1.2", "12", "12"]));
+
+    cluster.cut_off(2);
+    there.call("DEL n f h z");
+    here.call(INCREMENTS);
+    heal_by_state_transfer(&cluster, ports).await;
+    expect_everywhere(&cluster, ports, READS, json!(["1", "0.1", "1", "1"])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tombstones_go_once_all_members_have_them() {
+    let (cluster, ports) = cluster(&[CACHE]).await;
+    let [mut here, mut there, _] = ports.map(Client::connect);
+    for database in [0, 1] {
+        there.call(&format!("SELECT {database}; {INCREMENTS}; WAIT 2 0"));
+        here.call(&format!("SELECT {database}; DEL n f; HDEL h f; ZREM z m"));
+    }
+    until_stored(&cluster, &fingerprint(&RedisNode::start(&[]).await.process.api).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tombstones_wait_for_a_member_that_is_away_however_many_they_are() {
+    let (cluster, ports) = cluster(&[]).await;
+    let empty = fingerprint(cluster.api(0)).await;
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    // These overfill the queue of tombstones.
+    let long = "k".repeat(1_000);
+    for hundred in 0..50 {
+        let increment = |number| format!("INCR {long}{number}; HINCRBY {long}h {number} 1");
+        there.call(&Vec::from_iter((hundred * 100..hundred * 100 + 100).map(increment)).join("; "));
+    }
+    there.call("INCRBY n 100; WAIT 2 0");
+    cluster.cut_off(2);
+    here.call("FLUSHDB; WAIT 1 0");
+    until_removal_ran(cluster.api(0)).await;
+    assert_eq!(there.call("INCR n"), 101);
+    expect_everywhere(&cluster, ports, "GET n; DBSIZE", json!(["1", 1])).await;
+    here.call("DEL n");
+    until_stored(&cluster, &empty).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tombstones_of_an_ordered_database_go_too() {
+    let mut nodes = OrderedNodes::start(&[ORDERED, MAJORITY]).await;
+    let empty = fingerprint(nodes.cluster.api(0)).await;
+    nodes.follower().call(INCREMENTS);
+    nodes.cluster.restart(nodes.primary).await;
+    nodes.find_primary().await;
+    assert_eq!(nodes.follower().call("DEL n f h z"), 4);
+    until_stored(&nodes.cluster, &empty).await;
+}
