@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use causeway_testkit::Random;
 use causeway_testkit::redis::caches::{self, CACHE, until_size};
 use causeway_testkit::redis::histories::{Histories, RandomClients};
 use causeway_testkit::redis::ordered::{MAJORITY, until_primary_among};
-use causeway_testkit::redis::{BusyClient, Client};
+use causeway_testkit::redis::{BusyClient, Client, expect_everywhere};
+use causeway_testkit::{Random, until};
 use serde_json::json;
 
-use super::{NODES, old_cluster};
+use super::{NODES, expect_refused_downgrade, format_of, old_cluster, previous, switch};
 
 /// The clients of a history use database 0.
 const ORDERED: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0");
@@ -62,4 +62,34 @@ async fn all_databases_keep_their_promises_with_the_majority_setting() {
 #[ignore = "needs the binary of a release"]
 async fn all_databases_keep_their_promises_without_it() {
     upgrade_under_load(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of a release"]
+async fn invalidations_and_archives_wait_for_the_last_node() {
+    let (mut cluster, ports) = old_cluster(&[CACHE]).await;
+    switch(&mut cluster, 1, None).await;
+    for _ in 0..8 {
+        switch(&mut cluster, 0, None).await;
+        Client::connect(ports[0]).call("INCR visits; INCR gone; WAIT 2 0");
+    }
+    caches::connect(ports[1]).call("SET page 1; DEL page missing; FLUSHDB; SELECT 0; DEL gone; WAIT 2 0");
+    switch(&mut cluster, 0, Some(&previous())).await;
+    expect_everywhere(&cluster, ports, "MGET visits gone", json!([["8", null]])).await;
+
+    switch(&mut cluster, 0, None).await;
+    switch(&mut cluster, 2, None).await;
+    // The answers to this write tell the node the versions of its peers.
+    caches::connect(ports[0]).call("SET page 1; WAIT 2 0");
+    cluster.cut_off(2);
+    caches::connect(ports[2]).call("SET price 10");
+    caches::connect(ports[0]).call("DEL price; SELECT 0; INCR visits");
+    cluster.heal();
+    let cleaned =
+        async || (cluster.api(2).metric("causeway_redis_cache_stale_keys_total").await > Some(0.0)).then_some(());
+    until(cleaned, async || "the stale value stays".into()).await;
+    expect_everywhere(&cluster, ports, "GET visits; SELECT 1; GET price", json!(["9", "+OK", null])).await;
+    assert!(cluster.nodes.remove(0).terminate().await.success());
+    assert_eq!(format_of(&cluster.launches[0], 0), 11);
+    expect_refused_downgrade(&cluster.launches[0], 11, 10).await;
 }
