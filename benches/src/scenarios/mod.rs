@@ -43,7 +43,7 @@ pub(crate) enum Scenario {
     Failover,
     /// Ten thousand to ten million keys: reads, memory, disk, and the time for a start
     Keys,
-    /// Writes after 500 restarts, and after 500 terms of an ordered database
+    /// Writes after 500 restarts, and after 500 changes of the primary
     Restarts,
     /// Each Redis command on a thousand and on a million elements, beside Valkey
     Commands,
