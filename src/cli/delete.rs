@@ -18,6 +18,9 @@ pub struct DeleteArgs {
     /// Deletes all keys that begin with this prefix
     #[arg(long, conflicts_with_all = ["keys", "idempotency_key"])]
     prefix: Option<String>,
+    /// Only the keys of this Redis database. Without it, a prefix such as 'db' spares only the ordered databases
+    #[arg(long, requires = "prefix", conflicts_with = "keys", value_name = "NUMBER")]
+    database: Option<u8>,
     #[command(flatten)]
     replaces: ReplacesArg,
     #[command(flatten)]
@@ -28,15 +31,18 @@ pub struct DeleteArgs {
 struct DeleteBatchAnswer {
     deleted: u64,
     more: bool,
+    #[serde(default)]
+    spared_databases: Vec<u8>,
 }
 
 pub(super) async fn run(delete: &DeleteArgs) -> Result<(), CliError> {
-    let DeleteArgs { keys, prefix, replaces, write } = delete;
+    let DeleteArgs { keys, prefix, database, replaces, write } = delete;
     let client = NodeClient::new(&write.nodes)?;
     match prefix.as_deref() {
         Some("") => Err(CliError::Usage("an empty prefix would delete every key; name a longer one".to_owned())),
         Some(prefix) => {
-            let request = RawRequest::delete("/keys").query("prefix", prefix);
+            let database = database.map(|number| number.to_string());
+            let request = RawRequest::delete("/keys").query("prefix", prefix).query("database", database.as_deref());
             delete_batches(write, &client, &replaces.apply(request, &write.session)?).await
         }
         None => {
@@ -57,12 +63,17 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
             output::note(format_args!("deleted {} before the error", counted(total, "key")));
         }
         let answer = answer?;
-        let DeleteBatchAnswer { deleted, more } = parse(&answer)?;
+        let DeleteBatchAnswer { deleted, more, spared_databases } = parse(&answer)?;
         total += deleted;
         acknowledged = acknowledged.and(check_acks(&answer));
         // Printed at the end, so that a closed output does not stop the deletes.
         answers.extend(answer.body().iter().chain(b"\n"));
         if !more {
+            for number in spared_databases {
+                output::note(format_args!(
+                    "the keys of database {number} stay, because it is ordered: --database {number} deletes them"
+                ));
+            }
             break;
         }
     }

@@ -56,6 +56,9 @@ parameters!(
     optional(Query, "details", DETAILS, one_of(["false", "true"])),
 );
 
+pub(crate) struct DatabaseOfDelete;
+parameters!(DatabaseOfDelete, optional(Query, "database", "Only keys of this Redis database.", bounded("Database")));
+
 pub(crate) struct GroupsOfStream;
 parameters!(
     GroupsOfStream,

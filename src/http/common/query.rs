@@ -38,6 +38,13 @@ pub(crate) fn bad_value(name: &'static str, value: &str, expected: &str) -> Prob
     Problem::new(Kind::BadParameter, detail).with("parameter", name)
 }
 
+/// Parses the parameter `database`.
+pub(crate) fn database(text: &str) -> Result<usize, Problem> {
+    let last = causeway_protocol::types::key_name::DATABASES.len() - 1;
+    let number = text.parse().ok().filter(|number| *number <= last);
+    number.ok_or_else(|| bad_value("database", text, &format!("a number from 0 to {last}")).with("limit", last))
+}
+
 /// Returns the problem for a missing parameter.
 pub(crate) fn missing(name: &'static str, expected: &str) -> Problem {
     let detail = format!("the parameter '{name}' is missing: {expected}");

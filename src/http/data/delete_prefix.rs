@@ -5,6 +5,7 @@ use axum::response::Response;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_protocol::replica::Replaces;
+use causeway_protocol::types::key_name::{DATABASES, database_of};
 use causeway_protocol::types::{Change, Key};
 use causeway_storage::Snapshot;
 use serde::Serialize;
@@ -14,7 +15,7 @@ use super::session::{self, ReadScope, SessionState};
 use super::write::{self, WriteRequest};
 use super::{DataState, SharedDataState};
 use crate::common::access::KeyAccess;
-use crate::common::params::{Acks, ReplacesParam, SessionHeaders};
+use crate::common::params::{Acks, DatabaseOfDelete, ReplacesParam, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::values::ValueReader;
@@ -34,17 +35,23 @@ struct DeletedPrefix<'a> {
     deleted: usize,
     /// Whether keys are left for another request.
     more: bool,
+    /// The ordered databases that have keys with the prefix, and that the request did not name. Their keys stay. Absent if there are none.
+    #[serde(skip_serializing_if = "<[usize]>::is_empty")]
+    #[schema(required = false)]
+    spared_databases: &'a [usize],
 }
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem::OF_WRITE);
 
 /// Delete the keys with a prefix
 ///
-/// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is refused.
+/// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is refused. The keys
+/// of an ordered database stay, unless `database` or the prefix names that database.
 #[utoipa::path(
     delete, path = "/keys", operation_id = "delete_prefix", tag = "data",
     params(
         ("prefix" = String, Query, description = "The prefix of the keys", min_length = 1, example = "cart/7/"),
+        DatabaseOfDelete,
         ReplacesParam,
         Acks,
         SessionHeaders,
@@ -72,31 +79,70 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
             pass a Causal-Context, so that a repeat spares later writes";
         return Err(Problem::new(Kind::NotSupported, detail).with("header", "Idempotency-Key"));
     }
-    let [prefix, replaces, acks] = query::params(request.uri().query(), ["prefix", "replaces", "acks"])?;
+    let [prefix, database, replaces, acks] =
+        query::params(request.uri().query(), ["prefix", "database", "replaces", "acks"])?;
     write.set_parameters(replaces.as_deref(), acks.as_deref())?;
     let missing = || query::missing("prefix", "the start of the keys to delete, at least one character");
-    let prefix = prefix.filter(|prefix| !prefix.is_empty()).ok_or_else(missing)?.into_owned();
-    KeyAccess::of(request.extensions()).to_prefix(&prefix)?;
+    let prefix = prefix.filter(|prefix| !prefix.is_empty()).ok_or_else(missing)?;
+    let scope = DeleteScope::of(&prefix, database.as_deref())?;
+    KeyAccess::of(request.extensions()).to_prefix(&scope.prefix)?;
     write.session.reached(&state.node).await?;
 
     let (scanned, session, replaces) = (state.clone(), write.session.clone(), write.replaces.clone());
     let select = move || {
-        let SessionState { snapshot, context, .. } = session.blocking_state(&scanned, ReadScope::Prefix(&prefix))?;
-        Ok((DeleteBatch::select(&scanned, &*snapshot, &prefix, replaces)?, context))
+        let SessionState { snapshot, context, .. } =
+            session.blocking_state(&scanned, ReadScope::Prefix(&scope.prefix))?;
+        Ok((DeleteBatch::select(&scanned, &*snapshot, &scope, replaces)?, context))
     };
-    let (DeleteBatch { entries, deleted, more }, held) = state.answers.scan(0, select).await?;
+    let (DeleteBatch { entries, deleted, more, spared }, held) = state.answers.scan(0, select).await?;
     if entries.is_empty() {
         let context = &match &write.replaces {
             Replaces::Held => held.text.clone(),
             Replaces::Seen(context) => context::encode(context),
         };
-        let answer = DeletedPrefix { dot: None, context, durable_on: &[], deleted, more };
+        let answer = DeletedPrefix { dot: None, context, durable_on: &[], deleted, more, spared_databases: &spared };
         return Ok(view::json_with_context(&answer, context));
     }
     let held = body::hold_entries(&state.options, entries.len(), entries.iter().map(|(key, _)| key.len()).sum())?;
     let outcome = write.submit(entries, held).await?;
     let (dot, context) = (Some(outcome.dot.to_string()), &outcome.context);
-    Ok(outcome.answer_with(&DeletedPrefix { dot, context, durable_on: &outcome.durable_on, deleted, more }))
+    Ok(outcome.answer_with(&DeletedPrefix {
+        dot,
+        context,
+        durable_on: &outcome.durable_on,
+        deleted,
+        more,
+        spared_databases: &spared,
+    }))
+}
+
+/// The parameters `prefix` and `database`. A prefix such as `db` begins the keys of all Redis databases.
+struct DeleteScope {
+    prefix: String,
+    /// The only database whose keys may go, if the request names one.
+    database: Option<usize>,
+}
+
+impl DeleteScope {
+    fn of(prefix: &str, database: Option<&str>) -> Result<Self, Problem> {
+        let in_prefix = Some(database_of(prefix)).filter(|number| *number > 0);
+        let Some(database) = database.map(query::database).transpose()? else {
+            return Ok(Self { prefix: prefix.to_owned(), database: in_prefix });
+        };
+        let start = DATABASES[database];
+        if start.starts_with(prefix) {
+            Ok(Self { prefix: start.to_owned(), database: Some(database) })
+        } else if database_of(prefix) == database {
+            Ok(Self { prefix: prefix.to_owned(), database: Some(database) })
+        } else {
+            let form = if database == 0 {
+                format!("without {}", DATABASES[database_of(prefix)])
+            } else {
+                format!("with {start}")
+            };
+            Err(query::bad_value("prefix", prefix, &format!("the start of a key in database {database}, so {form}")))
+        }
+    }
 }
 
 /// The keys that one request deletes.
@@ -105,12 +151,19 @@ struct DeleteBatch {
     /// How many of the keys have a live value.
     deleted: usize,
     more: bool,
+    /// The ordered databases that it has passed over.
+    spared: Vec<usize>,
 }
 
 impl DeleteBatch {
     /// Selects only keys that will lose a sibling, so that repeated requests come to an end. Expired siblings are
     /// included, because a touch on another node could bring them back.
-    fn select(state: &DataState, snapshot: &dyn Snapshot, prefix: &str, replaces: Replaces) -> Result<Self, Problem> {
+    fn select(
+        state: &DataState,
+        snapshot: &dyn Snapshot,
+        scope: &DeleteScope,
+        replaces: Replaces,
+    ) -> Result<Self, Problem> {
         let limits = &state.options.limits;
         let (view, now) = (state.node.view(), state.node.cluster_time());
         let is_replaced = |dot| match &replaces {
@@ -120,8 +173,18 @@ impl DeleteBatch {
         let (mut entries, mut deleted, mut more) = (Vec::new(), 0, false);
         let reader = ValueReader::new(snapshot, now, 0);
         let mut room = ValueBudget::new(limits.request_bytes);
-        for found in snapshot.walk(prefix, None) {
-            let (key, siblings) = found?;
+        let is_ordered = |database| state.node.ordering().settings().is_some_and(|ordered| ordered.has(database));
+        let mut spared = Vec::new();
+        let mut walk = snapshot.walk(&scope.prefix, None);
+        while let Some((key, siblings)) = walk.next().transpose()? {
+            let database = database_of(&key);
+            // A prefix that names no other database is one of database 0.
+            if database > 0 && scope.database.map_or_else(|| is_ordered(database), |named| named != database) {
+                spared.extend((scope.database.is_none() && !spared.contains(&database)).then_some(database));
+                let end_of_database = format!("{}{}", DATABASES[database], char::MAX);
+                walk = snapshot.walk(&scope.prefix, Some(end_of_database.as_str().max(&*key)));
+                continue;
+            }
             if !siblings.deletable().any(is_replaced) {
                 continue;
             }
@@ -132,6 +195,6 @@ impl DeleteBatch {
             deleted += usize::from(!reader.show(&key, &siblings.blanked())?.is_empty());
             entries.push((key, Change::Delete));
         }
-        Ok(Self { entries, deleted, more })
+        Ok(Self { entries, deleted, more, spared })
     }
 }

@@ -5,8 +5,9 @@ mod collections;
 mod ranked;
 mod watch;
 
+use causeway_testkit::redis::ordered::ORDERED;
 use causeway_testkit::redis::{BINARY, RedisNode, assert_error};
-use causeway_testkit::{send, until};
+use causeway_testkit::{ask, send, send_ok, until};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -106,4 +107,33 @@ async fn both_ports_share_the_memory_for_bodies() {
 
     drop(holders);
     until(async || (write(LIMIT / 4).await == 200).then_some(()), async || "the memory is not freed".into()).await;
+}
+
+#[tokio::test]
+async fn delete_of_a_prefix_takes_an_ordered_database_only_by_its_name() {
+    let node = RedisNode::start(&[ORDERED]).await;
+    let keys = ["db_host", "db1/page", "db10/cart", "db2/id"];
+    let api = &node.process.api;
+    for (query, left, spared) in [
+        ("prefix=db", vec!["db2/id"], json!([2])),
+        ("prefix=db2", keys.to_vec(), json!([2])),
+        ("prefix=db&database=0", keys[1..].to_vec(), Value::Null),
+        ("prefix=db&database=1", vec!["db_host", "db10/cart", "db2/id"], Value::Null),
+        ("prefix=db&database=2", keys[..3].to_vec(), Value::Null),
+        ("prefix=db2/i", keys[..3].to_vec(), Value::Null),
+    ] {
+        send_ok(api.patch("", &keys.iter().map(|key| (*key, "1")).collect())).await;
+        let answer = send_ok(api.request(Method::DELETE, &format!("/keys?{query}"))).await.json();
+        assert_eq!(answer["spared_databases"], spared, "{query}");
+        for key in keys {
+            assert_eq!(api.read(key).await.is_some(), left.contains(&key), "{query}: {key}");
+        }
+    }
+    for (query, remedy) in [("prefix=cart&database=2", "with db2/"), ("prefix=db2/&database=0", "without db2/")] {
+        let answer = send(api.request(Method::DELETE, &format!("/keys?{query}"))).await.unwrap();
+        assert!(answer.status == 400 && answer.body.contains(remedy), "{}", answer.body);
+    }
+    node.client().call("SELECT 2; INCR id");
+    assert!(ask(node.launch.port, &["delete", "--prefix", "db"]).err.contains("--database 2 deletes them"));
+    assert_eq!(ask(node.launch.port, &["delete", "--prefix", "db", "--database", "2"]).printed(), "deleted 1 key\n");
 }

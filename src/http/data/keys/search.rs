@@ -27,7 +27,7 @@ impl KeySearch {
         if database.is_none() && pattern.is_none() {
             return Ok(None);
         }
-        let database = database.map_or(Ok(0), database_of_parameter)?;
+        let database = database.map_or(Ok(0), query::database)?;
         let text = pattern.unwrap_or("*");
         // A pattern is escaped like a name. Only database 0 has further rules, which a pattern does not need.
         let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
@@ -58,12 +58,6 @@ impl KeySearch {
     fn steps_for(&self, key: &str, stored: &Siblings) -> usize {
         1 + (stored.size() + key.len() * self.pattern.len()) / BYTES_PER_STEP
     }
-}
-
-fn database_of_parameter(text: &str) -> Result<usize, Problem> {
-    let last = DATABASES.len() - 1;
-    let number = text.parse().ok().filter(|number| *number <= last);
-    number.ok_or_else(|| query::bad_value("database", text, &format!("a number from 0 to {last}")).with("limit", last))
 }
 
 /// A walk over the stored keys with a prefix. Without a search, it finds all of them and has no limit.
