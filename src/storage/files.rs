@@ -1,9 +1,9 @@
 //! File operations whose results, with the names of the files, survive a power cut. Each error names its file and a remedy.
 
 use std::ffi::OsStr;
-use std::fs::{self, DirEntry, File};
+use std::fs::{self, DirBuilder, DirEntry, File};
 use std::io::{self, ErrorKind, IoSlice, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, AtFlags, CWD};
@@ -20,6 +20,9 @@ const STRAY_NAMES: [&str; 8] = [
     "Thumbs.db",
     "desktop.ini",
 ];
+
+/// The permissions of a new file, before the umask.
+const USUAL_MODE: u32 = 0o666;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {error}; {}", remedy(error))]
@@ -127,8 +130,19 @@ fn check_found(path: &Path, is_found: io::Result<bool>) -> io::Result<()> {
 /// Creates a file with these bytes atomically: writes it under the name `unfinished`, then renames it. Returns it open
 /// for reading and writing.
 pub(super) fn create(directory: &Path, unfinished: &str, path: &Path, bytes: &[u8]) -> io::Result<File> {
+    create_with_mode(directory, unfinished, path, bytes, USUAL_MODE)
+}
+
+/// Like [`create`], with at most these permissions.
+pub(super) fn create_with_mode(
+    directory: &Path,
+    unfinished: &str,
+    path: &Path,
+    bytes: &[u8],
+    mode: u32,
+) -> io::Result<File> {
     let unfinished = directory.join(unfinished);
-    let mut file = create_empty(&unfinished)?;
+    let mut file = open_empty(&unfinished, mode & USUAL_MODE)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).at(&unfinished)?;
     fs::rename(&unfinished, path).at(path)?;
     sync_dir(directory)?;
@@ -137,7 +151,16 @@ pub(super) fn create(directory: &Path, unfinished: &str, path: &Path, bytes: &[u
 
 /// Creates or empties a file, and returns it open for reading and writing.
 pub(super) fn create_empty(path: &Path) -> io::Result<File> {
-    File::options().create(true).truncate(true).read(true).write(true).open(path).at(path)
+    open_empty(path, USUAL_MODE)
+}
+
+fn open_empty(path: &Path, mode: u32) -> io::Result<File> {
+    File::options().create(true).truncate(true).read(true).write(true).mode(mode).open(path).at(path)
+}
+
+/// Creates a directory that only its owner can enter.
+pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(path).at(path)
 }
 
 /// Writes several buffers one after the other, from `offset` on. Does not sync them. The caller names the file in an error.

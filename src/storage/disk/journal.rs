@@ -2,11 +2,11 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
-use super::DiskStorage;
 use super::directory::LockedDirectory;
+use super::{DiskStorage, STORE};
 use crate::files::{self, FileResult};
 
 const JOURNAL: &str = "group";
@@ -62,7 +62,10 @@ impl JournalFile {
         self.directory.check_in_place()?;
         self.directory.allow_journal()?;
         let directory = self.directory.path();
-        let file = files::create(directory, UNFINISHED_JOURNAL, &directory.join(JOURNAL), bytes)?;
+        // The journal has values, so it is as private as the store.
+        let store = directory.join(STORE);
+        let mode = fs::metadata(&store).at(&store)?.mode();
+        let file = files::create_with_mode(directory, UNFINISHED_JOURNAL, &directory.join(JOURNAL), bytes, mode)?;
         self.open = Some(OpenJournal { file, end: bytes.len() as u64, length: bytes.len() as u64 });
         Ok(())
     }

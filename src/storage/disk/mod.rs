@@ -352,7 +352,9 @@ impl Drop for DiskStorage {
 fn create(path: &Path, claimed: &Arc<LockedDirectory>, options: DiskOptions) -> Result<(), StorageError> {
     let unfinished = path.join(UNFINISHED_STORE);
     files::remove_dir(&unfinished)?;
-    fs::create_dir_all(unfinished.join(LOG)).at(&unfinished)?;
+    // The data directory may be a mount point that all users can read.
+    files::create_private_dir(&unfinished)?;
+    fs::create_dir(unfinished.join(LOG)).at(&unfinished)?;
     oplog::create(&unfinished.join(LOG))?;
     drop(Engine::open(&unfinished.join(generation::KEYS), claimed.clone(), options, DamageTracker::default())?);
     files::sync_all(&unfinished)?;

@@ -9,6 +9,7 @@ use std::process::Stdio;
 use causeway_protocol::causality::NodeId;
 use causeway_storage::backup::{BackupError, BackupFile};
 use causeway_storage::{DiskStorage, OpenError, Storage, StoreIdentity};
+use causeway_testkit::redis::ordered::{ALL, OrderedNodes};
 use causeway_testkit::{Api, Run, ask, back_up, causeway, free_ports, restore, run, run_with, send_ok};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -156,6 +157,22 @@ async fn empty_store_is_backed_up_and_restored() {
     let identity = StoreIdentity { cluster: "another".to_owned(), node: NodeId(0) };
     let (storage, _) = DiskStorage::open(&data, &identity).unwrap();
     assert!(storage.snapshot().unwrap().walk("", None).next().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_of_new_and_restored_directories_are_private() {
+    let nodes = OrderedNodes::start(&[ALL]).await;
+    nodes.client(0).call("INCR id");
+    let launch = &nodes.cluster.launches[0];
+    let data = launch.data_dir(0);
+    assert_eq!(["store", "group"].map(|name| mode(&data.join(name))), [0o700, 0o600]);
+
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("file");
+    let restored = directory.path().join("restored");
+    back_up(launch.port, &file);
+    run(&["restore", text(&file), "--data-dir", text(&restored), "--node-id", "0", "--cluster", "another"]).printed();
+    assert_eq!(mode(&restored.join("store")), 0o700);
 }
 
 #[tokio::test(flavor = "multi_thread")]
