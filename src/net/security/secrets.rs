@@ -25,6 +25,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::security::auth::{ClientAccess, InvalidSecrets, InvalidTokens, Keyring, Secrets, SharedKeyring, Tokens};
+use crate::security::tls::InvalidTlsFile;
 
 /// How often the node checks whether a file has changed.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +53,7 @@ pub enum SecretsError {
     #[error("{0}")]
     UnusableTokens(#[from] InvalidTokens),
     #[error("{0}")]
-    UnusableTls(#[from] crate::security::tls::InvalidTlsFile),
+    UnusableTls(#[from] InvalidTlsFile),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -251,9 +252,9 @@ impl FileWatch {
             self.logged_error = None;
             return;
         };
-        if matches!(invalid.why, SecretsError::Io(_)) {
+        if matches!(invalid.why, SecretsError::Io(_) | SecretsError::UnusableTls(InvalidTlsFile::OutOfDate(_))) {
             // The cause may pass without a change to the file (too many open files, a network file system that was
-            // away), so try again at the next check.
+            // away, a date), so try again at the next check.
             self.read.clear();
         }
         let (path, error) = (invalid.path.display(), &invalid.why);

@@ -83,8 +83,8 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
     let started = unix_time();
     log_material("this node speaks TLS", &material);
     expiry.set(&material);
-    // Only one error is logged at a time: the next one follows when that is corrected.
-    let read = move || read_tls(&files).map(Arc::new).map_err(|mut invalid| invalid.swap_remove(0));
+    let current = tls.clone();
+    let read = move || read_replacement(&files, &current.material());
     let active = tls.clone();
     let watch = FileWatch::new(paths, material, invalid_gauge, read, move |material| {
         active.replace(material.clone());
@@ -95,6 +95,16 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
     tokio::spawn(watched("the reload of certificates", watch.run()));
     tokio::spawn(watched("the check of certificates' dates", keep_checking_dates(tls.clone(), started)));
     tls
+}
+
+fn read_replacement(files: &TlsFiles, current: &TlsMaterial) -> Result<Arc<TlsMaterial>, InvalidFile> {
+    // Only one error is logged at a time: the next one follows when that is corrected.
+    let material = read_tls(files).map_err(|mut invalid| invalid.swap_remove(0))?;
+    if let Some((certificate, _)) = &files.identity {
+        let checked = material.check_replaces(current, unix_time());
+        checked.map_err(|why| InvalidFile::new(Role::Certificate, certificate, why))?;
+    }
+    Ok(material.into())
 }
 
 struct ExpiryMetrics {

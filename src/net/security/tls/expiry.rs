@@ -3,7 +3,7 @@
 use rustls::pki_types::CertificateDer;
 
 use super::validity::common_name;
-use super::{CA_SETTING, TlsMaterial, Validity, shown_time, validity};
+use super::{CA_SETTING, InvalidTlsFile, TlsMaterial, Validity, shown_time, validity};
 
 /// A node warns this long before a certificate expires.
 const WARNING_SECONDS: i64 = 7 * 24 * 60 * 60;
@@ -20,6 +20,20 @@ pub(crate) struct DatedCertificate {
 impl TlsMaterial {
     pub(crate) fn first_to_expire(&self) -> Option<DatedCertificate> {
         self.dated_certificates().min_by_key(|certificate| certificate.validity.not_after)
+    }
+
+    /// Checks that this material does not replace a chain that is valid with one that is not. `now` is in seconds since 1970.
+    pub(crate) fn check_replaces(&self, current: &Self, now: i64) -> Result<(), InvalidTlsFile> {
+        match self.dates_that_exclude(now) {
+            Some(dates) if current.dates_that_exclude(now).is_none() => Err(InvalidTlsFile::OutOfDate(dates)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the dates of the first certificate in the node's chain that is not valid.
+    fn dates_that_exclude(&self, now: i64) -> Option<Validity> {
+        let mut dates = self.identity.as_ref()?.chain.iter().filter_map(validity);
+        dates.find(|dates| !(dates.not_before..=dates.not_after).contains(&now))
     }
 
     /// Leaves out certificates whose dates can't be read.

@@ -44,12 +44,14 @@ pub enum InvalidTlsFile {
     BadKey(String),
     #[error("has a key that does not match the certificate")]
     OtherKey,
+    #[error("has a certificate that is valid only from {} to {}", shown_time(.0.not_before), shown_time(.0.not_after))]
+    OutOfDate(Validity),
 }
 
 impl InvalidTlsFile {
     /// Whether the error is about the file with the key, not about one with certificates.
     pub fn is_of_key(&self) -> bool {
-        !matches!(self, Self::NoCertificate | Self::BadCertificate(_))
+        !matches!(self, Self::NoCertificate | Self::BadCertificate(_) | Self::OutOfDate(_))
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use causeway_testkit::{
     Api, Authority, Cluster, Launch, Process, TlsFiles, ask, client, raw, run, run_with_variables, send, until,
 };
+use rcgen::{CertificateParams, date_time_ymd};
 use reqwest::Method;
 use reqwest::tls::Version;
 use serde_json::json;
@@ -138,15 +139,43 @@ async fn invalid_tls_files_are_ignored_and_reported() {
     fresh().set("key", "value").await;
     fs::write(&world.files.key, key).unwrap();
     until(async || (bad().await == 0.0).then_some(()), async || node.log()).await;
-
-    // The node uses an expired certificate, because it has to start. Clients that check it refuse to connect.
-    world.files.show(&world.authority.issue_until(2020));
-    let said = "this node's certificate has EXPIRED, at 2020-01-01T00:00:00Z";
-    node.until_logged(said).await;
-    assert!(fresh().request(Method::GET, "/read?key=key").send().await.unwrap_err().is_connect());
-    assert_eq!(expires().await, 1_577_836_800.0, "kept connections go on");
     assert_eq!(node.times_logged("the node keeps the previous content"), 1);
     assert!(!node.log().contains("PRIVATE"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificate_replaces_a_valid_one_only_while_it_is_valid() {
+    let world = Alone::start().await;
+    let node = &world.node;
+    let fresh = || Api::over_tls(node.port, &[world.authority.pem()]);
+    let begin = |at| move |params: &mut CertificateParams| params.not_before = at;
+    world.files.show(&world.authority.issue_until(2020));
+    node.until_logged("to 2020-01-01T00:00:00Z: the node keeps the previous content").await;
+    fresh().set("key", "value").await;
+    world.files.show(&world.authority.issue_with(begin(date_time_ymd(4000, 1, 1))));
+    node.until_logged("is valid only from 4000-01-01T00:00:00Z").await;
+    fresh().set("key", "value").await;
+    assert_eq!(node.api.metric("causeway_tls_files_bad").await, Some(1.0));
+
+    // The node reads the file within two seconds, and must take it later without another change.
+    let soon = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(4);
+    world.files.show(&world.authority.issue_with(begin(soon)));
+    node.until_logged("the files for TLS were reloaded").await;
+    fresh().set("key", "value").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_starts_with_an_expired_certificate_and_takes_a_new_one() {
+    let launch = Launch::temporary();
+    let authority = Authority::new("one");
+    let files = TlsFiles::new(&launch.directory, "node", &authority.issue_until(2020), &[&authority]);
+    let node = files.of(launch, &[authority.pem()]).start();
+    node.until_logged("this node's certificate has EXPIRED, at 2020-01-01T00:00:00Z").await;
+    node.until_logged("causeway runs").await;
+    assert!(node.api.request(Method::GET, "/read?key=key").send().await.unwrap_err().is_connect());
+    files.show(&authority.issue());
+    node.until_logged("the files for TLS were reloaded").await;
+    node.api.set("key", "value").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,11 @@
 //! Peers with separate ports that authenticate with certificates alone.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
 use causeway_replication::CALL;
 use causeway_testkit::{Api, Authority, Cluster, Issued, Launch, TlsFiles, client, free_ports, send, until};
+use rcgen::date_time_ymd;
 use reqwest::{Identity, Method};
 use tempfile::TempDir;
 
@@ -76,8 +78,13 @@ async fn expired_peer_certificate_is_refused_until_replaced() {
     spread(&world.cluster, 0).await;
     // This client uses a connection that exists already.
     let node2 = world.cluster.api(2);
-    world.files[2].show(&ours.issue_until(2020));
+    // The node reads the file within two seconds. It would not take a certificate that has expired by then.
+    let soon = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(6);
+    world.files[2].show(&ours.issue_with(|params| params.not_after = soon));
     world.cluster.nodes[2].until_logged("this node's certificate has EXPIRED").await;
+    // A connection outlasts its certificate, but not a change of the files.
+    world.files[2].show(&ours.issue_until(2020));
+    world.cluster.nodes[2].until_logged("this node's certificate has EXPIRED, at 2020").await;
     node2.set("late", "value").await;
     node2.until_peer(0, |peer| peer["why"].to_string().to_lowercase().contains("expired")).await;
     assert_eq!(world.cluster.api(0).read("late").await, None);
