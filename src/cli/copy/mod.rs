@@ -10,6 +10,7 @@ mod login;
 mod nested;
 mod pages;
 mod progress;
+mod selection;
 mod separation;
 mod side;
 mod source;
@@ -27,6 +28,7 @@ use self::address::ServerAddress;
 use self::info::ServerInfo;
 use self::login::SharedTls;
 use self::progress::Progress;
+use self::selection::KeySelection;
 use self::separation::ServerRelation;
 use self::side::CopySide;
 use self::source::Database;
@@ -72,22 +74,6 @@ pub struct CopyArgs {
     key_file: Option<PathBuf>,
 }
 
-impl CopyArgs {
-    /// Returns the argument of `SCAN … MATCH`, if only some keys are copied.
-    fn key_pattern(&self) -> Option<Vec<u8>> {
-        let Some(prefix) = &self.prefix else { return Some(self.pattern.as_ref()?.as_encoded_bytes().to_vec()) };
-        let mut pattern = Vec::new();
-        for byte in prefix.as_encoded_bytes() {
-            if br"\*?[]".contains(byte) {
-                pattern.push(b'\\');
-            }
-            pattern.push(*byte);
-        }
-        pattern.push(b'*');
-        Some(pattern)
-    }
-}
-
 /// How the databases are copied.
 struct CopyPlan {
     /// `None`: each key keeps its database.
@@ -104,11 +90,8 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     if from.database.is_none() && to.database.is_some() {
         return Err(CliError::Usage("TO names a database, so FROM must name one, too".to_owned()));
     }
-    let key_pattern = copy.key_pattern();
-    // An unset variable in a script must not turn the repair of one prefix into a copy of all keys.
-    if [&copy.prefix, &copy.pattern].into_iter().flatten().any(|text| text.is_empty()) {
-        return Err(CliError::Usage("--prefix or --pattern is empty: leave it out to copy all keys".to_owned()));
-    }
+    let selection = KeySelection::of(copy.prefix.as_ref(), copy.pattern.as_ref())?;
+    let key_pattern = selection.as_ref().map(KeySelection::pattern);
     let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
     let tls = SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) };
     let (source_database, target_database) = (from.database, to.database);
@@ -138,7 +121,9 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
     }
-    transfer.progress.finish()
+    let unmatched = selection.filter(|_| !transfer.progress.has_met_keys());
+    transfer.progress.finish()?;
+    unmatched.map_or(Ok(()), |selection| selection.report_no_match())
 }
 
 fn refuse_sentinel(argument: &str, info: &ServerInfo) -> Result<(), CliError> {

@@ -45,6 +45,10 @@ impl Progress {
         self.show();
     }
 
+    pub(super) fn has_met_keys(&self) -> bool {
+        self.visited > 0
+    }
+
     pub(super) fn count_evicted(&mut self, keys: u64) {
         self.evicted += keys;
     }

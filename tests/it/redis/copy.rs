@@ -77,3 +77,22 @@ async fn prefix_and_pattern_select_keys_in_all_databases() {
     to.client().expect("MGET ab1 b", json!([["old", "new"]]));
     assert!(copy(&["--prefix", ""]).failed(2).contains("leave it out to copy all keys"));
 }
+
+#[tokio::test]
+async fn selection_that_matches_no_key_names_its_mistake() {
+    let from = RedisNode::start(&[]).await;
+    let to = RedisNode::start(&[]).await;
+    from.client().call("SET cart/1 v; SELECT 1; SET cart/2 v");
+    for (option, text, code, remedy) in [
+        ("--prefix", "cart/*", 1, "or use --pattern"),
+        ("--prefix", "db1/cart/", 1, "end FROM with /1"),
+        ("--pattern", "db1/cart/*", 1, "end FROM with /1"),
+        ("--pattern", "cart/", 1, "add *"),
+        ("--prefix", "'cart/'", 1, "leave out the quotes"),
+        ("--prefix", "cart/\r", 1, r"'cart/\r': leave out"),
+        ("--prefix", "basket/", 0, "no key of FROM matches --prefix 'basket/'"),
+    ] {
+        let run = copy_with(&[option, text, &url(from.port), &url(to.port)]);
+        assert!(run.code == Some(code) && run.err.contains(remedy), "{run:?}");
+    }
+}
