@@ -216,7 +216,7 @@ async fn writes_of_a_node_without_the_cache_stay_although_the_evicting_node_cann
     until_size(ports[2], |bytes| (1..=LIMIT / 10 * 11).contains(&bytes)).await;
 }
 
-/// If each of these writes waited for room, the client would give up.
+/// If each of these writes waited for room, the test would give up.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_are_refused_at_once_while_a_peer_is_at_its_disk_reserve() {
     let (mut cluster, ports) = cluster(&[CACHE]).await;
@@ -225,9 +225,13 @@ async fn writes_are_refused_at_once_while_a_peer_is_at_its_disk_reserve() {
     let full = start_with_full_disk(&cluster.launches[2]).await;
     let first_reply = async || client.pipeline("SET k 1").pop().filter(|reply| reply != "+OK");
     assert_error(&until(first_reply, async || full.log()).await, "OOM");
-    for reply in client.pipeline(&["SET k 1"; 30].join("; ")) {
-        assert_error(&reply, "OOM");
-    }
+    let mut refusals = 0;
+    let is_refused_often = async || {
+        client.expect_error("SET k 1", "OOM");
+        refusals += 1;
+        (refusals == 30).then_some(())
+    };
+    until(is_refused_often, async || "the writes hang".into()).await;
     client.expect("DEL missing; SELECT 0; SET session 1; SELECT 1", json!([0, "+OK", "+OK", "+OK"]));
 
     full.kill();

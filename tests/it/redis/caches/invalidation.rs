@@ -130,7 +130,7 @@ impl SourceOfTruth {
     const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
     fn serve(&self, port: u16) {
-        let mut random = Random::new(port.into());
+        let mut random = Random::new(u64::from(port) + self.requests.load(Relaxed));
         let mut connection: Option<Client> = None;
         // Repeats a command until the node has answered it.
         let mut call = |command: &str| {
@@ -163,6 +163,18 @@ impl SourceOfTruth {
         }
     }
 
+    /// Runs a client at each node for as long as `phase` takes.
+    async fn serve_during(self: &Arc<Self>, ports: [u16; 3], phase: impl Future<Output = ()>) {
+        self.has_ended.store(false, Relaxed);
+        let clients = ports.map(|port| {
+            let source = self.clone();
+            std::thread::spawn(move || source.serve(port))
+        });
+        phase.await;
+        self.has_ended.store(true, Relaxed);
+        clients.into_iter().for_each(|client| client.join().unwrap());
+    }
+
     async fn until_more_requests(&self, count: u64) {
         let wanted = self.requests.load(Relaxed) + count;
         let are_made = async || (self.requests.load(Relaxed) >= wanted).then_some(());
@@ -188,29 +200,25 @@ async fn no_value_outlasts_its_last_delete_through_partitions_kills_and_state_tr
         hits: 0.into(),
         has_ended: false.into(),
     });
-    let clients = ports.map(|port| {
-        let source = source.clone();
-        std::thread::spawn(move || source.serve(port))
-    });
-    source.until_more_requests(sized(2_000, 100_000) as u64).await;
+    source.serve_during(ports, source.until_more_requests(sized(2_000, 100_000) as u64)).await;
     println!("without faults, {} of {} requests hit", source.hits.load(Relaxed), source.requests.load(Relaxed));
     for round in 0..sized(3, 12) {
-        cluster.cut_off(round % 3);
-        source.until_more_requests(300).await;
+        let faults = async {
+            cluster.cut_off(round % 3);
+            source.until_more_requests(1_000).await;
+            cluster.restart((round + round / 3) % 3).await;
+            source.until_more_requests(1_000).await;
+        };
+        // The clients pause before the nodes meet, because further deletes would remove stale values by chance.
+        source.serve_during(ports, faults).await;
+        if round % 3 == 2 {
+            heal_by_state_transfer(&cluster, ports).await;
+        }
         cluster.heal();
-        cluster.restart((round + round / 3) % 3).await;
-        source.until_more_requests(300).await;
+        cluster.until_converged().await;
+        for port in ports {
+            let is_fresh = async || source.stale_keys(port).is_empty().then_some(());
+            until(is_fresh, async || format!("stale keys in round {round}: {:?}", source.stale_keys(port))).await;
+        }
     }
-    cluster.cut_off(2);
-    source.until_more_requests(300).await;
-    // Further deletes would remove stale values by chance.
-    source.has_ended.store(true, Relaxed);
-    clients.into_iter().for_each(|client| client.join().unwrap());
-    heal_by_state_transfer(&cluster, ports).await;
-    for port in ports {
-        let is_fresh = async || source.stale_keys(port).is_empty().then_some(());
-        until(is_fresh, async || format!("stale keys: {:?}", source.stale_keys(port))).await;
-    }
-    cluster.until_converged().await;
-    assert!(ports.iter().all(|port| source.stale_keys(*port).is_empty()));
 }
