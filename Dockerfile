@@ -48,10 +48,6 @@ COPY --from=build /image/causeway /image/causeway.cdx.json /image/licences.txt /
 ENV CAUSEWAY_DATA_DIR=/data \
     CAUSEWAY_LISTEN=0.0.0.0:8000 \
     CAUSEWAY_PEER_LISTEN=0.0.0.0:7000
-# By default, the allocator keeps freed memory for a second, and asks for huge pages, which it can't give back in part. A large
-# write would need a quarter more of the container's limit.
-ENV MIMALLOC_PURGE_DELAY=10 \
-    MIMALLOC_ALLOW_THP=0
 USER 65532:65532
 EXPOSE 8000 7000
 STOPSIGNAL SIGTERM

@@ -49,9 +49,13 @@ x-environment: &environment
   CAUSEWAY_REDIS_CACHE_MAX_BYTES: ${CAUSEWAY_REDIS_CACHE_MAX_BYTES:-}
   # See docs/redis/failover.md.
   CAUSEWAY_SENTINEL_NAMES: ${CAUSEWAY_SENTINEL_NAMES:-}
+  # What the node plans with; by default its limit, CAUSEWAY_MEMORY.
+  CAUSEWAY_MEMORY_BYTES: ${CAUSEWAY_MEMORY_BYTES:-}
   # Containers on `edge` may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .edge
   CAUSEWAY_SECRET_FILE: /run/causeway/secret
+  # The ports are published only at 127.0.0.1. Before you change that, give the clients tokens (docs/operating/security.md).
+  CAUSEWAY_ALLOW_ANONYMOUS: "1"
   CAUSEWAY_TRACES_URL: http://localhost:16686/trace/{trace_id}
   OTEL_EXPORTER_OTLP_ENDPOINT: ${CAUSEWAY_OTLP_ENDPOINT:-http://jaeger:4317}
 
@@ -90,6 +94,7 @@ services:
       CAUSEWAY_NODE_ID: "0"
       CAUSEWAY_PEER_LISTEN: node0.replication:7000
       CAUSEWAY_REDIS_ADVERTISE: 127.0.0.1:6390
+      CAUSEWAY_CONSOLE_URL: http://127.0.0.1:8000
       OTEL_SERVICE_NAME: node0
 
   node1:
@@ -102,6 +107,7 @@ services:
       CAUSEWAY_NODE_ID: "1"
       CAUSEWAY_PEER_LISTEN: node1.replication:7000
       CAUSEWAY_REDIS_ADVERTISE: 127.0.0.1:6391
+      CAUSEWAY_CONSOLE_URL: http://127.0.0.1:8001
       OTEL_SERVICE_NAME: node1
 
   node2:
@@ -114,6 +120,7 @@ services:
       CAUSEWAY_NODE_ID: "2"
       CAUSEWAY_PEER_LISTEN: node2.replication:7000
       CAUSEWAY_REDIS_ADVERTISE: 127.0.0.1:6392
+      CAUSEWAY_CONSOLE_URL: http://127.0.0.1:8002
       OTEL_SERVICE_NAME: node2
 
   # Makes `docker compose up -d` return only when the nodes are healthy. It has no container, because `up --wait` fails if one exits.
@@ -130,7 +137,9 @@ services:
   jaeger:
     image: ${CAUSEWAY_JAEGER_IMAGE:-jaegertracing/jaeger:2.22.0}
     # Limits the traces to a number that fits into memory.
-    command: ["--set=extensions.jaeger_storage.backends.some_storage.memory.max_traces=50000"]
+    command:
+      - --set=extensions.jaeger_storage.backends.some_storage.memory.max_traces=50000
+      - --set=service.telemetry.logs.level=warn
     # Without this, Jaeger traces its own requests and takes 10 s to stop.
     environment: {OTEL_TRACES_SAMPLER: always_off}
     container_name: jaeger

@@ -48,6 +48,8 @@ x-environment: &environment
   CAUSEWAY_REDIS_CACHE_MAX_BYTES: ${CAUSEWAY_REDIS_CACHE_MAX_BYTES:-}
   # See docs/redis/failover.md.
   CAUSEWAY_SENTINEL_NAMES: ${CAUSEWAY_SENTINEL_NAMES:-}
+  # What the node plans with; by default its limit, CAUSEWAY_MEMORY.
+  CAUSEWAY_MEMORY_BYTES: ${CAUSEWAY_MEMORY_BYTES:-}
   # Services on the client network may also use names such as node0.edge.
   CAUSEWAY_HOSTS: .${CAUSEWAY_EDGE_NETWORK:-edge}
   CAUSEWAY_SECRET_FILE: /run/secrets/causeway-secret

@@ -1,5 +1,6 @@
 //! Starts the parts of a node, each with its own options from the configuration, and stops them in order. Only wiring.
 
+mod allocator;
 mod servers;
 mod signals;
 
@@ -19,8 +20,8 @@ use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
 use causeway_net::security::secrets;
 use causeway_node::{
-    AdmissionLimit, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired, keep_removing_tombstones,
-    keep_sweeping,
+    AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired,
+    keep_removing_tombstones, keep_sweeping,
 };
 use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
@@ -35,16 +36,11 @@ use prometheus::Registry;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{Instrument, error, info, info_span, warn};
 
 use self::servers::{ListenerTask, ServerParts, bind, http_options, serve};
 use self::signals::Signals;
-
-/// One thread often frees memory that another thread allocated. With the system's allocator, this costs a sixth of all
-/// CPU time.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The source revision, if `deploy/binary` built this program.
 const REVISION: Option<&str> = option_env!("CAUSEWAY_REVISION");
@@ -54,6 +50,9 @@ const REVISION: Option<&str> = option_env!("CAUSEWAY_REVISION");
 const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
+
+/// The exit code after a change of the configuration: `EX_TEMPFAIL`. Many supervisors restart only a process that fails.
+const RESTART_CODE: u8 = 75;
 
 #[derive(Debug, thiserror::Error)]
 enum StartError {
@@ -74,6 +73,7 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
 }
 
 fn main() -> ExitCode {
+    allocator::tune();
     let line = causeway_cli::parse(REVISION);
     if let Some(command) = &line.command {
         return causeway_cli::run(command);
@@ -86,7 +86,7 @@ fn main() -> ExitCode {
             eprintln!("causeway: {problems}");
             if problems.0.iter().any(|problem| matches!(problem, ConfigProblem::Missing { .. })) {
                 eprintln!(
-                    "To try a node on this machine: causeway 0 8000 8000. All commands and settings: causeway --help"
+                    "To try a node on this machine: causeway 0 8000 8000. All commands: causeway --help. All settings: causeway settings"
                 );
             }
             ExitCode::from(2)
@@ -109,14 +109,10 @@ fn run(config: Config, changes: ConfigWatch) -> ExitCode {
     let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry));
     // Nobody needs the remaining tasks any more, and they must not delay the exit.
     runtime.shutdown_background();
-    match outcome {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            error!(%error, "this node did not start");
-            ExitCode::FAILURE
-        }
-    }
+    outcome.unwrap_or_else(|error| {
+        error!(%error, "this node did not start");
+        ExitCode::FAILURE
+    })
 }
 
 /// Starts the runtime and the telemetry. Nothing can be logged before.
@@ -129,8 +125,12 @@ fn start_telemetry(config: &Config) -> Result<(Runtime, Telemetry), StartError> 
     Ok((runtime, telemetry))
 }
 
-/// Runs a node until a signal stops it. Returns whether all work in progress was finished.
-async fn start_and_stop(config: Arc<Config>, changes: ConfigWatch, telemetry: Telemetry) -> Result<bool, StartError> {
+/// Runs a node until a signal stops it.
+async fn start_and_stop(
+    config: Arc<Config>,
+    changes: ConfigWatch,
+    telemetry: Telemetry,
+) -> Result<ExitCode, StartError> {
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
     let registry = Registry::new();
     telemetry.register(&registry);
@@ -148,16 +148,12 @@ async fn start_and_stop(config: Arc<Config>, changes: ConfigWatch, telemetry: Te
             // Opening may take long. A stop may interrupt it: acknowledged writes are safe, and the next start opens
             // the data again.
             info!("{name}: stopped before the data was open");
-            return Ok(true);
+            return Ok(ExitCode::SUCCESS);
         }
     };
     telemetry.attach(running.handle.clone());
     metrics.attach(&registry, running.handle.clone());
-    tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, running.handle.clone())));
-    tokio::spawn(watched("the removal of expired values", keep_removing_expired(running.handle.clone())));
-    tokio::spawn(watched("the removal of tombstones", keep_removing_tombstones(running.handle.clone())));
-    tokio::spawn(watched("the sweep of removed elements", keep_sweeping(running.handle.clone())));
-    tokio::spawn(watched("the upkeep of caches", causeway_node::keep_caches(running.handle.clone())));
+    spawn_upkeep(&running.handle, metrics);
     let listeners = bind(&config).await?;
     let keys = secrets::start(config.secrets.clone(), &config.cluster, &registry);
     let clients = secrets::start_tokens(config.tokens.clone(), &registry);
@@ -194,8 +190,17 @@ async fn start_and_stop(config: Arc<Config>, changes: ConfigWatch, telemetry: Te
     // function drops their set, or with the node.
     let _senders = causeway_replication::spawn(&urls, &mut running, observer, options);
     start.in_scope(|| banner(&config));
+    tokio::spawn(name_the_console(config.console_url.clone(), running.handle.clone()));
     drop(start);
     Ok(run_until_signal(signals, changes.run(config.stops_on_change), running, servers, stop, telemetry).await)
+}
+
+fn spawn_upkeep(node: &NodeHandle, metrics: Arc<NodeMetrics>) {
+    tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, node.clone())));
+    tokio::spawn(watched("the removal of expired values", keep_removing_expired(node.clone())));
+    tokio::spawn(watched("the removal of tombstones", keep_removing_tombstones(node.clone())));
+    tokio::spawn(watched("the sweep of removed elements", keep_sweeping(node.clone())));
+    tokio::spawn(watched("the upkeep of caches", causeway_node::keep_caches(node.clone())));
 }
 
 /// Starts the thread for role reports and for the consensus group. If these waited behind clients, a busy node would seem cut off.
@@ -204,8 +209,8 @@ fn start_role_thread() -> Result<ExpressThread, StartError> {
     Ok(ExpressThread { mark: causeway_replication::ROLE_MARK, workers: workers.into() })
 }
 
-/// Waits for a signal, for `reconfigured` or for the failure of a background task, then stops the node. Returns whether it was
-/// no failure, and all work in progress was finished.
+/// Waits for a signal, for `reconfigured` or for the failure of a background task, then stops the node. It succeeds only after
+/// a signal, and if all work in progress was finished.
 async fn run_until_signal(
     mut signals: Signals,
     reconfigured: impl Future<Output = ()>,
@@ -213,30 +218,31 @@ async fn run_until_signal(
     servers: Vec<ListenerTask>,
     stop: watch::Sender<bool>,
     telemetry: Telemetry,
-) -> bool {
+) -> ExitCode {
     let name = tokio::select! {
         biased;
         name = signals.next() => name,
         () = reconfigured => {
             info!("the configuration file has changed: stopping, to start with it (CAUSEWAY_STOP_ON_CHANGE)");
-            return finish(running, servers, stop, telemetry).await;
+            finish(running, servers, stop, telemetry).await;
+            return RESTART_CODE.into();
         }
         _ = &mut running.ended => {
             error!("the node's own thread has ended: a bug; the process ends with it");
-            return false;
+            return ExitCode::FAILURE;
         }
         failure = background::failure("") => {
             error!("{failure}: a bug; the node stops, so that a restart can take its work up again");
             finish(running, servers, stop, telemetry).await;
-            return false;
+            return ExitCode::FAILURE;
         }
     };
     info!("{name}: stopping; a second signal ends this process at once");
     tokio::select! {
-        finished = finish(running, servers, stop, telemetry) => finished,
+        finished = finish(running, servers, stop, telemetry) => if finished { ExitCode::SUCCESS } else { ExitCode::FAILURE },
         name = signals.next() => {
             warn!("{name}: ended before everything under way was finished");
-            false
+            ExitCode::FAILURE
         }
     }
 }
@@ -304,6 +310,21 @@ fn max_op_bytes(config: &Config) -> usize {
     (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
 }
 
+/// Logs where to look, after the other lines of a healthy start.
+async fn name_the_console(url: Option<String>, node: NodeHandle) {
+    const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+    const MAX_CHECKS: usize = 40;
+    let Some(url) = url else { return };
+    for _ in 0..MAX_CHECKS {
+        let role = node.roles().report();
+        if node.view().links.iter().all(|link| link.has_answered) && (role.primary.is_some() || !role.takes_part()) {
+            break;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+    info!("the console is at {url}");
+}
+
 fn banner(config: &Config) {
     let peers: Vec<&str> = config.peers.iter().map(|peer| peer.url.as_str()).collect();
     info!(
@@ -317,6 +338,7 @@ fn banner(config: &Config) {
         peer_listen = %config.peer_listen,
         peers = peers.join(","),
         memory_bytes = config.memory.0,
+        purge_delay_ms = allocator::purge_delay_ms(),
         data_dir = %absolute(&config.data_dir).display(),
         "causeway runs",
     );

@@ -254,7 +254,11 @@ fn redis_options(
         pubsub_bytes: config.max_pubsub_bytes,
         port: config.redis_listen.map_or(0, |address| address.port()),
         only_sentinel: false,
-        master_names: MasterNames::with_aliases(&config.sentinel_aliases.nearest, &config.sentinel_aliases.primary),
+        master_names: MasterNames::with_aliases(
+            &config.sentinel_aliases.nearest,
+            &config.sentinel_aliases.primary,
+            &config.sentinel_aliases.local,
+        ),
         clients: api.clients.clone(),
         sampler: api.sampler.clone(),
         metrics: RedisMetrics::register(registry, api.metrics.shared().clone()).into(),

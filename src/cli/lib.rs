@@ -14,6 +14,7 @@ mod drain;
 mod failure;
 mod get;
 mod healthcheck;
+mod help;
 mod init;
 mod keys;
 mod members;
@@ -37,17 +38,6 @@ use clap_complete::Shell;
 use failure::CliError;
 use tokio::runtime;
 
-const AFTER_HELP: &str = "\
-Without arguments a node is configured by its environment (--help lists the variables).
-
-Examples:
-  causeway set greeting hello        writes a key at the node of this environment, else at 127.0.0.1:8000
-  causeway status --node node1:8000  shows the cluster as that node knows it
-  causeway init HOST1 HOST2 HOST3    writes the files for a cluster on three machines
-  causeway 0 8000 8000               one node
-  causeway 0 8000 '8000,8001' &      two nodes on this machine
-  causeway 1 8001 '8000,8001' &";
-
 const START_TIP: &str =
     "a node starts without a command: 'causeway 0 8000 8000' for a trial, or 'CAUSEWAY_CONFIG=causeway.toml causeway'";
 
@@ -57,7 +47,7 @@ says if the write may have been made) or a refusal";
 
 /// A replicated key-value store that stays writable in every partition.
 #[derive(Debug, Parser)]
-#[command(name = "causeway", version, after_help = AFTER_HELP, args_conflicts_with_subcommands = true)]
+#[command(name = "causeway", version, after_help = help::EXAMPLES, args_conflicts_with_subcommands = true)]
 pub struct CommandLine {
     /// The command to run instead of a node.
     #[command(subcommand)]
@@ -187,7 +177,7 @@ pub enum CliCommand {
     /// Either side can be Redis, Valkey or a node. Each key replaces the target's key of that name, so the command can be
     /// repeated. It prints a line for each key that it leaves out.
     #[command(
-        after_help = "Exit codes: 0 copied, 1 something was left out, 2 wrong command line, 3 no answer or a refusal"
+        after_help = "Exit codes: 0 copied, 1 something was left out or the selection looks mistaken, 2 wrong command line, 3 no answer or a refusal"
     )]
     Copy(copy::CopyArgs),
     /// Writes a folder for each host of a cluster, with TLS and a first token; adds, removes and replaces hosts
@@ -211,6 +201,8 @@ pub enum CliCommand {
                       FILE is unchanged"
     )]
     Secret(credentials::SecretArgs),
+    /// Lists the settings of a node, with their defaults
+    Settings,
     /// Prints a script that lets a shell complete commands and options
     Completions {
         /// The shell
@@ -260,6 +252,7 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
         CliCommand::Init(init) => init::run(init),
         CliCommand::Token(token) => credentials::token(token),
         CliCommand::Secret(secret) => credentials::secret(secret),
+        CliCommand::Settings => output::line(help::settings()),
         CliCommand::Completions { shell } => print_completions(*shell),
         CliCommand::Healthcheck(check) => healthcheck::run(check).await,
     }
@@ -276,7 +269,7 @@ fn print_completions(shell: Shell) -> Result<(), CliError> {
 pub fn parse(revision: Option<&str>) -> CommandLine {
     let version = env!("CARGO_PKG_VERSION");
     let version = revision.map_or(version.to_owned(), |revision| format!("{version} ({revision})"));
-    let mut command = CommandLine::command().version(version).after_long_help(long_help());
+    let mut command = help::grouped(CommandLine::command().version(version));
     if let Some(first) = unknown_command(&command, std::env::args_os().skip(1)) {
         let tip = tip_for(&command, &first).map(|tip| format!("\n\n  tip: {tip}")).unwrap_or_default();
         command.error(ErrorKind::InvalidSubcommand, format!("there is no command '{first}'{tip}")).exit();
@@ -312,34 +305,6 @@ fn tip_for(command: &clap::Command, word: &str) -> Option<String> {
     Some(format!("there is '{meant}'"))
 }
 
-fn long_help() -> String {
-    let mut help = format!("{AFTER_HELP}\n\nEnvironment:\n");
-    for setting @ config::Setting { default, about, .. } in config::SETTINGS {
-        let default = default.map(|default| format!(" [default: {default}]")).unwrap_or_default();
-        help.push_str(&format!("  {}\n          {about}{default}\n", setting.variable()));
-    }
-    help.push_str(
-        "  CAUSEWAY_CONFIG
-          A TOML file with the same settings, as node_id, cluster, ...; the environment overrides it
-  OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_SERVICE_NAME, OTEL_TRACES_SAMPLER, ...
-          Traces, as OpenTelemetry defines them; without an endpoint there are none
-
-Exit codes of a node:
-  0  stopped by SIGTERM or SIGINT, after finishing all work in progress
-  1  could not start, stopped by an error or before everything was finished
-  2  the command line or the configuration is wrong
-
-Exit codes of commands:
-  0  done
-  1  done, and the answer is no: no such key (get, touch), too few acknowledgements in time (writes), the nodes differ
-     (verify) or disagree (members), the others lack something (drain), the file is damaged (backup, restore),
-     something was left out (copy), not ready (healthcheck)
-  2  the command line or the configuration is wrong
-  3  could not be done: no answer, or the node refused",
-    );
-    help
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -364,15 +329,5 @@ mod tests {
     fn a_command_stands_alone() {
         assert!(matches!(parse(&["healthcheck"]).unwrap().command, Some(CliCommand::Healthcheck(_))));
         assert_eq!(parse(&["healthcheck", "0"]).unwrap_err().exit_code(), 2);
-    }
-
-    #[test]
-    fn help_lists_every_setting_with_its_default() {
-        let help = long_help();
-        for setting in config::SETTINGS {
-            let default = setting.default.map_or(String::new(), |default| format!(" [default: {default}]"));
-            let entry = format!("{}\n          {}{default}\n", setting.variable(), setting.about);
-            assert!(help.contains(&entry), "{help}");
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! Which nodes the Sentinel names `nearest` and `primary` stand for. docs/redis/failover.md describes them for users.
+//! Which nodes the Sentinel names `nearest`, `local` and `primary` stand for. docs/redis/failover.md describes them for users.
 //!
 //! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
 //! `replication` makes the calls. [`causeway_protocol::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
@@ -124,8 +124,13 @@ impl Roles {
         let before = choice.report().primary;
         let now = self.views.mono_time();
         let is_unavailable = self.ordered().is_some_and(|ordered| self.follow_group(ordered, &mut choice));
-        let is_unfit = is_unavailable || self.has_resigned.load(Ordering::Relaxed);
-        choice.decide(now, if is_unfit { Fitness::Unfit } else { self.health.fitness() });
+        let fitness = match self.health.fitness() {
+            _ if self.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
+            Fitness::Serving if is_unavailable => Fitness::Local,
+            _ if is_unavailable => Fitness::Unfit,
+            fitness => fitness,
+        };
+        choice.decide(now, fitness);
         let (report, directory) = (choice.report(), choice.directory());
         if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
             tracing::info!(term = report.term, "node {primary} is the primary");

@@ -50,6 +50,8 @@ pub(super) fn is_pattern(pattern: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MasterKind {
     Nearest,
+    /// Like `Nearest`, but a node also names itself while it refuses ordered writes.
+    Local,
     Primary,
 }
 
@@ -60,16 +62,21 @@ pub(super) struct MasterName {
     pub(super) kind: MasterKind,
 }
 
-/// The names `nearest` and `primary`, and their aliases.
+/// The names `nearest`, `primary` and `local`, and their aliases.
 #[derive(Clone, Debug)]
 pub struct MasterNames(Vec<MasterName>);
 
 impl MasterNames {
-    pub fn with_aliases(of_nearest: &[String], of_primary: &[String]) -> Self {
+    pub fn with_aliases(of_nearest: &[String], of_primary: &[String], of_local: &[String]) -> Self {
         let name = |text: &str, kind| MasterName { text: text.to_owned(), kind };
         let mut names = vec![name("nearest", MasterKind::Nearest), name("primary", MasterKind::Primary)];
         names.extend(of_nearest.iter().map(|alias| name(alias, MasterKind::Nearest)));
         names.extend(of_primary.iter().map(|alias| name(alias, MasterKind::Primary)));
+        names.extend(of_local.iter().map(|alias| name(alias, MasterKind::Local)));
+        // A setting for release 0.5.0 may give this name another meaning.
+        if names.iter().all(|name| name.text != "local") {
+            names.push(name("local", MasterKind::Local));
+        }
         Self(names)
     }
 
@@ -93,14 +100,17 @@ pub(super) struct Master {
 impl MasterKind {
     pub(super) fn demand(self) -> SentinelDemand {
         match self {
-            Self::Nearest => SentinelDemand::Nearest,
+            Self::Nearest | Self::Local => SentinelDemand::Nearest,
             Self::Primary => SentinelDemand::Primary,
         }
     }
 
     pub(super) fn master(self, directory: &Directory) -> Option<Master> {
         match self {
-            Self::Nearest => {
+            Self::Local if directory.serves_locally => {
+                Some(Master { address: directory.own.clone()?, is_down: false, epoch: 0 })
+            }
+            Self::Nearest | Self::Local => {
                 let address = directory.substitute.clone().or_else(|| directory.own.clone())?;
                 Some(Master { address, is_down: !directory.is_available && directory.substitute.is_none(), epoch: 0 })
             }

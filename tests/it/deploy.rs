@@ -217,3 +217,11 @@ async fn a_node_leaves_no_core_dump() {
     // A limit of one byte, where the node may set it, also prevents dumps that go to a program.
     assert!(core.iter().all(|limit| *limit <= 1), "{limits}");
 }
+
+/// Compose reads `.env`, but passes only the variables on that its file names.
+#[test]
+fn files_with_a_memory_limit_pass_the_plan_on() {
+    for file in ["docker-compose.yml", "deploy/swarm.yml", "src/cli/init/compose.yml"] {
+        assert!(text(file).contains("CAUSEWAY_MEMORY_BYTES: ${CAUSEWAY_MEMORY_BYTES:-}\n"), "{file}");
+    }
+}

@@ -9,9 +9,10 @@ use std::path::Path;
 use causeway_util::text;
 use config::{Environment, File, FileFormat, Map, Source, Value, ValueKind};
 
+use super::parse;
 use super::problem::{ConfigProblem, ConfigProblems, nearest};
 use super::settings::SETTINGS;
-use super::{memory, parse};
+use super::system_memory::SystemMemory;
 use crate::NodeArguments;
 
 /// The prefix of all variables. In the file, the names have no prefix and are in lower case.
@@ -48,8 +49,7 @@ pub struct ConfigSources {
     pub(crate) arguments: Option<NodeArguments>,
     /// Whether the log goes to a terminal.
     pub(crate) terminal: bool,
-    /// The memory limit of the container, if there is one.
-    pub(crate) container_bytes: Option<u64>,
+    pub(crate) memory: SystemMemory,
 }
 
 impl ConfigSources {
@@ -58,7 +58,7 @@ impl ConfigSources {
             environment: std::env::vars_os().collect(),
             arguments,
             terminal: std::io::stderr().is_terminal(),
-            container_bytes: memory::container_limit(Path::new("/")),
+            memory: SystemMemory::read(Path::new("/")),
         }
     }
 
@@ -132,9 +132,17 @@ impl MergedValues {
         let form = if is_size { "in bytes or with a unit, such as 256Mi or 1GB" } else { "without leading zeros" };
         let expected = format!("a whole number from {} to {}, {form}", range.start(), range.end());
         let text = as_text(self.required(key, &expected)?);
+        let has_unit = text.as_ref().is_some_and(|text| text.ends_with(char::is_alphabetic));
         let number = text.and_then(|text| if is_size { parse::size(&text) } else { parse::number(&text) });
-        let number = number.filter(|number| range.contains(number));
-        number.or_else(|| self.invalid(key, &expected))
+        match number {
+            Some(number) if range.contains(&number) => Some(number),
+            // In Docker, `256m` is another size.
+            Some(bytes) if has_unit => self.invalid(
+                key,
+                &format!("{expected}; it has {bytes} bytes, because only Ki, Mi and Gi are powers of 1,024"),
+            ),
+            _ => self.invalid(key, &expected),
+        }
     }
 
     /// Parses a number on which no other check depends. An invalid value yields 0, and [`Self::finish`] then fails.

@@ -1,14 +1,13 @@
 //! The memory of a node, and the settings that derive from it. Their defaults in [`SETTINGS`](super::SETTINGS) are those for 1 GiB.
 
-use std::fs;
 use std::ops::RangeInclusive;
-use std::path::Path;
 
 use causeway_protocol::types::OpSize;
 use causeway_util::budget::WRITE_FACTOR;
 
 use super::Limits;
 use super::layers::MergedValues;
+use super::system_memory::SystemMemory;
 
 const USUAL_BYTES: u64 = 1 << 30;
 /// With less, the longest request would not fit.
@@ -24,13 +23,15 @@ const USUAL_WRITE_BUFFER_BYTES: u64 = 32 << 20;
 pub struct Memory(pub u64);
 
 impl Memory {
-    pub(super) fn take(values: &mut MergedValues, container: Option<u64>) -> Self {
+    pub(super) fn take(values: &mut MergedValues, system: SystemMemory) -> Self {
         let configured = values.optional_limit("memory_bytes", MIN_BYTES..=MAX_BYTES);
-        let bytes = configured.or(container).unwrap_or(USUAL_BYTES).clamp(MIN_BYTES, MAX_BYTES);
-        if let Some(container) = container.filter(|container| *container < bytes) {
+        let least = system.least.unwrap_or(u64::MAX);
+        let by_default = system.own.unwrap_or(USUAL_BYTES).min(least);
+        let bytes = configured.unwrap_or(by_default).clamp(MIN_BYTES, MAX_BYTES);
+        if least < bytes {
             values.warnings.push(format!(
-                "the container's memory limit is {container} bytes, but the node plans with {bytes} (CAUSEWAY_MEMORY_BYTES): \
-                 under load, the kernel may kill it"
+                "this process may use {least} bytes of memory, but the node plans with {bytes} (CAUSEWAY_MEMORY_BYTES): \
+                 under load, the kernel may kill it. With Compose, CAUSEWAY_MEMORY sets the container's limit"
             ));
         }
         Self(bytes)
@@ -88,25 +89,4 @@ impl Memory {
         let raised = port_bytes.saturating_sub(self.scale(USUAL_PORT_BYTES) as usize);
         (WRITE_FACTOR * largest_write).max(self.0 as usize / 2) + raised
     }
-}
-
-/// Returns the memory limit of this process's control group, if it has one. `root` is that of the file system.
-pub(super) fn container_limit(root: &Path) -> Option<u64> {
-    /// Version 1 shows no limit as a number near 2⁶³, and version 2 as `max`.
-    const UNLIMITED: u64 = 1 << 60;
-    let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
-    let limit_of = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            }
-            _ => return None,
-        };
-        // A container may have its own group at the mount point, and still see the host's name for it.
-        let read = |group: &str| fs::read_to_string(root.join(mount).join(group).join(file));
-        read(group).or_else(|_| read("")).ok()?.trim().parse().ok()
-    };
-    groups.lines().filter_map(limit_of).find(|bytes| *bytes < UNLIMITED)
 }

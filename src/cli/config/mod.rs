@@ -13,6 +13,7 @@ mod problem;
 mod protection;
 mod redis;
 mod settings;
+mod system_memory;
 #[cfg(test)]
 mod tests;
 
@@ -80,6 +81,7 @@ pub struct Config {
     pub logs_json: bool,
     /// The address of a page that shows a trace; `{trace_id}` in it stands for the trace's id.
     pub traces_url: Option<String>,
+    pub console_url: Option<String>,
     pub memory: Memory,
     pub limits: Limits,
     pub replication: Replication,
@@ -229,11 +231,12 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
     let removed = peers::take_removed(values, node, peers.as_deref());
     let hosts = peers::take_hosts(values, node, peer_listen.as_ref());
     let data_dir = values.optional_text("data_dir", parse::path);
-    let memory = Memory::take(values, input.container_bytes);
+    let memory = Memory::take(values, input.memory);
     let limits = take_limits(values, memory);
     Some(Config {
         log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
         logs_json: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(!input.terminal),
+        console_url: values.optional_text("console_url", |url| Ok(url.to_owned())).flatten(),
         traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
         memory,
         limits,

@@ -27,6 +27,7 @@ pub(super) struct Protection {
     pub(super) secrets: Option<(PathBuf, Secrets)>,
     pub(super) tokens: Option<(PathBuf, Tokens)>,
     insecure: bool,
+    allows_anonymous: bool,
 }
 
 const SECRETS: &str = "a file with a secret of at least 32 characters, or several, one per line";
@@ -36,9 +37,10 @@ const TOKENS: &str = "a file with tokens, NAME SCOPES PREFIXES HASH per line, as
 pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
     // All settings are read before the first `?`, so that every problem is reported.
     let insecure = values.switch("insecure");
+    let allows_anonymous = values.switch("allow_anonymous");
     let secrets = read(values, "secret_file", SECRETS, secrets::read);
     let tokens = read(values, "tokens_file", TOKENS, secrets::read_tokens);
-    Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure? })
+    Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure?, allows_anonymous: allows_anonymous? })
 }
 
 /// Reads a file if one is configured. Returns `None` after recording a problem.
@@ -116,7 +118,7 @@ impl Protection {
         let only_clients = !matches!(peers, Some(PeerListen::WithClients));
         let requires_peer_certificates = files.identity.is_some() && files.authorities.is_some();
         let is_protected = self.secrets.is_some() || (requires_peer_certificates && only_clients);
-        if is_protected && self.tokens.is_none() {
+        if is_protected && self.tokens.is_none() && !self.allows_anonymous {
             for (setting, address) in [("CAUSEWAY_LISTEN", listen), ("CAUSEWAY_REDIS_LISTEN", redis)] {
                 let open = address.filter(|address| !is_local(*address));
                 values.warnings.extend(open.map(|address| format!("{setting} is {address}, {NO_TOKENS}")));

@@ -19,7 +19,7 @@ const CACHES_KEY: &str = "redis_cache";
 const MAJORITY_KEY: &str = "redis_ordered_majority";
 const NAMES_KEY: &str = "sentinel_names";
 const EXPECTED_DATABASES: &str = "numbers of databases from 0 to 15, such as 0,2; or only the word all or none";
-const EXPECTED_NAMES: &str = "NAME=primary or NAME=nearest, with commas between, such as mymaster=primary. A name has up \
+const EXPECTED_NAMES: &str = "NAME=primary, NAME=nearest or NAME=local, with commas between, such as mymaster=primary. A name has up \
                               to 64 letters, digits, '.', '_' or '-', and occurs once";
 
 pub(super) fn take_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
@@ -108,11 +108,12 @@ fn take_databases(values: &mut MergedValues, key: &str) -> Option<u16> {
     }
 }
 
-/// Other names for the Sentinel names `nearest` and `primary`.
+/// Other names for the Sentinel names `nearest`, `primary` and `local`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SentinelAliases {
     pub nearest: Vec<String>,
     pub primary: Vec<String>,
+    pub local: Vec<String>,
 }
 
 /// Returns `None` after recording a problem.
@@ -125,6 +126,7 @@ pub(super) fn take_aliases(values: &mut MergedValues) -> Option<SentinelAliases>
         let names = match meaning.trim().to_ascii_lowercase().as_str() {
             "nearest" => &mut aliases.nearest,
             "primary" => &mut aliases.primary,
+            "local" => &mut aliases.local,
             _ => return Err(EXPECTED_NAMES),
         };
         names.push(parse::name(name.trim()).ok().filter(|name| taken.insert(name.clone())).ok_or(EXPECTED_NAMES)?);

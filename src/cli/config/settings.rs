@@ -8,7 +8,7 @@ pub(crate) struct Setting {
     pub(crate) key: &'static str,
     /// The value if no other layer has one.
     pub(crate) default: Option<&'static str>,
-    /// The description in `--help` and docs/operating/configuration.md.
+    /// The description in `causeway settings` and docs/operating/configuration.md.
     pub(crate) about: &'static str,
 }
 
@@ -71,6 +71,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         "More host names of this node, separated by commas; .edge allows all names that end in it, * any name",
     ),
     setting("insecure", Some("0"), "1: accept connections from other machines even without a secret"),
+    setting("allow_anonymous", Some("0"), "1: don't warn that clients need no token"),
     setting("data_dir", None, "Directory for the data [default: ./causeway-data/ID]"),
     setting(
         "stop_on_change",
@@ -79,6 +80,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     ),
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
     setting("log_format", None, "pretty or json [default: pretty on a terminal]"),
+    setting("console_url", None, "URL at which people reach this node's console, for the log"),
     setting("traces_url", None, "URL for the console's links to traces, with {trace_id} as a placeholder"),
     setting(
         "memory_bytes",

@@ -33,6 +33,7 @@ services:
     environment:
       CAUSEWAY_CONFIG: causeway.toml
       CAUSEWAY_STOP_ON_CHANGE: "1"
+      CAUSEWAY_MEMORY_BYTES: ${CAUSEWAY_MEMORY_BYTES:-}
       # The image's values would override the file.
       CAUSEWAY_LISTEN: ""
       CAUSEWAY_PEER_LISTEN: ""

@@ -35,6 +35,10 @@ impl SpanQueue {
 /// The `error.type` of a push that the peer refused because it lists this node as removed.
 const REMOVED: &str = "removed";
 
+/// Nodes that are started together may take so long to listen. Until then, a peer that can't be reached is no cause for a warning.
+const START_PATIENCE: Duration = Duration::from_secs(10);
+const UNREACHABLE: [&str; 3] = ["lookup", "connect", "connect-timeout"];
+
 /// Logs events, and passes them to the thread that makes spans if there is one.
 pub(super) struct TelemetryObserver {
     /// The node that is watched.
@@ -44,6 +48,9 @@ pub(super) struct TelemetryObserver {
     failures: Mutex<BTreeMap<LinkId, AttemptFailure>>,
     /// Links whose peer lists this node as removed, and for which that was logged.
     removed: Mutex<BTreeSet<LinkId>>,
+    started: Instant,
+    /// The links whose peer has answered, or for which a warning says that it has not.
+    known: Mutex<BTreeSet<LinkId>>,
     /// Since when the delivery buffer is full.
     full_since: Mutex<Option<Instant>>,
 }
@@ -56,7 +63,27 @@ struct AttemptFailure {
 
 impl TelemetryObserver {
     pub(super) fn new(own: NodeId, spans: Option<SpanQueue>) -> Self {
-        Self { own, spans, failures: Mutex::default(), removed: Mutex::default(), full_since: Mutex::default() }
+        Self {
+            own,
+            spans,
+            failures: Mutex::default(),
+            removed: Mutex::default(),
+            started: Instant::now(),
+            known: Mutex::default(),
+            full_since: Mutex::default(),
+        }
+    }
+
+    /// Warns of a peer that has not answered within [`START_PATIENCE`].
+    fn note_first_answer(&self, attempt: &PushAttempt) {
+        let is_decided = attempt.error.is_none() || self.started.elapsed() >= START_PATIENCE;
+        if is_decided
+            && self.known.lock().insert(attempt.link)
+            && let Some((error_type, error)) = &attempt.error
+        {
+            let address = &*attempt.address;
+            tracing::warn!(address, error.type = error_type, error, "the peer at {address} has not answered since this node's start");
+        }
     }
 
     fn note_failure(&self, attempt: &PushAttempt) {
@@ -108,7 +135,13 @@ impl Observer for TelemetryObserver {
             PeerChange::Away => {
                 let (error_type, error) =
                     failure.map_or(("", ""), |failure| (failure.error_type, failure.message.as_str()));
-                tracing::warn!(peer, address, error.type = error_type, error, "peer {peer} is away");
+                let mut known = self.known.lock();
+                if UNREACHABLE.contains(&error_type) && !known.contains(&link) {
+                    tracing::info!(peer, address, error.type = error_type, error, "peer {peer} is away; it may still be starting");
+                } else {
+                    known.insert(link);
+                    tracing::warn!(peer, address, error.type = error_type, error, "peer {peer} is away");
+                }
             }
             PeerChange::Back { away_ms, lacks } => {
                 let seconds = away_ms as f64 / 1e3;
@@ -148,6 +181,7 @@ impl Observer for TelemetryObserver {
     fn tried(&self, attempt: &PushAttempt) {
         let _entered = attempt.span.enter();
         self.note_failure(attempt);
+        self.note_first_answer(attempt);
         self.note_removed(attempt);
         if let Some(span_queue) = &self.spans {
             span_queue.send(SpanEvent::Tried(Box::new(attempt.clone())));

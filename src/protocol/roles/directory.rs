@@ -20,6 +20,8 @@ pub struct Directory {
     pub own: Option<ClientAddress>,
     /// Whether this node serves, or is read-only and none is better.
     pub is_available: bool,
+    /// Whether this node takes the writes of local databases and caches. It does so without a majority, too.
+    pub serves_locally: bool,
     /// The peer that stands for `nearest` while this node is not available.
     pub substitute: Option<ClientAddress>,
     /// The last known primary.
@@ -68,11 +70,12 @@ impl Announcer {
         Self { directory, referrers: vec![true; peers], followers: 0, dismiss_at: None, remind_at: None }
     }
 
-    pub(super) fn update(&mut self, now: MonoMs, view: &RoleView) {
+    pub(super) fn update(&mut self, now: MonoMs, view: &RoleView, serves_locally: bool) {
         let is_available = view.is_available(&view.own);
         let mut next = Directory {
             own: view.own.address.clone(),
             is_available,
+            serves_locally: serves_locally || is_available,
             substitute: if is_available { None } else { self.substitute(view) },
             primary: self.primary(view),
             peers: view.peers.iter().filter_map(listed).collect(),
@@ -86,7 +89,7 @@ impl Announcer {
 
     fn must_dismiss(&mut self, now: MonoMs, view: &RoleView, next: &Directory) -> bool {
         let before = &self.directory;
-        let has_failed = before.is_available && !next.is_available;
+        let has_failed = (before.is_available && !next.is_available) || (before.serves_locally && !next.serves_locally);
         let has_found_substitute = before.substitute.is_none() && next.substitute.is_some();
         // A node that starts learns of the demand and of a substitute at once. It has named itself to nobody.
         let leaves_nearest = before.demand >= SentinelDemand::Nearest && (has_failed || has_found_substitute);

@@ -44,6 +44,8 @@ pub enum Fitness {
     Serving,
     /// It answers reads, and takes deletes if only its disk is full. That is better than no node.
     ReadOnly,
+    /// It serves, but refuses the writes of ordered databases.
+    Local,
     /// It catches up, drains or stops.
     Unfit,
 }
@@ -230,7 +232,7 @@ impl RoleChoice {
         } else if self.view.own.takes_part() {
             self.choose_primary(now);
         }
-        self.announcer.update(now, &self.view);
+        self.announcer.update(now, &self.view, fitness == Fitness::Local);
     }
 
     /// Sentinel clients need a primary that has an address.

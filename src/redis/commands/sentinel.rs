@@ -13,8 +13,9 @@ use crate::framing::Words;
 use crate::reply::Reply;
 use crate::sentinel::{Master, MasterKind, MasterName};
 
-const NO_SUCH_NAME: CommandError =
-    error("No such master with that name: a node has 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES");
+const NO_SUCH_NAME: CommandError = error(
+    "No such master with that name: a node has 'local', 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES",
+);
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
 /// Only some libraries ask their next Sentinel after this code.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
@@ -79,10 +80,11 @@ fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
     let node = &call.server.node;
     let mut directory = node.roles().directory(kind.demand());
     if directory.own.is_none() {
-        let client = call.server.clients.find(call.session.id).filter(|_| kind == MasterKind::Nearest);
+        let client = call.server.clients.find(call.session.id).filter(|_| kind != MasterKind::Primary);
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
         // Without an address the node does not ask its peers, of which one may be better.
-        if !directory.is_available && !node.view().links.is_empty() {
+        let names_itself = if kind == MasterKind::Local { directory.serves_locally } else { directory.is_available };
+        if !names_itself && !node.view().links.is_empty() {
             return Err(UNKNOWN);
         }
         directory.own = Some(ClientAddress { host: local.ip().to_canonical().to_string(), port: local.port() });

@@ -246,7 +246,7 @@ const OF_NODE: &[CommandSpec] = &[
         .help("", "Returns master if the node is serving, else slave").with(&[NotInScripts, ForSentinel]),
     command(Server, "sentinel", -2, Keyless, NoKeys, sentinel::sentinel)
         .help("GET-MASTER-ADDR-BY-NAME name|MASTER name|MASTERS|REPLICAS name|SENTINELS name",
-            "Finds the node for the name nearest or primary")
+            "Finds the node for the name local, nearest or primary")
         .with(&[Alone, NotInScripts, WaitsForPrimary, Unmonitored, ForSentinel]),
     command(Server, "slowlog", -2, Keyless, NoKeys, server::slowlog)
         .help("GET [count]|LEN|RESET", "Lists the last slow commands").with(&[Alone, Unmonitored]),

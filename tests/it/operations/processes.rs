@@ -132,6 +132,9 @@ fn help_and_version() {
     for part in ["ID", "PORT", "PEER_PORTS", "healthcheck", "CAUSEWAY_PEERS", "CAUSEWAY_CONFIG", "Exit codes"] {
         assert!(text.contains(part), "{text}");
     }
+    assert!(text.contains("Check a cluster:\n  status ") && text.lines().count() < 70, "{text}");
+    let settings = run(&["settings"]).printed();
+    assert!(settings.contains("\nCAUSEWAY_MAX_ENTRIES\n    Maximum number of entries in a write [default: 250000]\n"));
     let revision = causeway_testkit::revision().map(|revision| format!(" ({revision})")).unwrap_or_default();
     let version = format!("causeway {}{revision}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(run(&["--version"]).printed(), version);
@@ -237,4 +240,18 @@ async fn largest_request_fits_despite_a_low_body_limit() {
         launch.with("CAUSEWAY_MAX_BODIES_BYTES", "1048576").with("CAUSEWAY_MAX_ENTRIES", "20000").start_ready().await;
     let values: serde_json::Map<_, _> = (0..20_000).map(|key| (key.to_string(), json!("value"))).collect();
     send_ok(node.api.patch("", &values.into())).await;
+}
+
+#[tokio::test]
+async fn allocator_frees_soon_and_without_huge_pages_unless_its_variables_differ() {
+    let overridden = Launch::temporary().with("MIMALLOC_PURGE_DELAY", "77").with("MIMALLOC_ALLOW_THP", "1");
+    let huge_pages = |process: &str| {
+        let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+        status.lines().find_map(|line| line.strip_prefix("THP_enabled:")).unwrap().trim() == "1"
+    };
+    for (launch, delay_ms, has_huge_pages) in [(Launch::temporary(), 10, false), (overridden, 77, huge_pages("self"))] {
+        let node = launch.start_ready().await;
+        node.until_logged(&format!(r#""purge_delay_ms":{delay_ms},"#)).await;
+        assert_eq!(huge_pages(&node.id().to_string()), has_huge_pages);
+    }
 }

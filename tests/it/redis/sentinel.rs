@@ -1,6 +1,7 @@
 //! Nodes as Redis Sentinels. tests/suites/redis has the libraries of other languages.
 
-use causeway_testkit::redis::{Client, RedisNode, cluster, with_port};
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED};
+use causeway_testkit::redis::{Client, RedisNode, cluster, with_all, with_port};
 use causeway_testkit::{Cluster, ask, free_ports, until};
 use redis::TypedCommands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
@@ -18,18 +19,17 @@ struct Sentinels {
 
 impl Sentinels {
     async fn start() -> Self {
-        Self::with_names("").await
+        Self::with(&[]).await
     }
 
-    async fn with_names(names: &str) -> Self {
+    async fn with(settings: &[(&str, &str)]) -> Self {
         let ports: [u16; 3] = free_ports();
         let sentinel_ports: [u16; 3] = free_ports();
         let advertising = |id, launch| {
             let port = ports[id as usize];
-            with_port(launch, port)
+            with_port(with_all(launch, settings), port)
                 .with("CAUSEWAY_REDIS_ADVERTISE", &format!("localhost:{port}"))
                 .with("CAUSEWAY_SENTINEL_LISTEN", &format!("127.0.0.1:{}", sentinel_ports[id as usize]))
-                .with("CAUSEWAY_SENTINEL_NAMES", names)
         };
         let cluster = Cluster::linked_with(advertising).await;
         cluster.until_acknowledged().await;
@@ -92,7 +92,7 @@ fn others(node: usize) -> Vec<usize> {
 }
 
 #[tokio::test]
-async fn without_an_address_there_is_only_nearest() {
+async fn without_an_address_there_is_no_primary() {
     let node = RedisNode::start(&[]).await;
     let (mut client, port) = (node.client(), node.port.to_string());
     client.expect(
@@ -101,7 +101,7 @@ async fn without_an_address_there_is_only_nearest() {
         json!([["127.0.0.1", port], "*-1", [], []]),
     );
     let masters = client.call("HELLO 3; SENTINEL masters");
-    assert_eq!(masters, json!([client.call("SENTINEL master nearest")]));
+    assert_eq!(masters, json!([client.call("SENTINEL master nearest"), client.call("SENTINEL master local")]));
     let fields = ["name", "ip", "port", "flags"].map(|field| &masters[0][field]);
     assert_eq!(fields, ["nearest", "127.0.0.1", &port, "master"]);
     client.expect_error("SENTINEL get-master-addr-by-name primary", "CAUSEWAY_REDIS_ADVERTISE");
@@ -194,12 +194,50 @@ async fn draining_node_names_a_peer_and_sends_its_clients_there() {
     assert_eq!(consumer.next_reply(), None);
     let substitute = sentinels.named(node, "nearest").filter(|named| *named != node).unwrap();
     assert_eq!(listener.reply(), sentinels.switch("nearest", node, substitute));
+    assert_eq!(listener.reply(), sentinels.switch("local", node, substitute));
     assert_eq!(sentinels.cluster.api(node).metric(r#"causeway_service_state{state="draining"}"#).await, Some(1.0));
 
     ask(sentinels.cluster.launches[node].port, &["drain", "--undo"]).printed();
     assert_eq!(listener.reply(), sentinels.switch("nearest", substitute, node));
     sentinels.cluster.nodes[primary].drain();
     sentinels.until_primary_among(&others(primary)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_a_majority_stands_for_local_until_it_drains() {
+    let sentinels = Sentinels::with(&[ORDERED, MAJORITY, ("CAUSEWAY_SENTINEL_NAMES", "sessions=local")]).await;
+    let node = others(sentinels.until_primary_among(&[0, 1, 2]).await)[0];
+    let flags =
+        |name: &str| sentinels.sentinel(node).call(&format!("HELLO 3; SENTINEL master {name}"))["flags"].clone();
+    sentinels.cluster.cut_off(node);
+    until(async || (flags("nearest") == "s_down,master").then_some(()), async || flags("nearest").to_string()).await;
+    assert_eq!(
+        ["local", "sessions"].map(|name| (sentinels.named(node, name), flags(name))),
+        [0; 2].map(|_| (Some(node), json!("master")))
+    );
+
+    // The node closes its connections for a moment, because clients of the other names must leave.
+    let served = async || {
+        let mut client = sentinels.client(node);
+        ["SELECT 1", "SET cart 1"]
+            .iter()
+            .all(|it| client.try_call(it).is_ok_and(|reply| reply == "+OK"))
+            .then_some(client)
+    };
+    let mut client = until(served, async || "the node takes no write".into()).await;
+    sentinels.cluster.nodes[node].api.set_draining(true).await;
+    assert_eq!(client.next_reply(), None);
+    assert_eq!(flags("local"), "s_down,master");
+    assert_eq!(sentinels.client(node).call("ROLE")[0], "slave");
+    sentinels.cluster.heal();
+    let is_replaced = async || sentinels.named(node, "local").filter(|named| *named != node);
+    until(is_replaced, async || "the node names no peer".into()).await;
+}
+
+#[tokio::test]
+async fn setting_may_give_local_another_meaning() {
+    let node = RedisNode::start(&[("CAUSEWAY_SENTINEL_NAMES", "local=primary")]).await;
+    node.client().expect_error("SENTINEL master local", "'primary' needs CAUSEWAY_REDIS_ADVERTISE");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -225,7 +263,7 @@ async fn frozen_primary_returns_as_a_follower() {
 async fn sentinel_port_has_no_keys_and_no_messages_of_clients() {
     let sentinels = Sentinels::start().await;
     let mut sentinel = sentinels.sentinel(0);
-    assert_eq!(sentinel.call("ROLE"), json!(["sentinel", ["nearest", "primary"]]));
+    assert_eq!(sentinel.call("ROLE"), json!(["sentinel", ["nearest", "primary", "local"]]));
     let info = sentinel.call("INFO").to_string();
     let nearest =
         format!("master0:name=nearest,status=ok,address=localhost:{},slaves=0,sentinels=3", sentinels.ports[0]);
@@ -262,13 +300,13 @@ async fn redis_rs_fails_over_by_the_sentinel_port() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn configured_name_follows_the_name_that_it_stands_for() {
-    let sentinels = Sentinels::with_names("mymaster=primary,cache=nearest").await;
+    let sentinels = Sentinels::with(&[("CAUSEWAY_SENTINEL_NAMES", "mymaster=primary,cache=nearest")]).await;
     let primary = sentinels.until_primary_among(&[0, 1, 2]).await;
     let asked = others(primary)[0];
     assert_eq!(["mymaster", "cache"].map(|name| sentinels.named(asked, name)), [Some(primary), Some(asked)]);
     let masters = sentinels.sentinel(asked).call("SENTINEL masters");
     let names: Vec<_> = masters.as_array().unwrap().iter().map(|master| &master[1]).collect();
-    assert_eq!(names, ["nearest", "primary", "cache", "mymaster"]);
+    assert_eq!(names, ["nearest", "primary", "cache", "mymaster", "local"]);
 
     let mut listener = sentinels.sentinel(asked);
     listener.call("SUBSCRIBE +switch-master");

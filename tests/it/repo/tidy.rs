@@ -320,8 +320,10 @@ fn no_two_types_share_a_name() {
 fn no_todos_or_unexplained_panics() {
     let mut problems = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test) {
-        let calls_luau = ["scripts/steps.rs", "libraries/stack.rs"].iter().any(|file| source.path.ends_with(file));
-        let is_allowed = |word: &&str| *word == "unsafe " && calls_luau;
+        let calls_c = ["scripts/steps.rs", "libraries/stack.rs", "src/allocator.rs"]
+            .iter()
+            .any(|file| source.path.ends_with(file));
+        let is_allowed = |word: &&str| *word == "unsafe " && calls_c;
         problems.extend(lines_with(source, &Vec::from_iter(NOWHERE.iter().copied().filter(|word| !is_allowed(word)))));
         let unfinished = ["TODO", "FIXME", "XXX"];
         let lines =

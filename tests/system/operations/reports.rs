@@ -11,7 +11,7 @@ const MAX_GROWTH_BYTES: u64 = 20 << 20;
 #[ignore = "a large write"]
 async fn reports_on_a_large_write_do_not_hold_its_elements() {
     // Memory that the allocator keeps from the write would hide the memory of the reports.
-    let (cluster, ports) = cluster(&[("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")]).await;
+    let (cluster, ports) = cluster(&[("MIMALLOC_PURGE_DELAY", "0")]).await;
     let mut client = Client::connect(ports[0]);
     fill(&mut client, "SADD set", "#", MEMBERS);
     cluster.until_acknowledged().await;

@@ -93,7 +93,7 @@ impl Launch {
         self
     }
 
-    /// Leaves the allocator and the memory at their defaults, so that the node runs as it does for users.
+    /// Leaves the memory at its default, so that the node runs as it does for users.
     pub fn untuned(mut self) -> Self {
         self.is_untuned = true;
         self
@@ -132,11 +132,9 @@ impl Launch {
         let log = OpenOptions::new().create(true).append(true).open(&log_path).unwrap();
         let earlier_log_bytes = log.metadata().unwrap().len() as usize;
         let program = self.program.as_ref().map_or_else(under_test, |program| program.into());
-        // The kernel spends a third of a node's start on clearing huge pages.
-        let without_huge_pages = (!crate::is_full_size()).then_some(("MIMALLOC_ALLOW_THP", "0"));
         // The tests may run in a container with any limit. Earlier releases don't know the setting.
         let usual_memory = self.program.is_none().then_some(("CAUSEWAY_MEMORY_BYTES", "1Gi"));
-        let tuning = without_huge_pages.into_iter().chain(usual_memory).filter(|_| !self.is_untuned);
+        let tuning = usual_memory.filter(|_| !self.is_untuned);
         let child = command_under(program, &self.wrapper)
             .envs(tuning)
             .args(&self.arguments)

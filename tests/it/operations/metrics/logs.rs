@@ -154,3 +154,17 @@ async fn unreachable_peer_is_logged_once() {
     until_logged(&node, "is back after").await;
     assert_eq!(lines(&node, "peer node1").len(), 2, "one line a change:\n{}", node.log());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_that_is_late_causes_a_warning_only_if_it_stays_away() {
+    let [launch, peer] = Launch::pair();
+    let [lonely, _absent] = Launch::pair();
+    let lonely = lonely.start_ready().await;
+    let node = launch.with("CAUSEWAY_CONSOLE_URL", "http://shop.example").start_ready().await;
+    node.until_logged("peer node1 is away; it may still be starting").await;
+    let _peer = peer.start_ready().await;
+    node.until_logged("the console is at http://shop.example").await;
+    assert_eq!(node.times_logged(r#""level":"WARN""#), node.times_logged("has not answered since"), "{}", node.log());
+    lonely.until_logged("has not answered since this node's start").await;
+    assert_eq!(lonely.times_logged(r#""level":"WARN""#), 1);
+}

@@ -1,0 +1,71 @@
+//! How much memory Linux lets this process use.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Version 1 of control groups shows no limit as a number near 2⁶³, and version 2 as `max`.
+const UNLIMITED: u64 = 1 << 60;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SystemMemory {
+    /// The limit of the process's own control group, such as its container. The node need not share this memory.
+    pub(super) own: Option<u64>,
+    /// The least of the host's memory, and of all limits of that group and of those above it.
+    pub(super) least: Option<u64>,
+}
+
+impl SystemMemory {
+    /// `root` is that of the file system.
+    pub(super) fn read(root: &Path) -> Self {
+        let lines = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+        let groups = Vec::from_iter(lines.lines().filter_map(|line| ControlGroup::of_line(root, line)));
+        Self {
+            own: groups.iter().find_map(ControlGroup::own_limit),
+            least: groups.iter().flat_map(ControlGroup::all_limits).chain(host_bytes(root)).min(),
+        }
+    }
+}
+
+fn host_bytes(root: &Path) -> Option<u64> {
+    let lines = fs::read_to_string(root.join("proc/meminfo")).ok()?;
+    let total = lines.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
+    total.trim().parse::<u64>().ok()?.checked_mul(1_024)
+}
+
+struct ControlGroup {
+    mount: PathBuf,
+    directory: PathBuf,
+    /// The files with its limits. The kernel kills at the first one, and slows the process down at any other.
+    files: &'static [&'static str],
+}
+
+impl ControlGroup {
+    /// Returns `None` for a line of `/proc/self/cgroup` that is about other resources.
+    fn of_line(root: &Path, line: &str) -> Option<Self> {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (mount, files): (_, &[_]) = match controllers {
+            "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
+            }
+            _ => return None,
+        };
+        let mount = root.join(mount);
+        // A container may have its own group at the mount point, and still see the host's name for it.
+        let directory = if mount.join(group).is_dir() { mount.join(group) } else { mount.clone() };
+        Some(Self { mount, directory, files })
+    }
+
+    fn own_limit(&self) -> Option<u64> {
+        limit_in(&self.directory.join(self.files[0]))
+    }
+
+    fn all_limits(&self) -> impl Iterator<Item = u64> {
+        let directories = self.directory.ancestors().take_while(|directory| directory.starts_with(&self.mount));
+        directories.flat_map(|directory| self.files.iter().filter_map(|file| limit_in(&directory.join(file))))
+    }
+}
+
+fn limit_in(file: &Path) -> Option<u64> {
+    fs::read_to_string(file).ok()?.trim().parse().ok().filter(|bytes| *bytes < UNLIMITED)
+}
