@@ -7,21 +7,21 @@ use super::host::SiteHost;
 use super::{ADMIN_TOKEN, shell_word};
 use crate::failure::CliError;
 
-const NODES_LINE: &str = "export CAUSEWAY_NODE=";
+const ASSIGNMENT: &str = "CAUSEWAY_NODE=";
 
 pub(super) fn new(dir: &Path, members: &[HostFolder]) -> Result<String, CliError> {
     let dir = std::path::absolute(dir).map_err(CliError::file(dir))?;
     let (ca, token) = (shell_word(&dir.join(CA))?, shell_word(&dir.join(ADMIN_TOKEN))?);
-    Ok(changed(&format!("export CAUSEWAY_TLS_CA_FILE={ca}\nexport CAUSEWAY_TOKEN_FILE={token}\n"), &[], members))
+    Ok(changed(&format!("export CAUSEWAY_TLS_CA_FILE={ca}\nexport CAUSEWAY_TOKEN_FILE={token}\n"), &[], &[], members))
 }
 
 /// Returns the script with another list of nodes at its end. The user's lines and URLs stay.
-pub(super) fn changed(script: &str, leaving: &[SiteHost], joining: &[HostFolder]) -> String {
+pub(super) fn changed(script: &str, leaving: &[SiteHost], staying: &[HostFolder], joining: &[HostFolder]) -> String {
     let mut text = String::new();
     let mut urls = Vec::new();
     let mut rest = script;
     while let Some(line) = rest.lines().next() {
-        match rest.trim_start_matches([' ', '\t']).strip_prefix(NODES_LINE).map(first_word) {
+        match after_assignment(rest).map(first_word) {
             Some((list, after)) => {
                 let parts = list.split([',', '\\']).map(str::trim);
                 // In a script of 0.4.0, each added host has a line that extends the variable.
@@ -38,8 +38,18 @@ pub(super) fn changed(script: &str, leaving: &[SiteHost], joining: &[HostFolder]
         rest = rest.split_once('\n').map_or("", |(_, later_lines)| later_lines);
     }
     urls.retain(|url| SiteHost::of_url(url).is_none_or(|host| !leaving.contains(&host)));
+    if urls.is_empty() {
+        urls.extend(staying.iter().map(HostFolder::client_url));
+    }
     urls.extend(joining.iter().map(HostFolder::client_url));
-    format!("{text}{NODES_LINE}\"{}\"\n", urls.join(","))
+    format!("{text}export {ASSIGNMENT}\"{}\"\n", urls.join(","))
+}
+
+/// Returns the text after `CAUSEWAY_NODE=`, if the script begins with that assignment.
+fn after_assignment(script: &str) -> Option<&str> {
+    const BLANKS: [char; 3] = [' ', '\t', '\u{feff}'];
+    let command = script.trim_start_matches(BLANKS);
+    command.strip_prefix("export").unwrap_or(command).trim_start_matches(BLANKS).strip_prefix(ASSIGNMENT)
 }
 
 /// Splits off a word of the shell, and removes its quotes. In quotes or after a backslash, it may have blanks and

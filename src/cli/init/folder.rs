@@ -1,18 +1,20 @@
 //! The folder of one host: its files, and the members that its configuration lists.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
+use bytesize::ByteSize;
 use causeway_util::text;
-use config::{Config, ConfigError, File, FileFormat, Value, ValueKind};
-use serde::Deserialize;
+use config::{Config, ConfigError, File, FileFormat, Source, Value, ValueKind};
+use serde::{Deserialize, Deserializer};
 use toml_edit::{Array, DocumentMut};
 
 use super::authority::IssuedCertificate;
 use super::host::SiteHost;
 use super::plan::FilePlan;
-use super::{InitArgs, read_text};
+use super::{InitArgs, read_text, toml_list};
 use crate::config::MAX_MEMBERS;
 use crate::failure::CliError;
 
@@ -30,7 +32,7 @@ pub(super) const NODE_FILES: [&str; 6] = [CONFIG, SECRET, TOKENS, CA, CERTIFICAT
 
 const CLIENT_PORT: u16 = 8000;
 const PEER_PORT: u16 = 7000;
-const REDIS_PORT: u16 = 6379;
+pub(super) const REDIS_PORT: u16 = 6379;
 
 /// The content of the files that are the same in all folders.
 pub(super) struct SharedFiles {
@@ -39,15 +41,23 @@ pub(super) struct SharedFiles {
     pub(super) tokens: String,
 }
 
+/// The settings that a new folder has of its own, or gets with the members.
+const OF_TEMPLATE: &str = "node_id cluster peers removed redis_ordered redis_ordered_majority redis_cache redis_cache_max_bytes \
+                           peer_listen listen redis_listen redis_advertise data_dir secret_file tokens_file tls_cert_file \
+                           tls_key_file tls_ca_file";
+/// Other settings whose values suit only one host.
+const OF_ONE_HOST: [&str; 3] = ["hosts", "sentinel_listen", "sentinel_advertise"];
+
 /// The settings that say who a node is, who its peers are, and which databases they order.
 #[derive(Clone, Default, Deserialize)]
 pub(super) struct MemberSettings {
     pub(super) node_id: u32,
     cluster: Option<String>,
+    #[serde(deserialize_with = "list")]
     peers: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list")]
     removed: BTreeSet<u32>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list")]
     hosts: Vec<String>,
     listen: Option<String>,
     #[serde(default)]
@@ -57,15 +67,28 @@ pub(super) struct MemberSettings {
     #[serde(default)]
     redis_cache: Value,
     redis_cache_max_bytes: Option<Value>,
+    /// The settings that the user has added, as text.
+    #[serde(skip)]
+    added: BTreeMap<String, String>,
 }
 
-/// Returns a setting of databases as one text. The user may have made it a number or a list.
-fn databases_text(setting: &Value) -> String {
-    match &setting.kind {
-        ValueKind::Nil => "none".to_owned(),
-        ValueKind::Array(parts) => parts.iter().map(Value::to_string).collect::<Vec<_>>().join(","),
+/// Returns the parts of a setting. As for a node, it may be a list, a number, or a text with commas.
+fn parts(setting: &Value) -> Vec<String> {
+    let text = match &setting.kind {
+        ValueKind::Nil => String::new(),
+        ValueKind::Array(parts) => Vec::from_iter(parts.iter().map(Value::to_string)).join(","),
         other => other.to_string(),
-    }
+    };
+    text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
+}
+
+fn list<'de, D: Deserializer<'de>, T: FromStr, List: FromIterator<T>>(from: D) -> Result<List, D::Error> {
+    let parse = |part: String| part.parse().map_err(|_| serde::de::Error::custom("removed must have whole numbers"));
+    parts(&Value::deserialize(from)?).into_iter().map(parse).collect()
+}
+
+fn databases_text(setting: &Value) -> String {
+    Some(parts(setting).join(",")).filter(|text| !text.is_empty()).unwrap_or_else(|| "none".to_owned())
 }
 
 impl MemberSettings {
@@ -82,7 +105,44 @@ impl MemberSettings {
 
     fn parse(text: &str) -> Result<Self, ConfigError> {
         let file = File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml);
-        Config::builder().add_source(file).build()?.try_deserialize()
+        let is_added = |key: &String| OF_TEMPLATE.split(' ').all(|known| known != key);
+        let as_text = |value: Value| {
+            if let ValueKind::Array(_) = value.kind { parts(&value).join(",") } else { value.to_string() }
+        };
+        let added = file
+            .collect()?
+            .into_iter()
+            .filter(|(key, _)| is_added(key))
+            .map(|(key, value)| (key, as_text(value)))
+            .collect();
+        Ok(Self { added, ..Config::builder().add_source(file).build()?.try_deserialize()? })
+    }
+
+    fn cluster(&self) -> &str {
+        self.cluster.as_deref().unwrap_or("causeway")
+    }
+
+    fn cache_max_bytes(&self) -> String {
+        self.redis_cache_max_bytes.as_ref().map_or("1GiB".into(), Value::to_string)
+    }
+
+    /// Keeps only the added settings that suit a new host, because all these folders have the same. Returns the names of the others.
+    pub(super) fn keep_common(&mut self, folders: &[HostFolder]) -> BTreeSet<String> {
+        let is_common =
+            |key: &String, value: &String| folders.iter().all(|folder| folder.settings.added.get(key) == Some(value));
+        self.added.retain(|key, value| !OF_ONE_HOST.contains(&&**key) && is_common(key, value));
+        let all = folders.iter().flat_map(|folder| folder.settings.added.keys());
+        all.filter(|key| !self.added.contains_key(*key)).cloned().collect()
+    }
+
+    /// Refuses to go on without the folder of a member, because that host would not get the change.
+    pub(super) fn check_folders(&self, dir: &Path, folders: &[HostFolder]) -> Result<(), CliError> {
+        let lacks_folder = |(id, _): &(u32, SiteHost)| folders.iter().all(|folder| folder.settings.node_id != *id);
+        let Some((_, host)) = self.members().find(lacks_folder) else { return Ok(()) };
+        Err(CliError::Usage(format!(
+            "{host} is a member, but {} is missing: copy it back from that host, or take the host out with --remove",
+            dir.join(host.folder_name()).join(CONFIG).display()
+        )))
     }
 
     fn members(&self) -> impl Iterator<Item = (u32, SiteHost)> {
@@ -215,6 +275,10 @@ impl HostFolder {
             "redis_ordered_majority"
         } else if databases_text(&ours.redis_cache) != databases_text(&theirs.redis_cache) {
             "redis_cache"
+        } else if ours.cache_max_bytes().parse::<ByteSize>() != theirs.cache_max_bytes().parse() {
+            "redis_cache_max_bytes"
+        } else if ours.cluster() != theirs.cluster() {
+            "cluster"
         } else {
             return Ok(());
         };
@@ -244,15 +308,17 @@ impl HostFolder {
     fn new_config(&self) -> String {
         let Self { host, settings, .. } = self;
         let peers: Vec<String> = settings.peers.iter().map(|entry| format!("    {entry:?},")).collect();
+        let line = |(key, value): (&String, &String)| format!("{key} = {}\n", toml_edit::Value::from(value));
         format!(
             include_str!("config.template"),
+            added = settings.added.iter().map(line).collect::<String>(),
             node_id = settings.node_id,
-            cluster = settings.cluster.as_deref().unwrap_or("causeway"),
+            cluster = settings.cluster(),
             peers = peers.join("\n"),
             removed = Vec::from_iter(&settings.removed),
             redis_ordered = databases_text(&settings.redis_ordered),
             redis_cache = databases_text(&settings.redis_cache),
-            redis_cache_max_bytes = settings.redis_cache_max_bytes.as_ref().map_or("1GiB".into(), Value::to_string),
+            redis_cache_max_bytes = settings.cache_max_bytes(),
             redis_ordered_majority = settings.redis_ordered_majority,
             peer_listen = host.listen(PEER_PORT),
             listen = host.listen(CLIENT_PORT),
@@ -267,17 +333,20 @@ impl HostFolder {
         let invalid = |why: &str| CliError::Usage(format!("{}: {why}", path.display()));
         let text = read_text(&path)?;
         let mut document: DocumentMut = text.parse().map_err(|error: toml_edit::TomlError| invalid(error.message()))?;
-        let peers = document.get_mut("peers").and_then(|peers| peers.as_array_mut());
+        let peers = document.get_mut("peers").and_then(toml_list::of_setting);
         let peers = peers.ok_or_else(|| invalid("write peers in lower case, and as a list in brackets"))?;
-        peers.retain(|entry| !leaving.iter().any(|id| entry.as_str().is_some_and(|entry| is_entry_of(entry, *id))));
+        for id in leaving {
+            toml_list::remove(peers, |entry| is_entry_of(entry, *id));
+        }
         for folder in joining {
-            let entry = toml_edit::Value::from(peer_entry(folder.settings.node_id, &folder.host));
-            peers.push_formatted(entry.decorated("\n    ", ""));
+            toml_list::push(peers, peer_entry(folder.settings.node_id, &folder.host).into(), "\n    ");
         }
         if !leaving.is_empty() {
-            let removed = document.entry("removed").or_insert(toml_edit::value(Array::new())).as_array_mut();
+            let removed = toml_list::of_setting(document.entry("removed").or_insert(toml_edit::value(Array::new())));
             let removed = removed.ok_or_else(|| invalid("write removed as a list in brackets"))?;
-            leaving.iter().for_each(|id| removed.push(i64::from(*id)));
+            for id in leaving {
+                toml_list::push(removed, i64::from(*id).into(), if removed.is_empty() { "" } else { " " });
+            }
         }
         Ok(document.to_string())
     }

@@ -28,6 +28,8 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
         settings = rest;
         leaving_ids.push(id);
     }
+    settings.check_folders(dir, &staying)?;
+    let left_out = settings.keep_common(&staying);
     let new = settings.join(joining)?;
     if settings.redis_ordered_majority != 0 && settings.member_count() + new.len() < MIN_MAJORITY_HOSTS {
         return Err(CliError::Usage(format!(
@@ -45,9 +47,14 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
         plan.replace(member.file(CONFIG), member.changed_config(dir, &leaving_ids, &new)?);
     }
     old.iter().for_each(|folder| plan.remove(&folder.name));
-    plan.replace(CLIENT_ENV, client_env::changed(&read_text(&dir.join(CLIENT_ENV))?, leaving, &new));
+    plan.replace(CLIENT_ENV, client_env::changed(&read_text(&dir.join(CLIENT_ENV))?, leaving, &staying, &new));
     let steps = MemberChange { leaving, old: &old, staying: &staying, new: &new }.steps(dir)?;
     plan.write()?;
+    for setting in left_out.iter().filter(|_| !new.is_empty()) {
+        output::note(format_args!(
+            "the hosts have their own values for {setting}: add one to each new folder that needs it"
+        ));
+    }
     output::line("The hosts have not changed yet. Take these steps in this order:")?;
     steps.iter().zip(1..).try_for_each(|(step, number)| output::line(format_args!("{number}. {step}")))
 }

@@ -9,6 +9,7 @@ mod folder;
 mod host;
 mod membership;
 mod plan;
+mod toml_list;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use causeway_util::text;
 use clap::Args;
 
 use self::authority::ClusterAuthority;
-use self::folder::{CA, COMPOSE, HostFolder, MemberSettings, NODE_FILES, SharedFiles};
+use self::folder::{CA, COMPOSE, HostFolder, MemberSettings, NODE_FILES, REDIS_PORT, SharedFiles};
 use self::host::SiteHost;
 use self::plan::FilePlan;
 use super::config::CACHE_BYTES;
@@ -62,7 +63,7 @@ pub struct InitArgs {
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
     // The next four options apply to a new cluster. An added host gets the settings of the others.
-    /// The Redis databases whose writes run at one primary: all, or a list such as 0,2. For ids, locks and queues,
+    /// The Redis databases whose writes run at one primary: a list such as 2, or all. For ids, locks and queues,
     /// add --ordered-majority
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
     ordered: String,
@@ -130,12 +131,11 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
         )));
     }
     // The nodes would not start with these options.
-    let is_cache = |database: &str| init.cache == "all" || init.cache.split(',').any(|cache| cache == database);
-    if let Some(both) = init.ordered.split(',').find(|it| !["all", "none"].contains(it) && is_cache(it)) {
+    if let Some(both) = init.ordered.split(',').find(|it| !["all", "none"].contains(it) && lists(&init.cache, it)) {
         return Err(CliError::Usage(format!("database {both} is in --ordered and in --cache: choose one")));
     }
     if init.ordered_majority && (init.ordered == "none" || init.cache == "all") {
-        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered all".to_owned()));
+        return Err(CliError::Usage("--ordered-majority needs ordered databases: add --ordered 2".to_owned()));
     }
     if init.ordered_majority && hosts.len() < MIN_MAJORITY_HOSTS {
         return Err(CliError::Usage(format!("--ordered-majority needs at least {MIN_MAJORITY_HOSTS} hosts")));
@@ -160,11 +160,35 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     output::line(format!(
         "Copy each folder to its host, as /etc/causeway, and start the node there with one of:\n  \
          systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n\
+         Give a program the URLs of its site's host, with a token and a copy of {CA}. The options are those of Django, Celery and redis-py:\n{}\
          Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{advice}",
         shell_word(&dir.join(CLIENT_ENV))?,
+        redis_urls(init, &hosts[0]),
         dir.display(),
         init.days
     ))
+}
+
+/// Whether the value of `--ordered` or `--cache` has a database.
+fn lists(databases: &str, number: &str) -> bool {
+    databases == "all" || databases.split(',').any(|listed| listed == number)
+}
+
+/// Returns a line for the first database of each kind that the cluster has.
+fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
+    let variable_for = |database: usize| match database.to_string() {
+        number if lists(&init.cache, &number) => "CACHE_URL",
+        number if lists(&init.ordered, &number) => "JOBS_URL",
+        _ => "SESSIONS_URL",
+    };
+    let address = host.with_port(REDIS_PORT);
+    let line = |variable| {
+        let database = (0..DATABASES.len()).find(|database| variable_for(*database) == variable)?;
+        Some(format!(
+            "  {variable}=\"rediss://:$token@{address}/{database}?ssl_cert_reqs=required&ssl_ca_certs={CA}\"\n"
+        ))
+    };
+    ["SESSIONS_URL", "CACHE_URL", "JOBS_URL"].into_iter().filter_map(line).collect()
 }
 
 fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
@@ -173,6 +197,9 @@ fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     let authority = ClusterAuthority::read(&dir.join(CA_KEY))?;
     if let Some(host) = hosts.iter().find(|host| members.iter().all(|member| member.host != **host)) {
         return Err(CliError::Usage(format!("{} has no folder for {host}: --add makes one", dir.display())));
+    }
+    if hosts.is_empty() {
+        members[0].settings.check_folders(dir, &members)?;
     }
     let mut plan = FilePlan::new(dir);
     for member in members.iter().filter(|member| hosts.is_empty() || hosts.contains(&member.host)) {

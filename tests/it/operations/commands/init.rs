@@ -55,9 +55,17 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     refuses(&["--renew", "c"], "--add makes one");
     refuses(&["--renew", "--dir", "other"], "--dir must name");
     refuses(&["--install", "causeway-cluster/a", "--dir", "causeway-cluster/b"], "must name a volume");
-    refuses(&["--dir", "new", "--ordered-majority", "a", "b", "c"], "add --ordered all");
+    refuses(&["--dir", "new", "--ordered-majority", "a", "b", "c"], "add --ordered 2");
     refuses(&["--dir", "new", "--ordered", "all", "--ordered-majority", "a", "b"], "at least 3 hosts");
     assert!(!place.path("../new").exists());
+    fs::rename(place.path("b/causeway.toml"), place.path("b/saved")).unwrap();
+    refuses(&["--add", "c"], "b is a member, but causeway-cluster/b/causeway.toml is missing");
+    refuses(&["--renew"], "b is a member, but");
+    fs::rename(place.path("b/saved"), place.path("b/causeway.toml")).unwrap();
+    place.edit("b/causeway.toml", "cluster = \"causeway\"", "cluster = 'other'");
+    refuses(&["--add", "c"], "differ in cluster");
+    place.edit("b/causeway.toml", "1073741824", "1Mi");
+    refuses(&["--add", "c"], "differ in redis_cache_max_bytes");
     place.edit("b/causeway.toml", "redis_ordered = \"none\"", "redis_ordered = 0");
     refuses(&["--add", "c"], "differ in redis_ordered");
     place.edit("b/causeway.toml", "removed = []", "removed = [5]");
@@ -81,6 +89,85 @@ fn added_host_gets_an_unused_id_and_edits_stay() {
     assert_eq!(place.read("a/causeway.toml"), format!("{kept},\n    \"5=https://b:7000\"]\n"));
     for line in ["node_id = 5", "cluster = \"x\"", "removed = [4]", "0=https://a:1"] {
         assert!(place.read("b/causeway.toml").contains(line), "{line}");
+    }
+}
+
+#[test]
+fn added_host_gets_the_settings_that_all_hosts_have() {
+    let place = InitDirectory::with(&["a", "b"]);
+    let common = "sentinel_names = ['one=primary', 'two=nearest']\nhosts = 'kv'\ndata_dir";
+    place.edit("a/causeway.toml", "data_dir", &format!("max_key_bytes = 99\nmemory_bytes = '2Gi'\n{common}"));
+    place.edit("b/causeway.toml", "data_dir", &format!("max_key_bytes = '99'\nlog = 'debug'\n{common}"));
+    place.edit("b/causeway.toml", "1073741824", "1Gi");
+    let notes = place.init(&["--add", "c"]).err;
+    let config = place.read("c/causeway.toml");
+    assert!(config.contains("\nmax_key_bytes = \"99\"\nsentinel_names = \"one=primary,two=nearest\"\n"), "{config}");
+    for setting in ["hosts", "log", "memory_bytes"] {
+        assert!(
+            notes.contains(&format!("own values for {setting}:")) && !config.contains(&format!("\n{setting} =")),
+            "{notes}"
+        );
+    }
+}
+
+/// Returns the members of a's configuration after b has left and d has joined.
+fn members_after_a_replacement(members: &str) -> String {
+    let place = InitDirectory::with(&["a", "b", "c"]);
+    fs::write(place.path("a/causeway.toml"), format!("node_id = 0\n{members}")).unwrap();
+    place.init_succeeds(&["--replace", "b", "d"]);
+    place.read("a/causeway.toml").replace("node_id = 0\n", "").replace("https://", "").replace(":7000", "")
+}
+
+#[test]
+fn lists_may_be_texts_and_their_comments_stay_with_their_hosts() {
+    let [a, b, c] = ["0=https://a:7000", "1=https://b:7000", "2=https://c:7000"];
+    for (before, after) in [
+        (
+            format!("peers = '{a}, {b},{c}' # all\nremoved = ''\n"),
+            "peers = [\"0=a\", \"2=c\",\n    \"3=d\"] # all\nremoved = [1]\n",
+        ),
+        (
+            format!(
+                "peers = [ # all\n    '{a}', # Oslo\n    # old\n    '{b}', # Rome\n    # new\n    '{c}', # Lima\n]\n"
+            ),
+            "peers = [ # all\n    '0=a', # Oslo\n    # new\n    '2=c', # Lima\n    \"3=d\",\n]\nremoved = [1]\n",
+        ),
+        (
+            format!("peers = [\n    '{a}', # Oslo\n    '{c}', # Lima\n    '{b}' # Rome\n]\n"),
+            "peers = [\n    '0=a', # Oslo\n    '2=c', # Lima\n    \"3=d\"\n]\nremoved = [1]\n",
+        ),
+        (
+            format!("peers = [\n    '{a}', # Oslo\n    '{b}', '{c}' # Lima\n]\n"),
+            "peers = [\n    '0=a', # Oslo\n    '2=c', # Lima\n    \"3=d\"\n]\nremoved = [1]\n",
+        ),
+    ] {
+        assert_eq!(members_after_a_replacement(&before), after);
+    }
+}
+
+#[test]
+fn list_of_nodes_needs_no_export_and_may_be_missing() {
+    for script in
+        ["CAUSEWAY_NODE=https://a:8000,https://b:8000", "export\tCAUSEWAY_NODE=https://a:8000,https://b:8000", ""]
+    {
+        let place = InitDirectory::with(&["a", "b"]);
+        fs::write(place.path("client.env"), script).unwrap();
+        place.init_succeeds(&["--add", "c"]);
+        assert_eq!(place.read("client.env"), "export CAUSEWAY_NODE=\"https://a:8000,https://b:8000,https://c:8000\"\n");
+    }
+}
+
+#[test]
+fn new_cluster_prints_a_url_for_each_kind_of_database() {
+    let place = InitDirectory::with(&["a"]);
+    for (options, expected) in [
+        ("--dir=plain", "SESSIONS_URL 0"),
+        ("--dir=layout --cache=1 --ordered=2", "SESSIONS_URL 0, CACHE_URL 1, JOBS_URL 2"),
+        ("--dir=ordered --cache=0 --ordered=all", "CACHE_URL 0, JOBS_URL 1"),
+    ] {
+        let printed = place.init(&Vec::from_iter(options.split(' ').chain(["a", "b"]))).out;
+        let urls = printed.lines().filter_map(|line| line.trim().split_once("=\"rediss://:$token@a:6379/"));
+        assert_eq!(Vec::from_iter(urls.map(|(name, rest)| format!("{name} {}", &rest[..1]))).join(", "), expected);
     }
 }
 
@@ -153,7 +240,7 @@ async fn changed_configuration_is_logged_or_stops_the_node() {
     node.until_logged("the next start would fail").await;
     place.shell(&format!("{check} 30")).printed();
     place.edit(file, "max_sibling ", "max_siblings ");
-    assert!(node.ended().await.success());
+    assert_eq!(node.ended().await.code(), Some(75));
 }
 
 #[test]
