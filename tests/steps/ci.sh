@@ -20,7 +20,7 @@ step_format() {
 }
 
 step_scripts() {
-  shellcheck -x .ci/run deploy/{up,down,swarm,binary,bill-of-materials,release,common.sh,offline/*-image,helm/generate,kubernetes/restore-backup} \
+  shellcheck -x .ci/run examples/shop/start deploy/{up,down,swarm,binary,bill-of-materials,release,common.sh,offline/*-image,helm/generate,kubernetes/restore-backup} \
     tests/{run,steps/*.sh,releases/store,tools/{fuzz,mutants,cargo-tool,compose-v2,debian-next,valkey},suites/generated/run,system/deploy/sites/*.sh}
 }
 
@@ -56,6 +56,7 @@ step_python() {
   need_python_client
   ruff check tests/suites
   ruff format --check tests/suites
+  (cd examples/shop && ruff check && ruff format --check && mypy)
   CAUSEWAY_BINARY=$target/debug/causeway check_python clients/python
 }
 

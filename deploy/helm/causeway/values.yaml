@@ -62,7 +62,7 @@ hosts: []
 
 redis:
   enabled: true
-  # The ordered databases (docs/redis/ordered.md): `all`, or a list such as [0, 2]. The same at all sites.
+  # The ordered databases (docs/redis/ordered.md): a list such as [2], or `all`. The same at all sites.
   ordered: none
   # Choose true for ids, locks and queues: a node without a majority then refuses their writes. With false, it goes on writing, and ids can
   # repeat. It needs three nodes or more, of all sites.

@@ -29,6 +29,8 @@ from support import (
 
 SITE = "{apps_python} -m flask --app jobs:site run --host 127.0.0.1 --port {port}"
 WORKERS = 2
+# The database of the documented settings. It is a local one here, which is the harder case for these tests.
+QUEUE_DATABASE = ("-n", "2")
 # A step of the test lasts until each node that runs has acknowledged so many more tasks.
 TASKS_PER_STEP = 15
 MAX_TASKS_PER_PRODUCER = 100_000
@@ -158,7 +160,7 @@ def test_acknowledged_tasks_run_once_through_cuts_and_kills(cluster: Cluster, si
     assert not producers[0].failed
     cluster.until_equal()
     # A second copy of a task could still be queued, or reserved by a worker.
-    assert [ask(node, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
+    assert [ask(node, *QUEUE_DATABASE, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
     assert double_pops(cluster) == [0] * 3
 
 
@@ -190,7 +192,7 @@ def kill_with_waiting_tasks(cluster: Cluster, token: str, producer: Producer) ->
 
 
 def is_worker_full(port: int, token: str) -> bool | None:
-    return int(ask_port(port, "HLEN", "unacked", token=token)) == PREFETCHED or None
+    return int(ask_port(port, *QUEUE_DATABASE, "HLEN", "unacked", token=token)) == PREFETCHED or None
 
 
 def test_acknowledged_tasks_on_primary_survive_kills(
@@ -214,7 +216,8 @@ def test_acknowledged_tasks_on_primary_survive_kills(
             # An idle worker follows the primary.
             run_a_task("before")
             node = primary_first(guarded, token)[0]
-            until(lambda: ask_port(node.redis_port, "EXISTS", "celery", "unacked", token=token) == "0" or None)
+            question = (*QUEUE_DATABASE, "EXISTS", "celery", "unacked")
+            until(lambda: ask_port(node.redis_port, *question, token=token) == "0" or None)
             node.kill()
             run_a_task("after")
             node.start()

@@ -1,18 +1,21 @@
-//! The pages for operators, on hosts that are namespaces with a real systemd. `sites/walk.sh` types the pages' commands.
+//! The pages for operators, on hosts that are namespaces with a real systemd. The scripts in `sites` type the pages' commands.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use causeway_testkit::pages::{lines_to_type, section};
-use causeway_testkit::{HANG_TIMEOUT, causeway};
+use causeway_testkit::{HANG_TIMEOUT, causeway, succeed};
 use tempfile::TempDir;
 
+pub(super) const APPLICATION: &str = include_str!("../../../docs/redis/application.md");
 const INSTALL: &str = include_str!("../../../docs/operating/install.md");
 pub(super) const SITES: &str = include_str!("../../../docs/operating/sites.md");
 pub(super) const BACKUP: &str = include_str!("../../../docs/operating/backup.md");
 
 /// The script finds the commands of each section in a file that has the name of its heading.
-const TYPED_SECTIONS: [(&str, &[&str]); 3] = [
+const TYPED_SECTIONS: [(&str, &[&str]); 4] = [
+    (APPLICATION, &["## Install the shop", "## Run it at three sites"]),
     (INSTALL, &["## The binary", "## A node with systemd", "## Start and stop"]),
     (
         SITES,
@@ -33,25 +36,58 @@ const TYPED_SECTIONS: [(&str, &[&str]); 3] = [
 #[ignore = "needs root, systemd, rsync, iproute2, curl, openssl and redis-cli"]
 fn documented_cluster_is_installed_grown_and_repaired_under_load() {
     assert_eq!(lines_to_type(SITES, "## Start").count(), 5);
+    let directory = typed_sections();
+    let (_, crontab) = section(BACKUP, "## Take a backup").split_once("```crontab\n0 3 * * * ").unwrap();
+    fs::write(directory.path().join("typed/crontab"), crontab.lines().next().unwrap().replace(r"\%", "%")).unwrap();
+    run_on_hosts(directory.path(), include_str!("sites/walk.sh"));
+}
+
+#[test]
+#[ignore = "needs root, systemd, rsync, iproute2, curl, redis-cli, and Python with its index of packages"]
+fn documented_application_works_at_three_sites_through_a_partition() {
+    let directory = typed_sections();
+    let shop = directory.path().join("examples/shop");
+    fs::create_dir_all(&shop).unwrap();
+    for file in ["shop.py", "start", "requirements.txt"] {
+        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/shop").join(file), shop.join(file)).unwrap();
+    }
+    // The hosts reach no index of packages, so they share one installation.
+    succeed(Command::new("bash").args(["-e", "typed/Install the shop"]).current_dir(&directory));
+    let (_, settings) = section(APPLICATION, "## With failover").split_once("```python\n").unwrap();
+    let settings = settings
+        .split("```")
+        .next()
+        .unwrap()
+        .replace("c.example", "x")
+        .replace("a.example", "c.example")
+        .replace("\"x", "\"a.example");
+    let failover = format!("token = open('shop.token').read().strip()\n{settings}assert sessions.set('cart', 'tea')\n");
+    fs::write(directory.path().join("failover.py"), failover).unwrap();
+    run_on_hosts(directory.path(), include_str!("sites/shop.sh"));
+}
+
+fn typed_sections() -> TempDir {
     let directory = TempDir::new().unwrap();
-    let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
-    fs::create_dir(directory.path().join("typed")).unwrap();
+    let typed = directory.path().join("typed");
+    fs::create_dir(&typed).unwrap();
     for (page, headings) in TYPED_SECTIONS {
         for heading in headings {
             let lines = Vec::from_iter(lines_to_type(page, heading));
             assert!(!lines.is_empty(), "no command under '{heading}'");
-            write(&format!("typed/{}", heading.trim_start_matches(['#', ' '])), &lines.join("\n"));
+            fs::write(typed.join(heading.trim_start_matches(['#', ' '])), lines.join("\n")).unwrap();
         }
     }
-    let (_, crontab) = section(BACKUP, "## Take a backup").split_once("```crontab\n0 3 * * * ").unwrap();
-    write("typed/crontab", &crontab.lines().next().unwrap().replace(r"\%", "%"));
-    write("hosts.sh", include_str!("sites/hosts.sh"));
-    write("walk.sh", include_str!("sites/walk.sh"));
+    directory
+}
 
+fn run_on_hosts(directory: &Path, script: &str) {
+    fs::write(directory.join("hosts.sh"), include_str!("sites/hosts.sh")).unwrap();
+    fs::write(directory.join("script.sh"), script).unwrap();
     let mut shell = Command::new("unshare");
     // The hosts end with the namespace of process ids.
-    shell.args(["--net", "--mount", "--cgroup", "--pid", "--mount-proc", "--kill-child", "bash", "walk.sh"]);
+    shell.args(["--net", "--mount", "--cgroup", "--pid", "--mount-proc", "--kill-child", "bash", "script.sh"]);
     shell.arg(std::path::absolute(causeway().get_program()).unwrap()).arg(HANG_TIMEOUT.as_secs().to_string());
-    let output = shell.current_dir(&directory).env_clear().env("PATH", "/usr/sbin:/usr/bin").output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    let output = shell.current_dir(directory).env_clear().env("PATH", "/usr/sbin:/usr/bin").output().unwrap();
+    println!("{}", String::from_utf8_lossy(&output.stdout));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

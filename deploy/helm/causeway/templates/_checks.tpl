@@ -32,7 +32,7 @@
 {{- end }}
 {{- if .Values.redis.orderedMajority }}
 {{- if not (include "causeway.ordered" .) }}
-{{- fail "redis.orderedMajority needs ordered databases: set redis.ordered=all" }}
+{{- fail "redis.orderedMajority needs ordered databases: set redis.ordered=2" }}
 {{- end }}
 {{- if lt (add (len $members) (len .Values.site.peers)) 3 }}
 {{- fail "redis.orderedMajority needs three nodes or more" }}

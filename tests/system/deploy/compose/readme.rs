@@ -11,6 +11,7 @@ use std::process::Command;
 use causeway_testkit::{Api, docker, setting, succeed, until};
 use serde_json::Value;
 
+use super::super::sites::APPLICATION;
 use super::cluster::{NODES, log, until_healthy, until_jaeger_has, volume_at};
 use crate::repo::readme::{README, Shell, TUTORIAL};
 
@@ -20,6 +21,7 @@ const GUIDE: &str = include_str!("../../../../docs/http/guide.md");
 const LOG: &str = include_str!("../../../../docs/operating/log.md");
 const OBSERVABILITY: &str = include_str!("../../../../docs/operating/observability.md");
 const OPERATIONS: &str = include_str!("../../../../docs/operating/operations.md");
+const ORDERED: &str = include_str!("../../../../docs/redis/ordered.md");
 const REDIS: &str = include_str!("../../../../docs/redis/overview.md");
 const SECURITY: &str = include_str!("../../../../docs/operating/security.md");
 
@@ -54,7 +56,9 @@ impl Clone {
 async fn pasted_readme_leads_to_the_trace_of_the_partition() {
     let mut clone = Clone::fresh();
     paste_readme(&mut clone).await;
-    clone.shell.run("docker compose down -v");
+    clone.shell.paste(ORDERED, &["## An example"]);
+    clone.shell.paste(APPLICATION, &["## Install the shop", "## Run it on one machine"]);
+    clone.shell.run("cd ../.. && docker compose down -v");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,7 +91,13 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
 }
 
 async fn paste_readme(clone: &mut Clone) {
-    clone.shell.paste(README, &["## Run it", "## Try a partition", "## Connect a Redis client"]);
+    clone.shell.paste(README, &["## Run it"]);
+    for (id, node) in NODES.into_iter().enumerate() {
+        let last_line = format!("the console is at http://127.0.0.1:800{id}");
+        let started = until(async || Some(log(node)).filter(|log| log.contains(&last_line)), async || log(node)).await;
+        assert!(!started.contains("no tokens"), "{started}");
+    }
+    clone.shell.paste(README, &["## Try a partition", "## Connect a Redis client"]);
     until_jaeger_shows_the_partition().await;
     clone.shell.paste(README, &["## Ids, locks and queues"]);
     // A local database would usually give the same replies. At most one of the two nodes is the primary.

@@ -1,5 +1,5 @@
-# shellcheck shell=bash
-# Hosts for walk.sh. Each has its own network, processes and system directories, and a systemd that runs only the journal.
+# shellcheck shell=bash disable=SC1090,SC1091,SC2029,SC2154
+# Hosts for walk.sh and shop.sh, and the commands that both use. Each host has its own network, processes and system directories, and a systemd that runs only the journal.
 [ $$ = 1 ] || { echo "this script changes mounts and networks, so it needs the namespaces of sites.rs" && exit 2; }
 top=$PWD
 
@@ -82,4 +82,45 @@ remove_hosts() {
     ! find "$cgroup" -depth -type d -exec rmdir {} + 2>/dev/null || return 0
     command sleep 0.1
   done
+}
+
+show_logs() { # show_logs STATUS COMMAND
+  [ "$1" != 0 ] || return 0
+  echo "last command: $2"
+  for host in "$top"/hosts/*; do ssh "${host##*/}" journalctl --unit causeway --lines 15 --output cat 2>/dev/null || true; done
+}
+
+eventually() {
+  local deadline=$((SECONDS + timeout))
+  until "$@" >attempt 2>&1; do
+    ((SECONDS < deadline)) || { echo "gave up: $*" && cat attempt && exit 1; }
+    command sleep 0.05
+  done
+}
+
+type_here() { echo "== $1" && source "typed/$1"; }
+type_at() { echo "== $2, at $1" && ssh "$1" "$(<"typed/$2")"; }
+
+redis() { REDISCLI_AUTH=$(<"$top/shop.token") timeout "$timeout" redis-cli --tls --cacert "$top/causeway-cluster/ca.pem" -h "$@"; }
+
+install_binary() { # install_binary BINARY HOST...: on the hosts, and on the operator's machine
+  local host
+  mkdir release
+  ln -s "$1" release/causeway-0-x86_64-unknown-linux-gnu
+  (cd release && sha256sum -- causeway-* >SHA256SUMS)
+  for host in "${@:2}"; do
+    cp -P release/* "hosts/$host/home"
+    eventually ssh "$host" systemctl is-active sysinit.target
+    type_at "$host" 'The binary'
+  done
+  (cd release && source '../typed/The binary')
+}
+
+start_cluster() {
+  # A reader would interrupt the page's loop if it did not end.
+  local deadline=$((SECONDS + timeout))
+  # shellcheck disable=SC2317
+  sleep() { if ((SECONDS < deadline)); then command sleep "$@"; else exit 1; fi; }
+  type_here Start
+  unset -f sleep
 }

@@ -5,25 +5,7 @@ binary=$1 timeout=$2
 # shellcheck source=tests/system/deploy/sites/hosts.sh
 source hosts.sh
 
-show_logs() { # show_logs STATUS COMMAND
-  [ "$1" != 0 ] || return 0
-  echo "last command: $2"
-  for host in {a,b,c,d,e}.example.com; do ssh "$host" journalctl --unit causeway --lines 15 --output cat 2>/dev/null || true; done
-}
 trap 'show_logs $? "$BASH_COMMAND"; remove_hosts' EXIT
-
-eventually() {
-  local deadline=$((SECONDS + timeout))
-  until "$@" >attempt 2>&1; do
-    ((SECONDS < deadline)) || { echo "gave up: $*" && cat attempt && exit 1; }
-    command sleep 0.05
-  done
-}
-
-type_here() { echo "== $1" && source "typed/$1"; }
-type_at() { echo "== $2, at $1" && ssh "$1" "$(<"typed/$2")"; }
-
-redis() { REDISCLI_AUTH=$(<"$top/shop.token") timeout "$timeout" redis-cli --tls --cacert "$top/causeway-cluster/ca.pem" -h "$@"; }
 
 take_ids() { # take_ids HOST: until the file `stop` exists. A host that is down or has no majority gives none
   local deadline=$((SECONDS + 20 * timeout))
@@ -47,15 +29,7 @@ shows_renewed_certificate() {
 }
 
 make_hosts {a,b,c,d,e}.example.com single
-mkdir release
-ln -s "$binary" release/causeway-0-x86_64-unknown-linux-gnu
-(cd release && sha256sum -- causeway-* >SHA256SUMS)
-for host in {a,b,c,d,e}.example.com single; do
-  cp -P release/* "hosts/$host/home"
-  eventually ssh "$host" systemctl is-active sysinit.target
-  type_at "$host" 'The binary'
-done
-(cd release && source '../typed/The binary')
+install_binary "$binary" {a,b,c,d,e}.example.com single
 
 type_at single 'A node with systemd'
 # The check prints its warnings, but succeeds.
@@ -64,15 +38,14 @@ ssh single systemd-analyze security --offline=true --threshold=20 /etc/causeway/
 [ "$(ssh single ps -o user= -C causeway)" = causeway ]
 ssh single 'pkill -KILL --exact causeway'
 eventually ssh single '. causeway-cluster/client.env; causeway get greeting'
+ssh single "sed -i 's/^data_dir/stop_on_change = 1\n&/' /etc/causeway/causeway.toml && systemctl restart causeway"
+eventually ssh single '. causeway-cluster/client.env; causeway get greeting'
+ssh single "sed -i 's/^data_dir/max_key_bytes = 100\n&/' /etc/causeway/causeway.toml && systemctl reload causeway"
+eventually ssh single ". causeway-cluster/client.env; causeway set $(printf %0101d 0) v 2>&1 | grep CAUSEWAY_MAX_KEY_BYTES"
 type_at single 'Start and stop' >printed
 grep -q 'causeway runs' printed
 
-# A reader would interrupt the page's loop if it did not end.
-deadline=$((SECONDS + timeout))
-# shellcheck disable=SC2317
-sleep() { if ((SECONDS < deadline)); then command sleep "$@"; else exit 1; fi; }
-type_here Start
-unset -f sleep
+start_cluster
 source typed/Clients >answers
 [ "$(cat answers)" = hellohello ]
 eventually primary_answers
@@ -97,7 +70,6 @@ causeway set cart/ann=tea cart/bob=jam carton=old --acks all
 redis a.example.com -n 1 HSET cart/eve milk 2
 type_here 'Take a backup'
 [ "$(stat --format %a nightly.backup)" = 600 ]
-mkdir backups
 env -i PATH=/usr/bin sh typed/crontab
 causeway delete --prefix cart/ --acks all
 causeway set carton=new --acks all
