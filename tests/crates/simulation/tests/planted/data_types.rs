@@ -157,7 +157,8 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("skipped-scan-ignores-changes", SCAN).replace("«self.progress == ScanProgress::Skipped» ||", "false"),
     bug("gap-not-split", SCAN).replace("«self.split_gap(name)»", "()"),
     bug("surviving-score-not-indexed", SCAN).replace("«self.rescored.insert(name.clone())»", "false"),
-    bug("archive-stays-for-an-op-that-names-its-part", ARCHIVE).replace("«!names.all(is_loose)»", "false"),
+    bug("archive-stays-for-an-op-that-names-its-part", ARCHIVE)
+        .replace("«has_new_reset || !names.all(is_loose)»", "false"),
     bug("undone-part-is-packed", PACKING).replace("«resets.undone(sibling.dot, part).is_none()»", "true"),
     bug("parts-of-two-lives-share-an-archive", PACKING).replace("«part.is_like(first)»", "true"),
     bug("reset-is-spent-before-the-peers-have-it", STABLE).replace("«self.has(sibling.dot)»", "true"),
