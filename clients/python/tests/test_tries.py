@@ -33,6 +33,19 @@ def test_unreachable_node_is_skipped_and_avoided(world: World) -> None:
     assert world.who()[5:] == [A, C]
 
 
+def test_try_that_the_deadline_ends_does_not_hide_the_cause() -> None:
+    world = World([A])
+
+    def answer(_: object) -> Failure:
+        if len(world.asked) == 1:
+            return Failure(sent=False, reason="wrong certificate")
+        world.now += world.settings.timeout
+        return Failure(sent=False, reason="timed out", silent=True)
+
+    with pytest.raises(Unreachable, match="wrong certificate"):
+        world.run(write(world.session()), answer)
+
+
 def test_retries_reuse_idempotency_key_and_context(world: World) -> None:
     session = world.session("before")
     world.run(write(session), [REFUSED, DONE])

@@ -108,7 +108,9 @@ class Tries:
         longest = min(FIRST_PAUSE_SECONDS * 2.0 ** min(count, 10), LONGEST_PAUSE_SECONDS)
         pause = longest * (0.5 + self.jitter() / 2)
         self._not_before[url] = self.clock() + max(pause, at_least)
-        self._reasons[url] = why
+        # A try that only the deadline has ended says less than the one before it.
+        is_cut_short = isinstance(why, Failure) and why.silent and self.clock() >= self.deadline
+        self._reasons[url] = self._reasons.get(url, why) if is_cut_short else why
         if isinstance(why, Problem):
             self._refused = why
 
