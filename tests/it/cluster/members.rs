@@ -180,6 +180,7 @@ async fn removed_node_leaves_the_service_until_its_peers_list_it_again() {
             client.expect_error(command, "READONLY this node is REMOVED");
         }
         assert_eq!((client.call("GET unsent"), client.call("ROLE")[0].take()), (json!("value"), json!("slave")));
+        node.api.until_finding_at("removed", &[2]).await;
         assert!(backup_bytes(node.port) > 0);
         let status = ask(node.port, &["status"]).printed();
         assert!(status.lines().any(|line| line.starts_with('2') && line.contains(" removed ")), "{status}");
@@ -193,6 +194,7 @@ async fn removed_node_leaves_the_service_until_its_peers_list_it_again() {
     }
     cluster.api(2).set("again", "value").await;
     cluster.api(0).until_reads("unsent", "value").await;
+    cluster.api(2).until_no_finding("removed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -222,10 +224,12 @@ async fn unlisted_node_is_accepted_and_reported() {
     let told =
         async || ask(port, &["members"]).out.contains("nodes 0 and 2 do not list 3, nodes 1 and 3 do").then_some(());
     until(told, async || ask(port, &["members"]).out).await;
+    group.api(1).until_finding_says("members-differ", "0 and 2 do not list 3").await;
     for id in [0, 2] {
         group.run(id, &Config::of(&[0, 1, 2, 3])).await;
     }
     let agreed = async || (ask(port, &["members"]).code == Some(0)).then_some(());
     until(agreed, async || ask(port, &["members"]).out).await;
     assert_eq!(group.api(0).status().await["unknown_members"], json!([]));
+    group.api(1).until_no_finding("members-differ").await;
 }

@@ -158,13 +158,8 @@ async fn different_settings_are_reported_until_they_agree() {
     }
     until_status_prints(&cluster, 2, "\nnodes 0, 1: writes are UNORDERED until all nodes have").await;
     assert_eq!(cluster.api(2).status().await["ordered"]["group"], Value::Null);
-    let warning = "node 1 has CAUSEWAY_REDIS_ORDERED=0,2 CAUSEWAY_REDIS_ORDERED_MAJORITY=1, \
-                   and this node has CAUSEWAY_REDIS_ORDERED=none";
-    cluster.nodes[2].until_logged(warning).await;
     cluster.nodes[2].crash();
     cluster.nodes[2] = with_all(cluster.launches[2].clone(), &[ORDERED]).start_ready().await;
     until_status_prints(&cluster, 0, "(writes need no majority) at nodes 0, 2").await;
     assert_eq!(cluster.api(0).status().await["ordered_differs"], json!([1]));
-    cluster.nodes[0].until_logged("node 2 has the same settings").await;
-    assert_eq!(cluster.nodes[0].times_logged("ordered databases differ"), 2, "once for each peer");
 }

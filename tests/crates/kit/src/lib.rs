@@ -21,6 +21,7 @@ mod command;
 pub mod corpus;
 mod disk;
 mod document;
+mod findings;
 mod group;
 pub mod history;
 pub mod init;

@@ -109,10 +109,12 @@ async fn forgotten_voters_are_named_with_their_setting() {
     )
     .await;
     bed.node(3).until_logged("the group of node 0 has no majority").await;
+    bed.api(0).until_finding_says("group-blocked", "CAUSEWAY_REMOVED").await;
 
     bed.removed = vec![1, 2];
     bed.roll(&NEW_LIST).await;
     bed.settle().await;
+    bed.api(0).until_no_finding("group-blocked").await;
     let members = || ask(http_port(0), &["members"]);
     until(async || (members().code == Some(0)).then_some(()), async || members().out).await;
 }

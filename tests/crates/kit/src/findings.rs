@@ -1,0 +1,79 @@
+//! What a node finds wrong with its cluster: `GET /findings`.
+
+use serde_json::{Value, json};
+
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::process::Process;
+use crate::{HANG_TIMEOUT, until_within};
+
+impl Api {
+    /// Returns the findings, and checks what holds for all of them.
+    pub async fn findings(&self) -> Vec<Value> {
+        let answer = self.get("/findings").await;
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        let findings = answer.json()["findings"].as_array().unwrap().clone();
+        assert!(findings.is_sorted_by_key(|finding| finding["severity"] != "critical"), "{}", answer.body);
+        for finding in &findings {
+            for field in ["message", "effect", "remedy"] {
+                assert!(finding[field].as_str().unwrap().ends_with('.'), "the {field} is no sentence: {finding}");
+            }
+        }
+        findings
+    }
+
+    pub async fn until_finding(&self, kind: &str) -> Value {
+        self.until_finding_says(kind, "").await
+    }
+
+    /// Waits for a finding that names exactly these nodes.
+    pub async fn until_finding_at(&self, kind: &str, nodes: &[usize]) -> Value {
+        let is_wanted = |finding: &Value| finding["kind"] == kind && finding["nodes"] == json!(nodes);
+        self.until_findings(&format!("{kind} at {nodes:?}"), |all| all.into_iter().find(is_wanted)).await
+    }
+
+    /// Waits for a finding whose message contains `text`.
+    pub async fn until_finding_says(&self, kind: &str, text: &str) -> Value {
+        let is_wanted =
+            |finding: &Value| finding["kind"] == kind && finding["message"].as_str().unwrap().contains(text);
+        self.until_findings(&format!("{kind} with '{text}'"), |all| all.into_iter().find(is_wanted)).await
+    }
+
+    pub async fn until_no_finding(&self, kind: &str) {
+        let is_gone = |all: Vec<Value>| all.iter().all(|finding| finding["kind"] != kind).then_some(());
+        self.until_findings(&format!("the end of {kind}"), is_gone).await;
+    }
+
+    /// Waits until the node has no finding.
+    pub async fn until_healthy(&self) {
+        self.until_findings("the end of all findings", |all| all.is_empty().then_some(())).await;
+    }
+
+    async fn until_findings<T>(&self, wanted: &str, select: impl Fn(Vec<Value>) -> Option<T>) -> T {
+        let describe = async || format!("waited for {wanted}: {}", self.get("/findings").await.body);
+        // Some findings take up to 30 seconds to come or go, even if nothing hangs.
+        until_within(2 * HANG_TIMEOUT, async || select(self.findings().await), describe).await
+    }
+}
+
+impl Cluster {
+    /// Waits at each node until it has no finding.
+    pub async fn until_healthy(&self) {
+        for node in &self.nodes {
+            node.api.until_healthy().await;
+        }
+    }
+}
+
+impl Process {
+    /// Waits until the log has at least `count` lines about findings of a kind, and returns all of them.
+    pub async fn until_finding_logged(&self, kind: &str, count: usize) -> Vec<Value> {
+        let logged = async || {
+            let log = self.log();
+            let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            let lines = Vec::from_iter(lines.filter(|line| line["finding"] == kind));
+            (lines.len() >= count).then_some(lines)
+        };
+        until_within(2 * HANG_TIMEOUT, logged, async || format!("{kind} is not logged {count} times")).await
+    }
+}
