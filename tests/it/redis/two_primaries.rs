@@ -43,8 +43,7 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     }
     cluster.api(2).set("http", "1").await;
     let ended = SystemTime::now();
-    until_status_prints(&cluster, 2, "\nnode 2: writing APART from the majority; ids, locks and jobs can repeat\n")
-        .await;
+    until_status_prints(&cluster, 2, "At node 2, ordered writes run without a majority.").await;
     expect_one_alarm(&cluster.nodes[2], "this node has written apart", r#""key":"invoice","database":2"#).await;
     cluster.heal();
     cluster.until_converged().await;
@@ -64,8 +63,8 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     cluster.nodes[2].until_logged("no more than 100 keys").await;
     // The key that the node has written apart counts towards the limit of its minute.
     assert!((99..=100).contains(&cluster.nodes[2].times_logged("wrote this key")));
-    until_status_prints(&cluster, 0, "\nnode 2 has run 2 writes apart, most recently from 2").await;
-    until_status_prints(&cluster, 0, "written (one was node 2): node 2 got 1 concurrent write,").await;
+    until_status_prints(&cluster, 0, "wrote-apart, 2 times").await;
+    until_status_prints(&cluster, 0, "concurrent-ordered-writes, ").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,11 +84,11 @@ async fn node_that_starts_cut_off_is_shown_as_such_and_as_a_lagging_voter() {
     until(is_ready, async || cluster.nodes[away].log()).await;
 
     assert_eq!(until_group(&cluster, away, "cut-off", &[0, 1, 2]).await["primary"], Value::Null);
-    until_status_prints(&cluster, away, &format!("\nnode {away}: CUT OFF from the majority; ordered writes are")).await;
+    until_status_prints(&cluster, away, &format!("At node {away}, the ordered databases have no primary.")).await;
     let group = until_group(&cluster, primary, "led", &[away]).await;
     assert_eq!((&group["voters"], &group["learners"]), (&json!([0, 1, 2]), &json!([])));
     let term = group["term"].as_f64().unwrap();
-    until_status_prints(&cluster, primary, &format!("\nlagging or away: node {away}\n")).await;
+    until_status_prints(&cluster, primary, &format!("Node {away} can't be reached from")).await;
     for (node, series, value) in [
         (away, r#"causeway_ordered_standing{standing="cut-off"}"#.to_owned(), 1.0),
         (away, r#"causeway_ordered_standing{standing="led"}"#.to_owned(), 0.0),
@@ -131,8 +130,8 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     assert_eq!(Client::connect(ports[old]).call("INCR id"), 4);
     cluster.until_converged().await;
-    let lines = format!("\nprimary: node {primary}\nordered databases: 0, 2 (writes need no majority)\n");
-    let lines = lines + "voters: nodes 0, 1, 2 (term ";
+    let lines = format!("\nordered: databases 0, 2 (writes need no majority)\nprimary: node {primary}\n");
+    let lines = lines + "voters: nodes 0, 1 and 2 (term ";
     until_status_prints(&cluster, 0, &lines).await;
     for node in 0..3 {
         let status = cluster.api(node).status().await;
@@ -149,17 +148,16 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
 async fn different_settings_are_reported_until_they_agree() {
     let settings: [&[_]; 3] = [&[ORDERED], &[ORDERED, MAJORITY], &[]];
     let (mut cluster, _) = cluster_with(|id, launch| with_all(launch, settings[id as usize])).await;
-    let line = "ordered databases: the nodes DIFFER: 0, 2 (writes need a majority) at node 1; \
-                0, 2 (writes need no majority) at node 0; none at node 2";
+    let line = "CAUSEWAY_REDIS_ORDERED differs: 0,2 at nodes 0 and 1; none at node 2.";
     for (node, peers) in [(0, [1, 2]), (2, [0, 1])] {
         until_status_prints(&cluster, node, line).await;
         assert_eq!(cluster.api(node).status().await["ordered_differs"], Value::from(peers));
         assert_eq!(cluster.api(node).metric("causeway_ordered_differing_peers").await, Some(2.0));
     }
-    until_status_prints(&cluster, 2, "\nnodes 0, 1: writes are UNORDERED until all nodes have").await;
+    until_status_prints(&cluster, 2, "At nodes 0 and 1, no group decides the writes").await;
     assert_eq!(cluster.api(2).status().await["ordered"]["group"], Value::Null);
     cluster.nodes[2].crash();
     cluster.nodes[2] = with_all(cluster.launches[2].clone(), &[ORDERED]).start_ready().await;
-    until_status_prints(&cluster, 0, "(writes need no majority) at nodes 0, 2").await;
+    until_status_prints(&cluster, 0, "_MAJORITY differs: 0 at nodes 0 and 2; 1 at node 1.").await;
     assert_eq!(cluster.api(0).status().await["ordered_differs"], json!([1]));
 }

@@ -74,7 +74,7 @@ async fn status_shows_every_node_and_link() {
         (is_current && ways.len() == 6 && ways.iter().all(|way| way[2] == "up")).then_some(text)
     };
     let text = until(all_up, async || status()).await;
-    assert!(text.starts_with("cluster 'causeway' as node 2 knows it, 20"), "{text}");
+    assert!(text.contains("\n\ncluster 'causeway' as node 2 knows it, 20"), "{text}");
     let nodes = rows(&text, "NODE");
     assert_eq!(nodes.len(), 3, "{text}");
     for node in nodes {

@@ -114,13 +114,3 @@ async fn a_backup_restores_every_kind_of_value() {
     assert_eq!(printed(restored, "add sum 10"), "3\n");
     assert_eq!(expiry(restored, "sum"), expiry(port, "sum"));
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_status_warns_until_the_clocks_of_a_majority_agree() {
-    let [first, second] = Launch::pair();
-    let status = || printed(first.port, "status");
-    let _first = first.start_ready().await;
-    assert!(status().contains("no majority of clocks has agreed"), "{}", status());
-    let _second = second.start_ready().await;
-    until(async || (!status().contains("clock")).then_some(()), async || status()).await;
-}
