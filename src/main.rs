@@ -23,6 +23,7 @@ use causeway_node::{
     AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired,
     keep_removing_tombstones, keep_sweeping,
 };
+use causeway_observability::findings;
 use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions, Seed};
@@ -153,7 +154,7 @@ async fn start_and_stop(
     };
     telemetry.attach(running.handle.clone());
     metrics.attach(&registry, running.handle.clone());
-    spawn_upkeep(&running.handle, metrics);
+    spawn_upkeep(&running.handle, metrics, &registry);
     let listeners = bind(&config).await?;
     let keys = secrets::start(config.secrets.clone(), &config.cluster, &registry);
     let clients = secrets::start_tokens(config.tokens.clone(), &registry);
@@ -195,8 +196,9 @@ async fn start_and_stop(
     Ok(run_until_signal(signals, changes.run(config.stops_on_change), running, servers, stop, telemetry).await)
 }
 
-fn spawn_upkeep(node: &NodeHandle, metrics: Arc<NodeMetrics>) {
-    tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics, node.clone())));
+fn spawn_upkeep(node: &NodeHandle, metrics: Arc<NodeMetrics>, registry: &Registry) {
+    tokio::spawn(watched("the check for findings", findings::keep_checking(node.clone(), registry.clone())));
+    tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics)));
     tokio::spawn(watched("the removal of expired values", keep_removing_expired(node.clone())));
     tokio::spawn(watched("the removal of tombstones", keep_removing_tombstones(node.clone())));
     tokio::spawn(watched("the sweep of removed elements", keep_sweeping(node.clone())));
@@ -276,6 +278,8 @@ fn node_options(config: &Config) -> Result<NodeOptions, StartError> {
         addresses: config.peers.iter().map(|peer| peer.url.clone()).collect(),
         min_free_bytes: config.min_free_bytes,
         max_log_bytes: config.max_log_bytes,
+        incident_lifetime: Duration::from_millis(config.incident_ms),
+        shared_settings: config.shared_settings(),
     })
 }
 

@@ -4,6 +4,7 @@
 //! not even one restored from a backup.
 
 use std::fmt;
+use std::time::{Duration, Instant};
 
 use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
@@ -29,6 +30,8 @@ pub struct Contacts {
 #[derive(Default)]
 struct LastContact {
     boot: Option<BootId>,
+    /// When this node noticed the last three restarts of the peer. The oldest is first.
+    restarts: [Option<Instant>; 3],
     failure: Option<String>,
     is_incompatible: bool,
 }
@@ -40,8 +43,16 @@ impl Contacts {
 
     pub(super) fn note_answer(&self, link: LinkId, boot: u64) {
         let mut contact = self.peers[link.0].lock();
-        contact.boot = Some(BootId(boot));
+        if contact.boot.replace(BootId(boot)).is_some_and(|before| before.0 != boot) {
+            contact.restarts[0] = Some(Instant::now());
+            contact.restarts.rotate_left(1);
+        }
         contact.is_incompatible = false;
+    }
+
+    /// Whether the peer has restarted three times within this time.
+    pub(super) fn restarts_often(&self, link: LinkId, within: Duration) -> bool {
+        self.peers[link.0].lock().restarts[0].is_some_and(|oldest| oldest.elapsed() < within)
     }
 
     /// Records that a peer has no version of the protocol in common with this node. Returns whether that is news.

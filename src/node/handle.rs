@@ -18,6 +18,7 @@ use super::admission::Admission;
 use super::command::{AdmittedRequest, Command, WriteReply};
 use super::disk_reserve::{DiskReserve, SpaceDemand, Spender};
 use super::draining::WriteGate;
+use super::findings::{FindingSources, Incidents};
 use super::history::History;
 use super::inbox::Inbox;
 use super::inspector::UsageSource;
@@ -78,6 +79,8 @@ pub(super) struct NodeParts {
     pub(super) contacts: Contacts,
     pub(super) history: Arc<History>,
     pub(super) reports: PeerReports,
+    pub(super) findings: FindingSources,
+    pub(super) incidents: Arc<Incidents>,
     pub(super) usage: OnceLock<UsageSource>,
 }
 
@@ -167,6 +170,10 @@ impl NodeHandle {
 
     pub fn contacts(&self) -> &Contacts {
         &self.shared.contacts
+    }
+
+    pub fn incidents(&self) -> &Incidents {
+        &self.shared.incidents
     }
 
     pub(super) fn versions(&self) -> &VersionCheck {

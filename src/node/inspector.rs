@@ -102,6 +102,7 @@ impl Inspector {
         let view = &*status.view;
         let Damage { keys, log, .. } = self.damage();
         let links = (0..view.links.len()).map(|index| self.link_report(&status, index));
+        let disk_bytes = self.node.disk().disk_bytes()?;
         Ok(NodeReport {
             node: self.node.members().own.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -109,7 +110,7 @@ impl Inspector {
             keys: view.totals.keys,
             siblings: view.totals.siblings,
             conflicts: view.totals.conflicts,
-            disk_bytes: self.node.disk().disk_bytes()?,
+            disk_bytes,
             read_only: view.read_only,
             waiting_requests: status.waiting_requests as u64,
             waiting_ops: view.waiting_ops as u64,
@@ -129,6 +130,8 @@ impl Inspector {
             cache: self.node.caches().report(),
             usage: self.usage_report(),
             two_primaries: view.two_primaries.as_ref().map(Into::into),
+            symptoms: self.symptoms(disk_bytes),
+            settings: self.node.shared.findings.shared_settings.clone(),
         })
     }
 

@@ -58,6 +58,7 @@ pub(super) struct Owner {
     pub(super) waiters: Arc<KeyWaiters>,
     pub(super) tombstones: Arc<TombstoneQueue>,
     pub(super) apart: ApartCounter,
+    pub(super) warnings: KeyWarnings,
     pub(super) view: watch::Sender<Arc<View>>,
     pub(super) state: OwnerState,
 }
@@ -76,7 +77,6 @@ pub(super) struct OwnerState {
     /// The known damage of the store at the last check.
     damage: Damage,
     is_directory_check_due: bool,
-    warnings: KeyWarnings,
     writes: OpenRequests<WriteReply>,
     pushes: OpenRequests<Result<PushAnswer, Rejection>>,
     batches: ReplyBatches,
@@ -384,18 +384,18 @@ impl Owner {
             Effect::Peer { link, node, change } => self.observer.peer(link, node, change),
             Effect::UnknownMember { node } => self.observer.unknown_member(node),
             Effect::DuplicateId { node, seen } => self.observer.duplicate_id(node, seen),
-            Effect::DoublePop { key } => self.state.warnings.double_pop(&key),
-            Effect::LostUpdate { key } => self.state.warnings.lost_update(&key),
+            Effect::DoublePop { key } => self.warnings.double_pop(&key),
+            Effect::LostUpdate { key } => self.warnings.lost_update(&key),
             Effect::ResetsLeftOut { key } => warn_of_resets(&key),
         }
     }
 
     fn visible(&mut self, visible: &Visible) {
         if let Some(other) = visible.concurrent_with {
-            self.state.warnings.concurrent_ordered_write(&visible.op, other);
+            self.warnings.concurrent_ordered_write(&visible.op, other);
         }
         if self.apart.note(visible) {
-            self.state.warnings.apart_write(&visible.op);
+            self.warnings.apart_write(&visible.op);
         }
         self.events.deliver(visible.op.dot);
         self.waiters.visible(&visible.op.entries);

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::report::{NodeReport, ReportRequest};
-use causeway_protocol::format::role::OrderedSettings;
-use causeway_protocol::replica::LinkId;
+use causeway_protocol::replica::{LinkId, LinkView};
 use causeway_storage::StorageError;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -17,6 +16,9 @@ use super::inspector::Inspector;
 
 /// A peer is not asked again within this time, and this node's own report is used again.
 const FRESH: Duration = Duration::from_millis(400);
+
+/// How long a person waits for the reports of peers.
+pub const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many requests to one peer may wait. Further ones get no answer.
 pub(super) const MAX_REPORT_REQUESTS: usize = 16;
@@ -47,11 +49,11 @@ pub struct PeerReport {
     pub at: Instant,
 }
 
-/// A peer's last report, and when the peer was last asked.
-#[derive(Clone, Default)]
 struct PeerSlot {
-    report: Option<PeerReport>,
-    asked: Option<Instant>,
+    requests: mpsc::Sender<PendingReport>,
+    report: Mutex<Option<PeerReport>>,
+    /// When the peer was last asked. It is locked until the answer, so that concurrent callers wait for that answer.
+    asked: tokio::sync::Mutex<Option<Instant>>,
 }
 
 /// This node's last report on itself, and which peers were away then.
@@ -63,26 +65,38 @@ struct OwnReport {
 
 /// The last reports: the peers' in the configured order, and this node's own.
 pub(super) struct PeerReports {
-    report_requests: Vec<mpsc::Sender<PendingReport>>,
-    slots: Mutex<Vec<PeerSlot>>,
+    slots: Vec<PeerSlot>,
     own: Mutex<Option<OwnReport>>,
 }
 
 impl PeerReports {
     pub(super) fn new(report_requests: Vec<mpsc::Sender<PendingReport>>) -> Self {
-        let slots = Mutex::new(vec![PeerSlot::default(); report_requests.len()]);
-        Self { report_requests, slots, own: Mutex::default() }
+        let slot = |requests| PeerSlot { requests, report: Mutex::default(), asked: Default::default() };
+        Self { slots: report_requests.into_iter().map(slot).collect(), own: Mutex::default() }
     }
 }
 
 impl PeerSlot {
-    /// Whether the peer may be asked again. If so, records that it is being asked.
-    fn may_be_asked(&mut self) -> bool {
-        let due = self.asked.is_none_or(|asked| asked.elapsed() >= FRESH);
-        if due {
-            self.asked = Some(Instant::now());
+    /// A request about a write is always sent; others are not if the last one is recent.
+    async fn ask(&self, request: ReportRequest) -> Option<PeerReport> {
+        if request.about.is_some() {
+            return self.send(request).await;
         }
-        due
+        let mut asked = self.asked.lock().await;
+        if asked.is_some_and(|at| at.elapsed() < FRESH) {
+            return None;
+        }
+        *asked = Some(Instant::now());
+        self.send(request).await
+    }
+
+    async fn send(&self, request: ReportRequest) -> Option<PeerReport> {
+        let (reply, answer) = oneshot::channel();
+        // There is no answer if too many requests wait, or if no task sends them.
+        self.requests.try_send(PendingReport { request, reply }).ok()?;
+        let report = PeerReport { content: Arc::new(answer.await.ok()?), at: Instant::now() };
+        *self.report.lock() = Some(report.clone());
+        Some(report)
     }
 }
 
@@ -104,52 +118,33 @@ impl Inspector {
     /// The program version in a peer's last report.
     pub fn version_of(&self, link: LinkId) -> Option<String> {
         let node = self.node.view().links.get(link.0)?.node?;
-        let report = self.node.shared.reports.slots.lock().get(link.0)?.report.clone()?;
+        let report = self.node.shared.reports.slots.get(link.0)?.report.lock().clone()?;
         // Another node may have had this address when it reported.
         (report.content.node == node.0).then(|| report.content.version.clone())
     }
 
     /// Asks all peers for their reports and waits at most `wait`. Returns the last report of each, in the configured
-    /// order. A request `about` a write is always sent; others are not if the last one is recent.
+    /// order.
     pub async fn ask(&self, about: Option<Dot>, wait: Duration) -> Vec<Option<PeerReport>> {
         let view = self.node.view();
-        let asked = view.links.iter().enumerate().map(|(index, link)| async move {
-            if about.is_none() && !self.node.shared.reports.slots.lock()[index].may_be_asked() {
-                return None;
-            }
-            let (reply, answer) = oneshot::channel();
-            let cluster = self.node.members().cluster.to_string();
-            let from = Some(self.node.members().own.0);
-            let request = ReportRequest { cluster, to: link.node.map(|node| node.0), about, from };
-            // There is no answer if too many requests wait, or if no task sends them.
-            self.node.shared.reports.report_requests[index].try_send(PendingReport { request, reply }).ok()?;
-            let content = timeout(wait, answer).await.ok()?.ok()?;
-            let report = PeerReport { content: Arc::new(content), at: Instant::now() };
-            let before = self.node.shared.reports.slots.lock()[index].report.replace(report.clone());
-            self.log_ordered_settings(before, &report.content);
-            Some(report)
-        });
+        let asked = view.links.iter().enumerate().map(|(index, link)| self.ask_peer(index, link, about, wait));
         let answers = join_all(asked).await;
         // A peer that did not answer this call may have answered another one, though not about the same write.
         answers.into_iter().zip(self.last_reports()).map(|(answer, last)| answer.or(last)).collect()
     }
 
-    /// Logs when the settings of a peer's ordered databases begin or cease to differ from this node's.
-    fn log_ordered_settings(&self, before: Option<PeerReport>, report: &NodeReport) {
-        let own = self.node.ordering().settings();
-        if report.ordered == before.map_or(own, |before| before.content.ordered) {
-            return;
-        }
-        if report.ordered == own {
-            tracing::info!("node {} has the same settings for ordered databases as this node", report.node);
-        } else {
-            tracing::warn!(
-                "the settings for ordered databases differ: node {} has {}, and this node has {}. Give all nodes the same",
-                report.node,
-                as_variables(report.ordered.unwrap_or_default()),
-                as_variables(own.unwrap_or_default()),
-            );
-        }
+    /// Renews the reports that the findings rest on. Does not wait for peers that are away.
+    pub async fn ask_reachable_peers(&self) {
+        let view = self.node.view();
+        let reachable = view.links.iter().enumerate().filter(|(_, link)| link.away_since.is_none());
+        join_all(reachable.map(|(index, link)| self.ask_peer(index, link, None, REPORT_TIMEOUT))).await;
+    }
+
+    async fn ask_peer(&self, index: usize, link: &LinkView, about: Option<Dot>, wait: Duration) -> Option<PeerReport> {
+        let members = self.node.members();
+        let to = link.node.map(|node| node.0);
+        let request = ReportRequest { cluster: members.cluster.to_string(), to, about, from: Some(members.own.0) };
+        timeout(wait, self.node.shared.reports.slots[index].ask(request)).await.ok()?
     }
 
     /// Returns the peers whose last report has other settings for ordered databases than this node.
@@ -160,15 +155,6 @@ impl Inspector {
 
     /// The last report of each peer, in the configured order.
     pub fn last_reports(&self) -> Vec<Option<PeerReport>> {
-        self.node.shared.reports.slots.lock().iter().map(|slot| slot.report.clone()).collect()
+        self.node.shared.reports.slots.iter().map(|slot| slot.report.lock().clone()).collect()
     }
-}
-
-fn as_variables(settings: OrderedSettings) -> String {
-    let databases = match settings.databases {
-        0 => "none".to_owned(),
-        u16::MAX => "all".to_owned(),
-        _ => settings.numbers().map(|number| number.to_string()).collect::<Vec<_>>().join(","),
-    };
-    format!("CAUSEWAY_REDIS_ORDERED={databases} CAUSEWAY_REDIS_ORDERED_MAJORITY={}", u8::from(settings.needs_majority))
 }

@@ -1,9 +1,10 @@
 //! Starting a node, and stopping it.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
 use causeway_protocol::replica::{MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
@@ -18,9 +19,11 @@ use super::command::Command;
 use super::committer::Committer;
 use super::disk_reserve::DiskReserve;
 use super::draining::WriteGate;
+use super::findings::{FindingSources, Incidents};
 use super::handle::{ConfiguredMembers, NodeHandle, NodeParts};
 use super::history::History;
 use super::inbox::Inbox;
+use super::key_warnings::KeyWarnings;
 use super::observer::Observer;
 use super::owner::{Owner, OwnerState};
 use super::peer_reports::{MAX_REPORT_REQUESTS, PeerReports, PendingReport};
@@ -45,13 +48,27 @@ pub struct NodeOptions {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take, even if a peer still lacks some of its ops.
     pub max_log_bytes: u64,
+    /// How long an incident remains a finding.
+    pub incident_lifetime: Duration,
+    /// The limits that all nodes should share, by the names of their variables.
+    pub shared_settings: BTreeMap<String, String>,
 }
 
 impl NodeOptions {
     /// Returns options without addresses, a disk reserve or a limit of memory, for a log of 1 GiB.
     pub fn new(replica: ReplicaOptions, seed: Seed, admission: AdmissionLimit) -> Self {
         let account = Account::unlimited();
-        Self { replica, seed, admission, account, addresses: Vec::new(), min_free_bytes: 0, max_log_bytes: 1 << 30 }
+        Self {
+            replica,
+            seed,
+            admission,
+            account,
+            addresses: Vec::new(),
+            min_free_bytes: 0,
+            max_log_bytes: 1 << 30,
+            incident_lifetime: Duration::MAX,
+            shared_settings: BTreeMap::new(),
+        }
     }
 }
 
@@ -129,6 +146,7 @@ pub fn start(
         waiters: parts.waiters.clone(),
         tombstones: parts.tombstones.clone(),
         apart: ApartCounter { writes: parts.ordering.apart.clone() },
+        warnings: KeyWarnings::new(parts.incidents.clone()),
         view,
         state: OwnerState::default(),
     };
@@ -178,6 +196,8 @@ fn parts(
         key_counter: KeyCounter { storage: storage.clone(), views: views.clone() },
         contacts: Contacts::new(options.seed.boot, peers.len()),
         reports: PeerReports::new(report_requests),
+        findings: FindingSources::new(options.shared_settings.clone()),
+        incidents: Arc::new(Incidents::new(own, options.incident_lifetime)),
         usage: OnceLock::new(),
         inbox,
         storage,

@@ -223,6 +223,7 @@ mod tests {
         };
         assert_eq!(writable(&[("a", NEWER), ("b", NEWER + 1)], MinProtocol::V1), NEWER);
         assert_eq!(writable(&[("a", NEWER), ("b", OLDER)], MinProtocol::V1), OLDER);
+        assert_eq!(writable(&[("a", NEWER), ("b", TOO_OLD)], MinProtocol::V1), OLDER);
         assert_eq!(writable(&[("a", NEWER)], MinProtocol::V1), OLDER, "b was never heard");
         assert_eq!(writable(&[("a", NEWER)], MinProtocol::V7), NEWER, "b needs the new release anyway");
     }

@@ -5,6 +5,7 @@
 
 pub mod causality;
 pub mod format;
+pub mod members;
 pub mod replica;
 pub mod roles;
 pub mod types;

@@ -17,6 +17,7 @@
 mod calls;
 mod connection;
 mod failure;
+mod freeze;
 mod group;
 mod receiver;
 mod reports;

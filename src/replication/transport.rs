@@ -17,6 +17,7 @@ use rustls::ClientConfig;
 use super::calls::PeerCalls;
 use super::connection::{CallBody, LastProgress, PeerConnection, PeerReply, connect_timeout};
 use super::failure::PushFailure;
+use super::freeze::repeat_after_freeze;
 use super::resolver::SystemResolver;
 use super::{CALL, GROUP_CALL, REPORT_CALL, ROLE_CALL, SenderOptions, TRANSFER_CALL};
 
@@ -62,7 +63,7 @@ impl Transport {
         let body = body.into();
         let stall_timeout =
             self.options.progress_timeout + Duration::from_secs(body.len() as u64 / APPLIED_BYTES_PER_SECOND);
-        self.exchange(CALL, body, stall_timeout, message::decode_answer).await
+        repeat_after_freeze(|| self.exchange(CALL, body.clone(), stall_timeout, message::decode_answer)).await
     }
 
     /// Sends one chunk of a state and waits for its answer.

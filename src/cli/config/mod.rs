@@ -17,7 +17,7 @@ mod system_memory;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -90,6 +90,8 @@ pub struct Config {
     pub shows_newest: bool,
     /// How long a client's connection may be idle, in milliseconds.
     pub keep_alive_ms: u64,
+    /// How long an incident remains a finding.
+    pub incident_ms: u64,
     /// How many connections each HTTP listener may have.
     pub max_connections: usize,
     pub redis_max_connections: usize,
@@ -122,6 +124,22 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the limits that all nodes should share, by the names of their variables.
+    pub fn shared_settings(&self) -> BTreeMap<String, String> {
+        let mut limits = vec![
+            ("max_key_bytes", self.limits.key_bytes),
+            ("max_value_bytes", self.limits.value_bytes),
+            ("max_request_bytes", self.limits.request_bytes),
+            ("max_result_bytes", self.max_result_bytes),
+            ("max_entries", self.limits.entries),
+            ("max_siblings", self.limits.siblings),
+        ];
+        if !self.caches.is_empty() {
+            limits.push(("redis_cache_max_bytes", self.redis_cache_max_bytes as usize));
+        }
+        limits.into_iter().map(|(key, value)| (layers::variable(key), value.to_string())).collect()
+    }
+
     /// Returns the part of the memory for all requests, replies and ops under way.
     pub fn account_bytes(&self) -> usize {
         self.memory.account_bytes(self.limits, self.max_result_bytes, self.max_bodies_bytes + self.max_answers_bytes)
@@ -244,6 +262,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         waiting: take_waiting(values, memory),
         stops_on_change: values.switch("stop_on_change").unwrap_or_default(),
         shows_newest: values.text("resolve", parse::resolve).unwrap_or_default(),
+        incident_ms: values.limit("incident_ms", 1_000..=604_800_000),
         keep_alive_ms: values.limit("keep_alive_ms", 1_000..=3_600_000),
         max_connections: values.limit("max_connections", 16..=1_000_000) as usize,
         redis_listen,

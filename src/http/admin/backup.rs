@@ -53,10 +53,8 @@ refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Ki
 )]
 pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
     let [allow_behind] = query::params(request.uri().query(), ["allow_behind"])?;
-    match allow_behind.as_deref() {
-        None | Some("false") => check_caught_up(&state.node).await?,
-        Some("true") => {}
-        Some(other) => return Err(query::bad_value("allow_behind", other, "true or false")),
+    if !query::flag("allow_behind", allow_behind.as_deref())? {
+        check_caught_up(&state.node).await?;
     }
     if request.method() == Method::HEAD {
         return Ok(answer(Body::from_stream(stream::empty::<io::Result<Bytes>>())));
@@ -86,7 +84,9 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
 /// Refuses a backup that would look complete although it lacks the cluster's data.
 async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     node.health().wait_for_catch_up().await;
-    let why = match node.health().catch_up() {
+    // No peer sends a removed node anything, and a backup saves the writes that only this node has.
+    let catch_up = if node.health().is_removed() { CatchUp::CutOff } else { node.health().catch_up() };
+    let why = match catch_up {
         _ if node.health().is_receiving_state() => "this node is receiving a state transfer",
         CatchUp::UnderWay => "this node may still lack writes from before its start",
         CatchUp::Stalled(_) => "this node lacks writes of a peer that does not send them",

@@ -1,7 +1,8 @@
-//! The routes about nodes and the links between them: status, receipts, latencies and draining.
+//! The routes about nodes and the links between them: status, findings, receipts, latencies and draining.
 
 mod caches;
 pub(super) mod draining;
+pub(super) mod findings;
 pub(super) mod latency;
 mod ordered;
 pub(super) mod overview;
@@ -36,6 +37,7 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
     let state = ClusterState { watchers: Arc::new(Semaphore::new(overview::MAX_WATCHERS)), node, options, answers };
     Router::new()
         .route(routes::STATUS, get(status::status))
+        .route(routes::FINDINGS, get(findings::findings))
         .route(routes::CLUSTER, get(overview::cluster))
         .route(routes::CLUSTER_EVENTS, get(overview::events))
         .route(routes::WRITES, get(writes::receipt))

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use causeway_node::{PeerReport, wall_now};
+use causeway_node::{PeerReport, REPORT_TIMEOUT, wall_now};
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::{LatencyReport, LinkReport, NodeReport};
 use causeway_protocol::replica::View;
@@ -29,10 +29,7 @@ use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 use crate::common::view::{self, time, vector};
 use crate::common::{blocking, query};
 
-/// How long this node waits for the reports of others.
-pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long the first event of a stream waits for them, because a person may be waiting for the page.
+/// How long the first event of a stream waits for the reports of peers, because a person may be waiting for the page.
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Concurrent streams of events.

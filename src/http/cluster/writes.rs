@@ -4,7 +4,7 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
-use causeway_node::{PeerReport, wall_now};
+use causeway_node::{PeerReport, REPORT_TIMEOUT, wall_now};
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::report::{NodeReport, WriteReceipt};
 use causeway_protocol::format::{self, MAX_COUNTER};
@@ -12,7 +12,6 @@ use causeway_protocol::replica::{LinkView, OpRange, View};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::overview::REPORT_TIMEOUT;
 use super::status::names;
 use super::{ClusterState, SharedClusterState};
 use crate::common::params::DotInPath;

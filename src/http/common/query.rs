@@ -86,3 +86,12 @@ pub(crate) fn percent_decoded<'a>(text: &'a str, part: &str) -> Result<Cow<'a, s
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map_err(|_| Problem::new(Kind::BadQuery, format!("the {part} is not UTF-8 after percent-decoding")))
 }
+
+/// Parses a parameter that is `true` or `false`. A missing one is false.
+pub(crate) fn flag(name: &'static str, value: Option<&str>) -> Result<bool, Problem> {
+    match value {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(other) => Err(bad_value(name, other, "true or false")),
+    }
+}

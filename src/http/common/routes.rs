@@ -16,6 +16,7 @@ pub(crate) const FINGERPRINT: &str = "/fingerprint";
 pub(crate) const BACKUP: &str = "/backup";
 pub(crate) const WRITES: &str = "/writes/{dot}";
 pub(crate) const STATUS: &str = "/status";
+pub(crate) const FINDINGS: &str = "/findings";
 pub(crate) const CLUSTER: &str = "/cluster";
 pub(crate) const CLUSTER_EVENTS: &str = "/cluster/events";
 pub(crate) const PENDING: &str = "/pending";
@@ -50,7 +51,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
         Some(SET) => RequiredScope::ForSome(Scope::Write),
         Some(FINGERPRINT | WRITES | PENDING) => RequiredScope::ForAll(Scope::Read),
         Some(BACKUP) => RequiredScope::ForAll(Scope::Admin),
-        Some(STATUS | CLUSTER | CLUSTER_EVENTS | LATENCY | METRICS) => RequiredScope::ForSome(Scope::Status),
+        Some(STATUS | FINDINGS | CLUSTER | CLUSTER_EVENTS | LATENCY | METRICS) => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) if is_seen => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) => RequiredScope::ForSome(Scope::Admin),
         Some(_) | None => RequiredScope::Token,
@@ -69,6 +70,7 @@ pub(crate) const PATHS: &[&str] = &[
     BACKUP,
     WRITES,
     STATUS,
+    FINDINGS,
     CLUSTER,
     CLUSTER_EVENTS,
     PENDING,

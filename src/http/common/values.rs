@@ -82,7 +82,13 @@ impl<'a> ValueReader<'a> {
         resolve: Resolve,
         encoding: Encoding,
     ) -> Result<Option<KeySiblings<'k>>, Problem> {
-        KeySiblings::new(key, siblings, resolve, encoding, |key, value| self.encode(key, value, encoding))
+        let records = self.snapshot.records();
+        let on_redis = if siblings.len() > 1 {
+            records.siblings_in_line(&key)?.dots_on_redis(self.now, &key, records)?
+        } else {
+            Vec::new()
+        };
+        KeySiblings::new(key, siblings, resolve, encoding, &on_redis, |key, value| self.encode(key, value, encoding))
     }
 
     /// Returns a collection in MessagePack, or refuses it if it is too large.

@@ -11,7 +11,7 @@ use axum::response::Response;
 use causeway_node::NodeHandle;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::replica::TraceContext;
-use causeway_protocol::types::{CollectionType, ShownValue, Sibling, Siblings};
+use causeway_protocol::types::{CollectionType, Registers, ShownValue, Sibling, Siblings};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -86,6 +86,7 @@ impl<'a> KeySiblings<'a> {
         siblings: &Siblings<ShownValue>,
         resolve: Resolve,
         encoding: Encoding,
+        on_redis: &[Dot],
         mut encode: impl FnMut(&str, &ShownValue) -> Result<Option<EncodedValue>, Problem>,
     ) -> Result<Option<Self>, Problem> {
         let mut wanted = resolve.sorted(siblings);
@@ -93,7 +94,7 @@ impl<'a> KeySiblings<'a> {
         let mut shown = Vec::with_capacity(wanted.len());
         for sibling in &wanted {
             let Some(value) = encode(&key, &sibling.value)? else { break };
-            shown.push(SiblingView::new(sibling, value));
+            shown.push(SiblingView::new(sibling, value, on_redis.contains(&sibling.dot)));
         }
         let left_out = siblings.len() - shown.len();
         Ok((wanted.is_empty() || !shown.is_empty()).then_some(Self { key, siblings: shown, left_out }))
@@ -117,6 +118,13 @@ struct SiblingView {
     /// Whether the value is a HyperLogLog, which the Redis port unites with concurrent ones; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     hyperloglog: bool,
+    /// The count of a HyperLogLog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = i64)]
+    estimate: Option<i64>,
+    /// If the key has several siblings: whether Redis clients see this one, alone or merged with others; missing if they don't.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    redis: bool,
     /// The name of the write.
     dot: String,
     /// The node that accepted the write, or 4294967295 for a write that the consensus group has ordered.
@@ -128,18 +136,29 @@ struct SiblingView {
 }
 
 impl SiblingView {
-    fn new(sibling: &Sibling<ShownValue>, encoded: EncodedValue) -> Self {
+    fn new(sibling: &Sibling<ShownValue>, encoded: EncodedValue, redis: bool) -> Self {
         let (value, details) = ValueDetails::of(sibling, encoded);
         Self {
             value,
             details,
             hyperloglog: sibling.is_hyperloglog(),
+            estimate: sibling.is_hyperloglog().then(|| estimate([sibling])).flatten(),
+            redis,
             dot: sibling.dot.to_string(),
             node: sibling.dot.origin.node.0,
             written_at: time(sibling.hlc.wall()),
             arrival: sibling.arrival,
         }
     }
+}
+
+/// Returns the count of the union of these HyperLogLogs, unless one is malformed.
+pub(crate) fn estimate<'a>(hyperloglogs: impl IntoIterator<Item = &'a Sibling<ShownValue>>) -> Option<i64> {
+    let mut registers = Registers::default();
+    for sibling in hyperloglogs {
+        registers.merge(&sibling.value.bytes()).ok()?;
+    }
+    Some(registers.count())
 }
 
 // The fields that follow `value` wherever an answer or an event shows one.

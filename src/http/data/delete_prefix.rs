@@ -5,7 +5,7 @@ use axum::response::Response;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_protocol::replica::Replaces;
-use causeway_protocol::types::key_name::{DATABASES, database_of};
+use causeway_protocol::types::key_name::{DATABASES, database_of, skip_database};
 use causeway_protocol::types::{Change, Key};
 use causeway_storage::Snapshot;
 use serde::Serialize;
@@ -179,10 +179,11 @@ impl DeleteBatch {
         while let Some((key, siblings)) = walk.next().transpose()? {
             let database = database_of(&key);
             // A prefix that names no other database is one of database 0.
-            if database > 0 && scope.database.map_or_else(|| is_ordered(database), |named| named != database) {
+            if scope.database.map_or_else(|| is_ordered(database), |named| named != database)
+                && let Some(end) = skip_database(&key)
+            {
                 spared.extend((scope.database.is_none() && !spared.contains(&database)).then_some(database));
-                let end_of_database = format!("{}{}", DATABASES[database], char::MAX);
-                walk = snapshot.walk(&scope.prefix, Some(end_of_database.as_str().max(&*key)));
+                walk = snapshot.walk(&scope.prefix, Some(&end));
                 continue;
             }
             if !siblings.deletable().any(is_replaced) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
+use causeway_node::ConflictWalk;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -109,11 +110,7 @@ impl KeyColumns {
             one @ (None | Some("arrival" | "newest")) => Resolve::of(one, state.options.resolve)?,
             Some(other) => return Err(query::bad_value("resolve", other, "arrival or newest")),
         };
-        let has_details = match details.as_deref() {
-            None | Some("false") => false,
-            Some("true") => true,
-            Some(other) => return Err(query::bad_value("details", other, "true or false")),
-        };
+        let has_details = query::flag("details", details.as_deref())?;
         Ok(Self { resolve, encoding, has_details })
     }
 }
@@ -221,6 +218,10 @@ struct ConflictsPage<'a> {
         PageOfKeys,
         SessionHeaders,
         Base64Values,
+        (
+            "needs_choice" = Option<bool>, Query, nullable = false,
+            description = "`true`: leave out caches and equal values. A page may then be short or empty although `next` is not `null`",
+        ),
     ),
     responses(
         (
@@ -234,27 +235,35 @@ struct ConflictsPage<'a> {
 )]
 pub(super) async fn conflicts(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let access = KeyAccess::of(request.extensions());
-    let [prefix, after, limit, values] = query::params(request.uri().query(), ["prefix", "after", "limit", "values"])?;
+    let [prefix, after, limit, values, needs_choice] =
+        query::params(request.uri().query(), ["prefix", "after", "limit", "values", "needs_choice"])?;
+    let needs_choice = query::flag("needs_choice", needs_choice.as_deref())?;
     let encoding = Encoding::of(values.as_deref())?;
     let wanted = KeyRange::of(&state, [prefix, after, limit], request.headers(), access).await?;
     state
         .answers
         .clone()
-        .make(state.options.limits.answer_bytes, move || conflicts_page(&state, wanted, encoding))
+        .make(state.options.limits.answer_bytes, move || conflicts_page(&state, wanted, encoding, needs_choice))
         .await
 }
 
-fn conflicts_page(state: &DataState, range: KeyRange, encoding: Encoding) -> Result<Response, Problem> {
+fn conflicts_page(
+    state: &DataState,
+    range: KeyRange,
+    encoding: Encoding,
+    needs_choice: bool,
+) -> Result<Response, Problem> {
     let SessionState { catching_up, snapshot, context } = range.blocking_state(state)?;
-    let (now, limit) = (state.node.cluster_time(), range.limit);
-    let mut reader = ValueReader::new(&*snapshot, now, state.options.limits.answer_bytes);
-    let (mut shown, mut more) = (Vec::new(), false);
-    for found in snapshot.walk_conflicts(&range.prefix, range.after.as_deref()) {
-        let (key, stored) = found?;
+    let mut reader = ValueReader::new(&*snapshot, state.node.cluster_time(), state.options.limits.answer_bytes);
+    let mut shown = Vec::new();
+    let mut more = false;
+    let mut all = snapshot.walk_conflicts(&range.prefix, range.after.as_deref());
+    let mut to_choose = ConflictWalk::new(&state.node, &*snapshot, &range.prefix, range.after.as_deref());
+    while let Some((key, stored)) = if needs_choice { to_choose.next_conflict()? } else { all.next().transpose()? } {
         if !reader.show(&key, &stored.clone().blanked())?.is_conflict() {
             continue;
         }
-        if shown.len() < limit
+        if shown.len() < range.limit
             && let siblings = reader.show(&key, &snapshot.load(&key, stored)?)?
             && let Some(view) = reader.siblings(key.to_string().into(), &siblings, Resolve::All, encoding)?
         {
@@ -264,6 +273,7 @@ fn conflicts_page(state: &DataState, range: KeyRange, encoding: Encoding) -> Res
             break;
         }
     }
-    let next = shown.last().filter(|_| more).map(KeySiblings::key);
+    let stopped_at = to_choose.stopped_at();
+    let next = if more { shown.last().map(KeySiblings::key) } else { stopped_at.as_deref() };
     Ok(view::json_of_state(catching_up, &ConflictsPage { keys: &shown, context: &context.text, next }, &context.text))
 }

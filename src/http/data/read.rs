@@ -181,8 +181,7 @@ impl KeyRead<'_> {
         let Some(shown) = query.resolve.shown(siblings) else { return Ok(None) };
         let (bytes, kind) = match &shown.value {
             _ if is_json => {
-                let encode = |key: &str, value: &ShownValue| reader.encode(key, value, query.encoding);
-                let key = KeySiblings::new(key.into(), siblings, query.resolve, query.encoding, encode)?;
+                let key = reader.siblings(key.into(), siblings, query.resolve, query.encoding)?;
                 let all = AllSiblings { key: key.expect("the first value always fits"), context };
                 (serde_json::to_vec(&all).expect("text, numbers and lists become JSON").into(), JSON)
             }

@@ -7,9 +7,11 @@ use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
+use causeway_node::{FindingKind, NodeHandle};
 use causeway_protocol::causality::{CausalContext, Dot};
 use causeway_protocol::format::context;
 use causeway_protocol::replica::{AcceptedWrite, IdempotentRequest, Replaces, TraceContext, Write, WriteResults};
+use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Change, Key};
 use causeway_util::budget::Lease;
 use serde::Serialize;
@@ -32,6 +34,8 @@ pub(super) const REFUSALS: &[Kind] = &[
 ];
 
 const MAX_DOT_CHARS: usize = 48;
+
+const UNORDERED_WARNING: &str = "this write has bypassed the order of an ordered database, so it can take a held lock or repeat an id: use the Redis protocol";
 
 /// A write without its entries.
 pub(super) struct WriteRequest<'a> {
@@ -73,11 +77,16 @@ impl<'a> WriteRequest<'a> {
         let context = &self.session.context;
         let once =
             self.idempotency_key.map(|key| IdempotentRequest { key, context: context.clone().unwrap_or_default() });
+        let ordered_keys = ordered_keys(node, &entries);
         let began = Instant::now();
         let AcceptedWrite { dot, context, replayed, results } =
             node.write(Write { replaces: self.replaces, trace: self.trace, once, ..Write::new(entries) }).await?;
         if !replayed {
             options.metrics.shared().writes.observe(began.elapsed().as_secs_f64());
+            for key in ordered_keys.values() {
+                let text = "clients have written over HTTP, although the database is ordered";
+                node.incidents().note(FindingKind::HttpWriteToOrdered, text, Some(key), 1);
+            }
         }
         spans::note_dot(dot);
         drop(held);
@@ -91,8 +100,29 @@ impl<'a> WriteRequest<'a> {
             durable_on = holders.into_iter().map(|node| node.0).collect();
         }
         let status = if durable_on.len() >= self.acks { StatusCode::OK } else { StatusCode::ACCEPTED };
-        Ok(WriteOutcome { dot, context: context::encode(&context), durable_on, status, replayed, results, has_touches })
+        let warning = (!ordered_keys.is_empty()).then_some(UNORDERED_WARNING);
+        Ok(WriteOutcome {
+            dot,
+            context: context::encode(&context),
+            durable_on,
+            status,
+            replayed,
+            results,
+            has_touches,
+            warning,
+        })
     }
+}
+
+/// Returns the first key of each ordered database that the entries write to.
+fn ordered_keys(node: &NodeHandle, entries: &[(Key, Change)]) -> BTreeMap<usize, Key> {
+    let mut keys = BTreeMap::new();
+    if let Some(ordered) = node.ordering().settings() {
+        for (key, _) in entries.iter().filter(|(key, _)| ordered.has(database_of(key))) {
+            keys.entry(database_of(key)).or_insert_with(|| key.clone());
+        }
+    }
+    keys
 }
 
 /// Refuses a large body before it is sent, if the node would refuse its write. The permit is dropped at once, so a body
@@ -113,6 +143,7 @@ pub(super) struct WriteOutcome {
     replayed: bool,
     results: Option<Arc<WriteResults>>,
     has_touches: bool,
+    warning: Option<&'static str>,
 }
 
 /// A write that is durable on this node.
@@ -132,6 +163,10 @@ pub(super) struct WriteAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Vec<String>)]
     missing: Option<&'a [Key]>,
+    /// A sentence for people; only if the write has a key of an ordered database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    warning: Option<&'static str>,
 }
 
 impl WriteOutcome {
@@ -147,6 +182,7 @@ impl WriteOutcome {
             durable_on: &self.durable_on,
             values: sums.map(|sums| sums.iter().map(|(key, sum)| (&**key, sum.to_string())).collect()),
             missing: results.filter(|_| self.has_touches).map(|results| &*results.missing),
+            warning: self.warning,
         })
     }
 

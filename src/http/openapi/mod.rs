@@ -26,7 +26,7 @@ use utoipa::OpenApi;
 
 use self::generators::TextFirst;
 use crate::admin::{backup, fingerprint, monitoring};
-use crate::cluster::{draining, latency, overview, pending, status, writes};
+use crate::cluster::{draining, findings, latency, overview, pending, status, writes};
 use crate::common::headers::{self, JSON};
 use crate::common::options::HttpOptions;
 use crate::common::params::IfNoneMatch;
@@ -71,6 +71,7 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         backup::backup,
         writes::receipt,
         pending::pending,
+        findings::findings,
         latency::latency,
         overview::cluster,
         overview::events,

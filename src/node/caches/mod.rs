@@ -15,11 +15,11 @@
 
 mod clean_up;
 mod endings;
+mod excess;
 mod hand;
 mod recent_reads;
 mod size;
 mod upkeep;
-mod warnings;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -54,8 +54,6 @@ pub enum CacheFull {
 
 pub struct Caches {
     configured: CacheDatabases,
-    /// The limit by this node's settings.
-    own_max_bytes: u64,
     views: Arc<Views>,
     size: CacheSize,
     reads: RecentReads,
@@ -95,7 +93,6 @@ impl Caches {
         let max_bytes = view.max_cache_bytes;
         Self {
             configured,
-            own_max_bytes: settings.max_bytes,
             next_position: (view.position + 1).into(),
             views,
             size: CacheSize::default(),
@@ -202,9 +199,13 @@ impl Caches {
         }
     }
 
+    pub(super) fn is_limited_by_disk(&self) -> bool {
+        self.is_near_headroom.load(Relaxed)
+    }
+
     /// Whether the store should do much to free a little space.
     pub(super) fn is_short_of_disk(&self) -> bool {
-        self.is_near_headroom.load(Relaxed) && self.size.bytes() > 0
+        self.is_limited_by_disk() && self.size.bytes() > 0
     }
 
     /// Calls `commit`, which must store the batch, and counts what that changes in the caches.

@@ -10,8 +10,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::clean_up::keep_cleaning_up;
+use super::excess::ExcessLog;
 use super::hand::{CacheKeys, Hand, Victim};
-use super::warnings::{ExcessLog, keep_warning};
 use super::{hard_limit, shared_limit};
 use crate::{Growth, KeyReader, NodeHandle, SubmitError, TransactionWrite};
 
@@ -42,8 +42,7 @@ pub async fn keep_caches(node: NodeHandle) {
         keep_checking_disk(&node),
         keep_counting(&node),
         keep_evicting(&node),
-        keep_cleaning_up(&node),
-        keep_warning(&node)
+        keep_cleaning_up(&node)
     );
 }
 
@@ -112,7 +111,7 @@ async fn keep_evicting(node: &NodeHandle) {
     let mut hand = Hand::default();
     let mut excess_log = ExcessLog::default();
     loop {
-        excess_log.note(caches);
+        excess_log.note(node);
         let expired_bytes = caches.size.expired_bytes(node.cluster_time());
         let limit = caches.limit.load(Relaxed);
         let own_limit = if evicts_first(node) { limit } else { shared_limit(limit) };

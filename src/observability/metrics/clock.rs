@@ -1,12 +1,11 @@
-//! Logs when this node's clock is far behind its newest write, when a member's clock is far from the others, and when that has ended.
+//! Logs when this node's clock is far behind its newest write, and when that has ended.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use causeway_node::{NodeHandle, wall_now};
+use causeway_node::wall_now;
 use causeway_protocol::causality::{MAX_REMOTE_AHEAD_MS, WallMs};
-use causeway_protocol::replica::CLOCK_AGREEMENT_MS;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::NodeMetrics;
@@ -17,14 +16,12 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const NOISE_MS: u64 = 1_000;
 
 /// Watches the clock of a node until the future is dropped.
-pub async fn watch(metrics: Arc<NodeMetrics>, node: NodeHandle) {
+pub async fn watch(metrics: Arc<NodeMetrics>) {
     let mut clock = ClockWatch::default();
-    let mut peers = Vec::from_iter(node.members().addresses.iter().map(|_| ClockWatch::default()));
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let view = node.view();
         match clock.check(WallMs(metrics.newest_own_timestamp.load(Relaxed)), wall_now()) {
             Some(ClockChange::Behind { seconds }) => tracing::warn!(
                 seconds,
@@ -34,50 +31,18 @@ pub async fn watch(metrics: Arc<NodeMetrics>, node: NodeHandle) {
             Some(ClockChange::CaughtUp) => tracing::info!("this node's clock has caught up with its newest write"),
             None => {}
         }
-        match clock.check_offset(view.time.own_skew_ms) {
-            Some(OffsetChange::Off { seconds }) => tracing::warn!(
-                seconds,
-                "this node's clock is {} s {} the median of the members' clocks; check the time synchronization. \
-                 Values expire by the clocks of a majority, once these have agreed",
-                seconds.abs(),
-                if seconds > 0 { "ahead of" } else { "behind" },
-            ),
-            Some(OffsetChange::Agrees) => tracing::info!("this node's clock agrees with the members' clocks again"),
-            None => {}
-        }
-        for (peer, link) in peers.iter_mut().zip(&view.links) {
-            let Some(id) = link.node else { continue };
-            match peer.check_offset(link.clock_skew_ms) {
-                Some(OffsetChange::Off { seconds }) => tracing::warn!(
-                    seconds,
-                    "the clock of node {id} is {} s {} the median of the members' clocks; check its time synchronization",
-                    seconds.abs(),
-                    if seconds > 0 { "ahead of" } else { "behind" },
-                ),
-                Some(OffsetChange::Agrees) => tracing::info!("the clock of node {id} agrees with the others again"),
-                None => {}
-            }
-        }
     }
 }
 
 #[derive(Debug, Default)]
 struct ClockWatch {
     is_behind: bool,
-    /// 1 while the clock is far ahead of the members' median, -1 while it is far behind, else 0.
-    offset_sign: i64,
 }
 
 #[derive(Debug, PartialEq)]
 enum ClockChange {
     Behind { seconds: u64 },
     CaughtUp,
-}
-
-#[derive(Debug, PartialEq)]
-enum OffsetChange {
-    Off { seconds: i64 },
-    Agrees,
 }
 
 impl ClockWatch {
@@ -89,16 +54,6 @@ impl ClockWatch {
             return None;
         }
         Some(if is_behind { ClockChange::Behind { seconds: behind / 1_000 } } else { ClockChange::CaughtUp })
-    }
-
-    fn check_offset(&mut self, offset_ms: i64) -> Option<OffsetChange> {
-        // Two limits keep a clock that stays near one of them from filling the log.
-        let limit_ms = if self.offset_sign == offset_ms.signum() { CLOCK_AGREEMENT_MS / 2 } else { CLOCK_AGREEMENT_MS };
-        let sign = if offset_ms.unsigned_abs() > limit_ms { offset_ms.signum() } else { 0 };
-        if sign == std::mem::replace(&mut self.offset_sign, sign) {
-            return None;
-        }
-        Some(if sign == 0 { OffsetChange::Agrees } else { OffsetChange::Off { seconds: offset_ms / 1_000 } })
     }
 }
 
@@ -117,17 +72,5 @@ mod tests {
         assert_eq!(check(86_401_000, 86_400_000), None);
         assert_eq!(check(86_401_000, 86_401_000), Some(ClockChange::CaughtUp));
         assert_eq!(check(86_402_000, 86_402_000), None);
-    }
-
-    #[test]
-    fn clock_offset_is_reported_once_per_change() {
-        let mut clock = ClockWatch::default();
-        assert_eq!(clock.check_offset(60_000), None);
-        assert_eq!(clock.check_offset(60_001), Some(OffsetChange::Off { seconds: 60 }));
-        assert_eq!(clock.check_offset(59_000), None);
-        assert_eq!(clock.check_offset(7_200_000), None);
-        assert_eq!(clock.check_offset(-86_400_000), Some(OffsetChange::Off { seconds: -86_400 }));
-        assert_eq!(clock.check_offset(-30_000), Some(OffsetChange::Agrees));
-        assert_eq!(clock.check_offset(0), None);
     }
 }

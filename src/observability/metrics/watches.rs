@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use causeway_node::{DiskReserveReached, NodeHandle};
-use causeway_storage::DiskSpace;
-use tokio::task::spawn_blocking;
+use causeway_node::{DiskReserveReached, FindingKind, NodeHandle};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// How often limits are checked.
@@ -12,10 +10,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// An overload is over after this time without a refusal.
 const RECOVERY_TIME: Duration = Duration::from_secs(5);
-
-/// The disk is almost full below the first percentage of free space, and has room again from the second on.
-const LOW_PERCENT: u64 = 10;
-const ENOUGH_PERCENT: u64 = 12;
 
 /// A limit past which requests are refused.
 pub struct LimitWatch {
@@ -29,14 +23,18 @@ pub struct LimitWatch {
 pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
     // The count begins at 0, so refusals before the first check are included.
     let mut overloads: Vec<OverloadWatch> = limits.iter().map(|_| OverloadWatch::default()).collect();
-    let mut disk = DiskWatch { min_free: node.inspector().min_free_bytes(), is_low: false };
     let mut reserve = DiskReserveWatch::default();
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         for (limit, overload) in limits.iter().zip(&mut overloads) {
-            match overload.check((limit.refused)(), Instant::now()) {
+            let refused = (limit.refused)();
+            if refused > overload.refused {
+                let text = format!("requests were refused, because too many {}", limit.what);
+                node.incidents().note(FindingKind::Overloaded, &text, None, refused - overload.refused);
+            }
+            match overload.check(refused, Instant::now()) {
                 Some(LimitChange::Began) => tracing::warn!("overloaded: too many {}; some are refused", limit.what),
                 Some(LimitChange::Ended { refused, seconds }) => {
                     let what = limit.what;
@@ -47,11 +45,6 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
                 }
                 None => {}
             }
-        }
-        // The disk may be on a network that hangs. The code that uses the disk reports its errors.
-        let handle = node.clone();
-        if let Ok(Ok(space)) = spawn_blocking(move || handle.inspector().disk_space()).await {
-            disk.check(space);
         }
         reserve.check(node.health().has_room(), Instant::now());
     }
@@ -90,43 +83,6 @@ impl OverloadWatch {
             _ => None,
         }
     }
-}
-
-/// Logs when free disk space becomes low, and when it recovers.
-#[derive(Debug)]
-struct DiskWatch {
-    /// With less free space, the node refuses writes.
-    min_free: u64,
-    is_low: bool,
-}
-
-impl DiskWatch {
-    fn check(&mut self, space: DiskSpace) {
-        let free_mib = space.free >> 20;
-        if !self.is_low && !is_free(space, LOW_PERCENT) {
-            self.is_low = true;
-            let then = match self.min_free {
-                0 => "if the disk fills up, this node becomes read-only".to_owned(),
-                bytes => format!("with less than {} MiB writes are refused", bytes >> 20),
-            };
-            tracing::warn!(
-                free_bytes = space.free,
-                size_bytes = space.size,
-                "the disk is almost full: {free_mib} MiB are left; {then}"
-            );
-        } else if self.is_low && is_free(space, ENOUGH_PERCENT) {
-            self.is_low = false;
-            tracing::info!(
-                free_bytes = space.free,
-                size_bytes = space.size,
-                "the disk has room again: {free_mib} MiB are free"
-            );
-        }
-    }
-}
-
-fn is_free(space: DiskSpace, percent: u64) -> bool {
-    u128::from(space.free) * 100 >= u128::from(space.size) * u128::from(percent)
 }
 
 /// Logs when the node reaches its disk reserve and refuses writes, and when it accepts them again.

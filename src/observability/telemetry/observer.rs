@@ -15,6 +15,7 @@ use tracing::Span;
 use super::recorded::{RecordedOps, SampledOp};
 use super::spans::{name, push};
 use super::worker::SpanEvent;
+use crate::START_PATIENCE;
 
 /// The queue of the thread that makes spans.
 pub(super) struct SpanQueue {
@@ -35,8 +36,6 @@ impl SpanQueue {
 /// The `error.type` of a push that the peer refused because it lists this node as removed.
 const REMOVED: &str = "removed";
 
-/// Nodes that are started together may take so long to listen. Until then, a peer that can't be reached is no cause for a warning.
-const START_PATIENCE: Duration = Duration::from_secs(10);
 const UNREACHABLE: [&str; 3] = ["lookup", "connect", "connect-timeout"];
 
 /// Logs events, and passes them to the thread that makes spans if there is one.

@@ -1,6 +1,8 @@
 //! Node reports, which nodes send each other for people to see, and the requests for them. Replication does not depend
 //! on them. Times are in milliseconds since 1970, by the reporting node's clock.
 
+use std::collections::BTreeMap;
+
 use minicbor::{Decode, Encode};
 
 use super::group::reports::{ApartWrites, GroupStatus};
@@ -112,6 +114,36 @@ pub struct NodeReport {
     /// `None` for an older release than 0.5.0.
     #[n(25)]
     pub usage: Option<UsageReport>,
+    /// The faults that the other fields don't show. Release 0.5.0 reports none.
+    #[cbor(n(26), skip_if = "Vec::is_empty")]
+    pub symptoms: Vec<Symptom>,
+    /// The limits that all nodes should share, by the names of their variables. Release 0.5.0 reports none.
+    #[cbor(n(27), skip_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+}
+
+/// One fault at one node. Equal symptoms of several nodes become one finding.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Symptom {
+    /// The name of a kind of finding.
+    #[n(0)]
+    pub kind: String,
+    /// The node with the fault. It can be a peer of the reporting node.
+    #[n(1)]
+    pub node: u32,
+    #[n(2)]
+    pub database: Option<u32>,
+    /// Completes a sentence that begins with "At node 1, ".
+    #[n(3)]
+    pub text: String,
+    #[n(4)]
+    pub keys: Vec<String>,
+    /// The number of events, if the fault is an incident.
+    #[n(5)]
+    pub count: Option<u64>,
+    #[n(6)]
+    pub since_ms: Option<u64>,
 }
 
 /// How busy and how full a node is. Two reports give the rate of requests.

@@ -66,8 +66,6 @@ impl PeerTimes {
 pub(super) struct ClusterClock {
     own: Option<i64>,
     peers: Vec<Option<PeerClock>>,
-    /// Of the clocks that were heard, this node's included.
-    median: i64,
     time: ClusterTime,
 }
 
@@ -93,17 +91,11 @@ impl PeerClock {
 
 impl ClusterClock {
     pub(super) fn new(peers: usize) -> Self {
-        Self { own: None, peers: vec![None; peers], median: 0, time: ClusterTime::default() }
+        Self { own: None, peers: vec![None; peers], time: ClusterTime::default() }
     }
 
     pub(super) fn time(&self) -> ClusterTime {
         self.time
-    }
-
-    /// Returns how far a peer's clock is ahead of the median; 0 unless the peer has answered.
-    pub(super) fn skew_ms(&self, link: LinkId) -> i64 {
-        let answered = self.peers[link.0].filter(|peer| peer.from_answer);
-        answered.map_or(0, |peer| peer.nearest(self.time).saturating_sub(self.median))
     }
 
     /// Whether cluster time follows this node's own clock, although it has heard peers and none agrees with that clock.
@@ -163,8 +155,8 @@ impl ClusterClock {
         let mut clocks: Vec<i64> =
             self.peers.iter().flatten().map(|peer| peer.nearest(self.time)).chain([own]).collect();
         clocks.sort_unstable();
-        self.median = clocks[(clocks.len() - 1) / 2].midpoint(clocks[clocks.len() / 2]);
-        self.time.own_skew_ms = own.saturating_sub(self.median);
+        let median = clocks[(clocks.len() - 1) / 2].midpoint(clocks[clocks.len() / 2]);
+        self.time.own_skew_ms = own.saturating_sub(median);
 
         let agreeing = largest_agreeing_group(&clocks);
         let majority = majority(self.peers.len() + 1);

@@ -146,7 +146,7 @@ pub enum Effect {
     /// A node that is not configured here, but of the same cluster, pushed for the first time since the start. The push was
     /// accepted.
     UnknownMember { node: NodeId },
-    /// A peer has popped an element that this node had popped too. Reported once for each key.
+    /// A peer has popped an element that this node had popped too. Reported each time.
     DoublePop { key: Key },
     /// A write of a peer has revealed a [lost update](super::statistics). Reported each time.
     LostUpdate { key: Key },
@@ -598,6 +598,4 @@ pub struct LinkView {
     pub caches: Option<CacheSettings>,
     /// By the peer's newest statement.
     pub cache_room: CacheRoom,
-    /// How far the peer's wall clock is ahead of the median of the members' clocks; 0 if that is unknown.
-    pub clock_skew_ms: i64,
 }

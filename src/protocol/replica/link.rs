@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::caches::CacheSettings;
-use super::cluster_clock::ClusterClock;
 use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
 use super::log::LogState;
 use super::message::{Echo, Push, Statement};
@@ -120,7 +119,7 @@ enum LinkAction {
 }
 
 impl Link {
-    fn view(&self, clock_skew_ms: i64) -> LinkView {
+    fn view(&self) -> LinkView {
         let progress = self.progress.as_ref();
         let statement = progress.map(|progress| &progress.statement);
         // An incarnation that is not synced may be what implies these ops.
@@ -136,7 +135,6 @@ impl Link {
             wants_state: self.wants_state(),
             caches: self.caches,
             cache_room: statement.map(|statement| statement.cache_room).unwrap_or_default(),
-            clock_skew_ms,
         }
     }
 
@@ -289,8 +287,8 @@ impl Links {
         self.links.iter().filter_map(|link| Some(&link.progress.as_ref()?.statement))
     }
 
-    pub(super) fn views(&self, clock: &ClusterClock) -> Vec<LinkView> {
-        self.links.iter().enumerate().map(|(index, link)| link.view(clock.skew_ms(LinkId(index)))).collect()
+    pub(super) fn views(&self) -> Vec<LinkView> {
+        self.links.iter().map(Link::view).collect()
     }
 
     pub(super) fn due(&self) -> Option<MonoMs> {

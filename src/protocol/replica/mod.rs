@@ -457,7 +457,7 @@ impl Replica {
             suspects: self.log.suspects().clone(),
             ancestry: self.log.ancestry().clone(),
             floor: self.log.floor().clone(),
-            links: self.links.views(&self.cluster_clock),
+            links: self.links.views(),
             totals: self.log.applied().totals,
             read_only: self.log.is_read_only(),
             out_of_incarnations: self.own.is_out_of_incarnations(&self.log),

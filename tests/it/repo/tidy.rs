@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use causeway_testkit::tree;
 
 /// The modules of the protocol's crate. Each may import only earlier ones.
-const PROTOCOL_LAYERS: [&str; 5] = ["causality", "types", "replica", "format", "roles"];
+const PROTOCOL_LAYERS: [&str; 6] = ["causality", "types", "replica", "format", "roles", "members"];
 
 /// The layers of `types`. Each may import only earlier ones.
 const TYPE_LAYERS: [&str; 4] = ["record", "view", "write", "transaction"];
@@ -149,7 +149,7 @@ fn wrong_imports(source: &Source) -> Vec<String> {
     if source.is_test || path == Path::new("lib.rs") {
         return Vec::new();
     }
-    let Some(own) = PROTOCOL_LAYERS.iter().position(|layer| path.starts_with(layer)) else {
+    let Some(own) = PROTOCOL_LAYERS.iter().position(|layer| path.with_extension("").starts_with(layer)) else {
         return vec![source.problem(0, "is in no layer")];
     };
     let imports = imported(&source.code().join("\n"));

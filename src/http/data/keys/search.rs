@@ -3,7 +3,7 @@
 
 use causeway_node::{Glob, NodeHandle};
 use causeway_protocol::replica::CacheDatabases;
-use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
+use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, skip_database, stored_prefix};
 use causeway_protocol::types::{Key, Siblings};
 use causeway_storage::{Snapshot, StoredKeys};
 
@@ -92,10 +92,8 @@ impl<'a> SearchWalk<'a> {
                 if Glob::checked(&search.pattern).matches(&name_of(&key)) {
                     return Ok(Some((key, stored)));
                 }
-            } else if database > 0 {
-                // The other databases lie in the middle of database 0.
-                let end_of_database = format!("{}{}", DATABASES[database], char::MAX);
-                self.stored = self.snapshot.walk(self.prefix, Some(end_of_database.as_str().max(&*key)));
+            } else if let Some(end) = skip_database(&key) {
+                self.stored = self.snapshot.walk(self.prefix, Some(&end));
             }
         }
         Ok(None)

@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use crate::common::problem::Problem;
 use crate::common::values::ValueReader;
+use crate::common::view;
 
 // The fields that `details=true` adds to a listed key, besides its expiry.
 #[derive(Default, Serialize, ToSchema)]
@@ -23,6 +24,10 @@ pub(super) struct ValueShape {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = u64)]
     count: Option<u64>,
+    /// With `details`: the count of a HyperLogLog, as `PFCOUNT` gives it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = i64)]
+    estimate: Option<i64>,
 }
 
 /// A key as a walk has found it: its long strings are not loaded.
@@ -38,13 +43,21 @@ impl WalkedKey<'_> {
         let (kind, bytes) = match &shown.value {
             ShownValue::Collection(collection) => {
                 let count = collection.len(self.key, self.snapshot.records())?;
-                return Ok(ValueShape { kind: Some(collection.kind.name()), bytes: None, count: Some(count) });
+                return Ok(ValueShape {
+                    kind: Some(collection.kind.name()),
+                    count: Some(count),
+                    ..ValueShape::default()
+                });
             }
             ShownValue::Counter(_) | ShownValue::Float(_) => ("counter", length(shown)),
             ShownValue::String(_) if shown.is_hyperloglog() => ("hyperloglog", self.string_length(shown, reader)?),
             ShownValue::String(_) => ("string", self.string_length(shown, reader)?),
         };
-        Ok(ValueShape { kind: Some(kind), bytes: Some(bytes), count: None })
+        let mut estimate = None;
+        if shown.is_hyperloglog() {
+            estimate = view::estimate(reader.read(self.key)?.iter().filter(|sibling| sibling.is_hyperloglog()));
+        }
+        Ok(ValueShape { kind: Some(kind), bytes: Some(bytes), count: None, estimate })
     }
 
     fn string_length(&self, shown: &Sibling<ShownValue>, reader: &ValueReader) -> Result<u64, Problem> {

@@ -30,6 +30,13 @@ pub fn database_of(key: &str) -> usize {
     if key.starts_with("db") { DATABASES.iter().rposition(|prefix| key.starts_with(prefix)).unwrap_or(0) } else { 0 }
 }
 
+/// Returns the place after which a walk goes on, to skip the rest of this key's database. Database 0 can't be skipped, because the
+/// others lie in its middle. Keys that begin with the last character of Unicode are still visited.
+pub fn skip_database(key: &str) -> Option<String> {
+    let database = database_of(key);
+    (database > 0).then(|| format!("{}{}", DATABASES[database], char::MAX).max(key.to_owned()))
+}
+
 pub fn stored_key(database: usize, name: &[u8]) -> Cow<'_, str> {
     let text = unchanged(database, name).map_or_else(|| escape(database, name).into(), Cow::Borrowed);
     if database == 0 { text } else { [DATABASES[database], &text].concat().into() }

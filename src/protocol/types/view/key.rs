@@ -4,9 +4,11 @@ use super::garbage::{self, DueGarbage};
 use super::key_event::ShownKey;
 use super::shown::{KeyValue, Port, ShownValue};
 use super::{heads, legacy, values};
-use crate::causality::WallMs;
+use crate::causality::{Dot, WallMs};
 use crate::types::record::key_name::DATABASES;
-use crate::types::record::{Horizon, KeyStates, Number, Precision, Removal, Sibling, Siblings, Unreadable};
+use crate::types::record::{
+    Horizon, KeyStates, Number, Precision, Removal, Sibling, Siblings, StringDigest, Unreadable,
+};
 
 /// What totals and indexes need to know about a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,6 +63,37 @@ impl Siblings {
             Some(value) if only.expiry.is_live(now) => only.with(value, only.expiry).into(),
             _ => Siblings::default(),
         }
+    }
+
+    /// Whether HTTP shows values that differ and don't merge. Long strings need not be loaded: their digests are compared.
+    pub fn needs_choice(&self, now: WallMs, key: &str, records: &dyn KeyStates) -> Result<bool, Unreadable> {
+        let mut live = values::present(self, Port::Http, now, key, records)?;
+        live.retain(|value| value.is_live(now));
+        if live.len() < 2 || live.iter().all(KeyValue::is_hyperloglog) {
+            return Ok(false);
+        }
+        // All counters of a key are one value, and so are all collections of a type. So only strings can be equal.
+        if live.iter().any(|value| value.combined.is_some()) {
+            return Ok(true);
+        }
+        if self.is_loaded() {
+            return Ok(live.iter().any(|value| value.newest.value != live[0].newest.value));
+        }
+        let mut digests = Vec::new();
+        for Sibling { dot, value, .. } in live.iter().map(|value| value.newest) {
+            digests.push(if value.is_loaded() {
+                Some(StringDigest::of(&value.bytes()))
+            } else {
+                records.digest(key, *dot)?
+            });
+        }
+        Ok(digests.iter().any(|digest| digest.is_none() || *digest != digests[0]))
+    }
+
+    /// Returns the siblings that form the value which the Redis port shows.
+    pub fn dots_on_redis(&self, now: WallMs, key: &str, records: &dyn KeyStates) -> Result<Vec<Dot>, Unreadable> {
+        let shown = values::on_redis(self, now, key, records)?;
+        Ok(shown.iter().flat_map(|value| &value.members).map(|member| member.dot).collect())
     }
 
     /// Returns the sum that HTTP shows, if the key has a counter.

@@ -3,7 +3,7 @@
 use causeway_protocol::causality::{Hlc, NodeId, WallMs};
 use causeway_protocol::format::group::reports::{SideReport, WriterClaim};
 use causeway_protocol::format::identity::{StoredIdentity, StoredRemovals};
-use causeway_protocol::format::report::{MembersReport, NodeReport};
+use causeway_protocol::format::report::{MembersReport, NodeReport, Symptom};
 use causeway_protocol::format::role::RoleReport;
 use causeway_protocol::replica::{CacheRoom, Checkpoint, Op, PushAnswer, Rejection, Suspects};
 use causeway_protocol::types::{Decimal, Entry, Invalidation, KeyCause, Number, Part, Sibling, Siblings, Value};
@@ -43,6 +43,20 @@ pub(super) fn report_with_obstacle() -> NodeReport {
     group.obstacle = Some("an obstacle".to_owned());
     group.warnings = vec!["a warning".to_owned()];
     NodeReport { members: Some(MembersReport { is_removed: true, ..MembersReport::default() }), ..report }
+}
+
+pub(super) fn report_with_symptoms() -> NodeReport {
+    let symptom = Symptom {
+        kind: "double-pops".to_owned(),
+        node: 1,
+        database: Some(2),
+        text: "a text".to_owned(),
+        keys: vec!["db2/jobs".to_owned()],
+        count: Some(3),
+        since_ms: Some(1_000),
+    };
+    let settings = [("CAUSEWAY_MAX_ENTRIES".to_owned(), "9".to_owned())].into();
+    NodeReport { symptoms: vec![symptom], settings, ..NodeReport::default() }
 }
 
 pub(super) fn answer_with_cache_limit() -> PushAnswer {

@@ -1,0 +1,118 @@
+//! The conflicts that need a person's choice. Equal values need none, HyperLogLogs merge, and any value in a cache is good enough.
+//!
+//! The store's index has all keys with several values, which can be millions. So each walk reads only a part of it, and the count
+//! goes on where the last one has stopped.
+
+use std::collections::BTreeMap;
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::types::key_name::{database_of, skip_database};
+use causeway_protocol::types::{Key, Siblings, Unreadable};
+use causeway_storage::{Snapshot, StoredKeys};
+
+use super::{Finding, FindingKind, add_key};
+use crate::NodeHandle;
+
+/// The keys that one walk reads.
+const MAX_STEPS: usize = 1_000;
+
+/// A walk over the keys with a prefix whose conflicts need a choice.
+pub struct ConflictWalk<'a> {
+    snapshot: &'a dyn Snapshot,
+    prefix: &'a str,
+    caches: CacheDatabases,
+    now: WallMs,
+    stored: StoredKeys<'a>,
+    steps: usize,
+    last_read: Option<Key>,
+}
+
+impl<'a> ConflictWalk<'a> {
+    pub fn new(node: &NodeHandle, snapshot: &'a dyn Snapshot, prefix: &'a str, after: Option<&str>) -> Self {
+        let stored = snapshot.walk_conflicts(prefix, after);
+        Self {
+            snapshot,
+            prefix,
+            caches: node.caches().configured(),
+            now: node.cluster_time(),
+            stored,
+            steps: 0,
+            last_read: None,
+        }
+    }
+
+    /// Returns `None` at the end, and when the walk has [stopped](Self::stopped_at).
+    pub fn next_conflict(&mut self) -> Result<Option<(Key, Siblings)>, Unreadable> {
+        while self.steps < MAX_STEPS
+            && let Some((key, stored)) = self.stored.next().transpose()?
+        {
+            self.steps += 1;
+            self.last_read = Some(key.clone());
+            if !self.caches.has_key(&key) {
+                if stored.needs_choice(self.now, &key, self.snapshot.records())? {
+                    return Ok(Some((key, stored)));
+                }
+            } else if let Some(end) = skip_database(&key) {
+                self.stored = self.snapshot.walk_conflicts(self.prefix, Some(&end));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the last key that the walk has read, if it has used up its steps.
+    pub fn stopped_at(&self) -> Option<Key> {
+        self.last_read.clone().filter(|_| self.steps >= MAX_STEPS)
+    }
+}
+
+#[derive(Clone, Default)]
+struct ConflictCount {
+    count: u64,
+    keys: Vec<String>,
+}
+
+/// Counts the conflicts of each database, in laps over the index.
+#[derive(Default)]
+pub(super) struct ConflictCounter {
+    last_lap: BTreeMap<usize, ConflictCount>,
+    this_lap: BTreeMap<usize, ConflictCount>,
+    after: Option<Key>,
+}
+
+impl ConflictCounter {
+    /// Counts a further part of the index. With a larger index than one walk reads, the result can be a lap old.
+    pub(super) fn findings(&mut self, node: &NodeHandle) -> Vec<Finding> {
+        if node.view().totals.conflicts == 0 {
+            *self = Self::default();
+            return Vec::new();
+        }
+        // Damage ends the lap. It is a finding itself, and must not hide the others.
+        self.after = self.walk(node).unwrap_or(None);
+        if self.after.is_none() {
+            self.last_lap = std::mem::take(&mut self.this_lap);
+        }
+        let mut known = self.this_lap.clone();
+        known.extend(self.last_lap.clone());
+        let mut findings = Vec::new();
+        for (database, ConflictCount { count, keys }) in known {
+            let subject = if count == 1 { "key has" } else { "keys have" };
+            let message = format!("In database {database}, {count} {subject} conflicting values.");
+            let finding = Finding::new(FindingKind::Conflicts, vec![node.members().own.0], message);
+            findings.push(Finding { database: Some(database as u32), count: Some(count), keys, ..finding });
+        }
+        findings
+    }
+
+    /// Returns where the next walk goes on, unless the lap is complete.
+    fn walk(&mut self, node: &NodeHandle) -> Result<Option<Key>, Unreadable> {
+        let snapshot = node.snapshot()?;
+        let mut walk = ConflictWalk::new(node, &*snapshot, "", self.after.as_deref());
+        while let Some((key, _)) = walk.next_conflict()? {
+            let of_database = self.this_lap.entry(database_of(&key)).or_default();
+            of_database.count += 1;
+            add_key(&mut of_database.keys, &key);
+        }
+        Ok(walk.stopped_at())
+    }
+}

@@ -1,0 +1,191 @@
+//! The table of all kinds of findings. `docs/help/troubleshooting.md` has the same rows.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Clients get errors or wrong results.
+    Critical,
+    Warning,
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+macro_rules! kinds {
+    ($($kind:ident $name:literal $severity:ident $effect:literal $remedy:literal)*) => {
+        /// Within a severity, causes come before their consequences.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum FindingKind {
+            $($kind),*
+        }
+
+        impl FindingKind {
+            pub const ALL: &[Self] = &[$(Self::$kind),*];
+
+            /// Returns the name in the API and in node reports. It never changes.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$kind => $name),* }
+            }
+
+            pub fn severity(self) -> Severity {
+                match self { $(Self::$kind => Severity::$severity),* }
+            }
+
+            /// Returns what the fault does to clients.
+            pub fn effect(self) -> &'static str {
+                match self { $(Self::$kind => $effect),* }
+            }
+
+            pub fn remedy(self) -> &'static str {
+                match self { $(Self::$kind => $remedy),* }
+            }
+        }
+    };
+}
+
+kinds! {
+    Removed "removed" Critical
+        "The node refuses all writes, and gets none."
+        "Stop it, or move its id from CAUSEWAY_REMOVED back to CAUSEWAY_PEERS on all other nodes."
+    ReadOnly "read-only" Critical
+        "The node refuses all writes, and still answers reads."
+        "Find the cause in its log. If its data directory is gone, take a backup first. Then mend the cause, and restart the node."
+    DiskFull "disk-full" Critical
+        "The node refuses writes. Reads and deletes still work."
+        "Delete keys or other files, or enlarge the disk. The node recovers by itself."
+    Damage "damage" Critical
+        "Reads of damaged keys fail at that node until a peer has sent a good copy."
+        "Start or connect a peer without damage. If there is none, restore a backup."
+    Unreachable "unreachable" Critical
+        "Writes take another way, or wait until the link is back. Keys that clients write on both sides can get several values."
+        "Start the node, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."
+    GroupBlocked "group-blocked" Critical
+        "The node does not vote, or finds no primary for the ordered databases, even if all links work."
+        "Do what the message says."
+    NoMajority "no-majority" Critical
+        "The node refuses writes to ordered databases. Reads, HTTP and the other databases still work."
+        "Start or connect nodes until most voters reach each other."
+    WritingApart "writing-apart" Critical
+        "Ids, locks and jobs can repeat."
+        "Connect the nodes. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+    ConcurrentOrderedWrites "concurrent-ordered-writes" Critical
+        "An id, a lock or a job may have been given twice."
+        "Check the keys, of which the log names more. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+    DoublePops "double-pops" Critical
+        "Jobs may have run twice."
+        "Keep queues in an ordered database (CAUSEWAY_REDIS_ORDERED) with the majority setting."
+    LostUpdates "lost-updates" Critical
+        "Readers see only one of the changes."
+        "Write such a key at one node, or keep it in an ordered database (CAUSEWAY_REDIS_ORDERED)."
+    DuplicateId "duplicate-id" Warning
+        "The writes of both processes are kept, but clients of one of them may read stale data."
+        "Stop one of them. To run it again, give it a new id and an empty data directory."
+    MembersDiffer "members-differ" Warning
+        "A node sends no writes to nodes that it does not list, and counts majorities by its own list."
+        "Give all nodes the same CAUSEWAY_PEERS and CAUSEWAY_REMOVED, and stop those that are no members."
+    SettingsDiffer "settings-differ" Warning
+        "The same command has different results or guarantees at different nodes."
+        "Give all nodes the same value, and restart them one at a time. The defaults of some limits follow CAUSEWAY_MEMORY_BYTES."
+    VersionsDiffer "versions-differ" Warning
+        "Some features of the newer release wait for the last node, and older nodes report fewer findings."
+        "Finish the upgrade."
+    NoReport "no-report" Warning
+        "The node's state is unknown, so it may have further findings."
+        "Check that it runs and is not overloaded."
+    Restarts "restarts" Warning
+        "Its clients lose their connections at each restart."
+        "Unless you have restarted it, read its log before each start, and check its memory limit."
+    Draining "draining" Warning
+        "The node refuses all writes."
+        "Stop and remove it, or run 'causeway drain --undo'."
+    CatchUpStalled "catch-up-stalled" Warning
+        "Reads at the node lack older writes. A new node does not become ready."
+        "Add the node to CAUSEWAY_PEERS of the other nodes, or let them reach its port."
+    CatchingUp "catching-up" Warning
+        "Reads at the node lack older writes until the transfer ends."
+        "Wait."
+    ReplicationLags "replication-lags" Warning
+        "Reads at the node are stale, and writes that wait for it time out."
+        "Check its disk and the network, or write less."
+    DeliveryBufferFull "delivery-buffer-full" Warning
+        "Reads at the node are stale. Its peers send the writes again later."
+        "Connect the node to a peer that has the missing writes."
+    Unordered "unordered" Warning
+        "Ids, locks and jobs can repeat."
+        "Give all nodes this release and the same CAUSEWAY_REDIS_ORDERED."
+    TwoPrimaries "two-primaries" Warning
+        "Clients of different primaries can get the same id, lock or job."
+        "Repair the links between these nodes. One primary then remains."
+    WroteApart "wrote-apart" Warning
+        "An id, a lock or a job may have been given twice."
+        "Check the keys, of which the log names more. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+    HttpWriteToOrdered "http-write-to-ordered" Warning
+        "HTTP writes bypass the order, so they can take a held lock or repeat an id."
+        "Write these keys over the Redis protocol. Keep the keys of HTTP clients in a database that is not ordered."
+    VoterLags "voter-lags" Warning
+        "Ordered writes go on, but survive fewer further failures."
+        "Check the node's links, disk and log. Replace it if it is gone for good."
+    GroupAtRisk "group-at-risk" Warning
+        "Ordered writes can pause, or locks can expire at the wrong time."
+        "Synchronize the clocks, or put the nodes nearer to each other, as the message says."
+    WrongClock "wrong-clock" Warning
+        "The faster clock wins among concurrent values. Unless most clocks agree, values expire at wrong times and keep their space."
+        "Repair the time synchronization of the host."
+    ClockSkew "clock-skew" Warning
+        "The faster clock wins among concurrent values."
+        "Check the time synchronization of all hosts."
+    DiskLow "disk-low" Warning
+        "The node will refuse writes when that room is used up."
+        "Delete keys or other files, or enlarge the disk."
+    CacheDisk "cache-disk" Warning
+        "The caches of all nodes hold less, and writes to them can wait or be refused."
+        "Enlarge the disk, or lower CAUSEWAY_REDIS_CACHE_MAX_BYTES."
+    CacheExcess "cache-excess" Warning
+        "Many keys are evicted at once."
+        "Check CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_CACHE_MAX_BYTES."
+    DamageFound "damage-found" Warning
+        "The node repairs its data from a peer, but the cause remains."
+        "Check the host's disk and memory, and the kernel's log."
+    Overloaded "overloaded" Warning
+        "Clients get errors, and must try again."
+        "Send less at once, spread the clients over more nodes, or check whether the disk is slow."
+    LimitRefusals "limit-refusals" Warning
+        "Many libraries hide that error, so a queue can stand still or a cache stay stale."
+        "Raise the setting on all nodes, or do less at once. The log names the command and its key."
+    CertificateExpires "certificate-expires" Warning
+        "Clients and peers refuse new connections once it has expired."
+        "Replace the certificate, which the log names."
+    InvalidFile "invalid-file" Warning
+        "The node keeps the previous content, so a deleted token stays valid. It can't restart with this file."
+        "Correct the file. The log names the reason."
+    PeersRefused "peers-refused" Warning
+        "The sender can't replicate with this node."
+        "Give all nodes the same secret. If they have it, close the port for peers to other hosts."
+    SpansLost "spans-lost" Warning
+        "Some traces are incomplete. Clients are not affected."
+        "Start the trace collector, or lower OTEL_TRACES_SAMPLER_ARG."
+    Conflicts "conflicts" Warning
+        "All values are kept, but a plain read shows only one."
+        "Choose a value in the console, or write the key again."
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn manual_lists_each_kind_with_its_remedy() {
+        let page = include_str!("../../../docs/help/troubleshooting.md").replace('`', "");
+        let table = page.lines().skip_while(|line| !line.starts_with("| kind |")).skip(2);
+        let rows = Vec::from_iter(table.take_while(|line| line.starts_with('|')));
+        assert_eq!(rows.len(), FindingKind::ALL.len());
+        for (row, kind) in rows.iter().zip(FindingKind::ALL) {
+            assert!(row.starts_with(&format!("| {} |", kind.name())) && row.contains(kind.remedy()), "{kind:?}: {row}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Findings: the one verdict on a cluster. `GET /findings`, the console, `causeway status` and the log all show it.
+//!
+//! A *symptom* is one fault at one node. A node puts the symptoms that only it can see into its node report: its present
+//! [state](own), and its recent [incidents]. Any node can then [judge](verdict) the cluster from the reports of the nodes that it
+//! reaches. It adds the [conflicts] in its own store, since all nodes have the same.
+//!
+//! To add a finding, give it a row in [`kind`], and make a symptom in one of these places.
+
+mod conflicts;
+mod incidents;
+mod kind;
+mod own;
+mod reported;
+mod verdict;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use causeway_protocol::format::report::{NodeReport, Symptom};
+use causeway_storage::StorageError;
+use parking_lot::Mutex;
+
+use self::conflicts::ConflictCounter;
+pub use self::conflicts::ConflictWalk;
+pub use self::incidents::Incidents;
+pub use self::kind::{FindingKind, Severity};
+use super::{Inspector, wall_now};
+
+/// An older report says nothing about the present. A node asks its peers every 15 s.
+const MAX_REPORT_AGE: Duration = Duration::from_secs(20);
+/// A finding names at most so many keys, and no longer one.
+const MAX_KEYS: usize = 5;
+const MAX_KEY_BYTES: usize = 512;
+
+/// Something that is wrong with the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub kind: FindingKind,
+    /// Where the fault is.
+    pub nodes: Vec<u32>,
+    pub database: Option<u32>,
+    /// Whole sentences. They name no key, because the reader's token may not cover it.
+    pub message: String,
+    pub keys: Vec<String>,
+    pub count: Option<u64>,
+    pub since_ms: Option<u64>,
+}
+
+impl Finding {
+    fn new(kind: FindingKind, nodes: Vec<u32>, message: String) -> Self {
+        Self { kind, nodes, database: None, message, keys: Vec::new(), count: None, since_ms: None }
+    }
+}
+
+impl FindingKind {
+    /// Returns a symptom of this kind. The text completes a sentence that begins with "At node 1, ".
+    pub fn at(self, node: u32, text: impl Into<String>) -> Symptom {
+        Symptom { kind: self.name().to_owned(), node, text: text.into(), ..Symptom::default() }
+    }
+}
+
+fn add_key(keys: &mut Vec<String>, key: &str) {
+    if keys.len() < MAX_KEYS && key.len() <= MAX_KEY_BYTES && !keys.iter().any(|known| known == key) {
+        keys.push(key.to_owned());
+    }
+}
+
+/// What a node keeps for its findings, besides its incidents.
+pub(super) struct FindingSources {
+    pub(super) shared_settings: BTreeMap<String, String>,
+    checked: Mutex<Vec<Symptom>>,
+    conflicts: Mutex<ConflictCounter>,
+}
+
+impl FindingSources {
+    pub(super) fn new(shared_settings: BTreeMap<String, String>) -> Self {
+        Self { shared_settings, checked: Mutex::default(), conflicts: Mutex::default() }
+    }
+}
+
+impl Inspector {
+    /// Judges the cluster by the last reports of the peers, and returns the worst finding first. May read from the disk.
+    pub fn findings(&self) -> Result<Vec<Finding>, StorageError> {
+        let own = self.report(None)?;
+        let of_peers = self.last_reports();
+        let mut current: Vec<&NodeReport> = vec![&own];
+        for (link, report) in own.links.iter().zip(&of_peers) {
+            if let Some(report) = report
+                && link.away_since_ms.is_none()
+                && link.to == Some(report.content.node)
+                && report.at.elapsed() < MAX_REPORT_AGE
+            {
+                current.push(&report.content);
+            }
+        }
+        current.sort_by_key(|report| report.node);
+        let mut findings = verdict::judge(&own, &current, wall_now());
+        findings.extend(self.node.shared.findings.conflicts.lock().findings(&self.node));
+        findings.sort_by_key(|finding| (finding.kind.severity(), finding.kind));
+        Ok(findings)
+    }
+
+    /// Replaces the symptoms that the program's regular check has found, such as a certificate that expires.
+    pub fn set_checked_symptoms(&self, symptoms: Vec<Symptom>) {
+        *self.node.shared.findings.checked.lock() = symptoms;
+    }
+
+    pub(super) fn symptoms(&self, data_bytes: u64) -> Vec<Symptom> {
+        let mut symptoms = own::symptoms(&self.node, data_bytes);
+        symptoms.extend(self.node.shared.findings.checked.lock().iter().cloned());
+        symptoms.extend(self.node.incidents().recent());
+        symptoms
+    }
+}

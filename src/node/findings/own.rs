@@ -1,0 +1,80 @@
+//! The symptoms in a node's present state that no other field of its report shows.
+
+use causeway_protocol::format::report::Symptom;
+use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, LinkId, View};
+use causeway_storage::DiskSpace;
+
+use super::FindingKind;
+use crate::{CatchUp, NodeHandle};
+
+pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
+    let own = node.members().own.0;
+    let view = node.view();
+    let mut symptoms = Vec::from_iter(disk(node, data_bytes));
+    symptoms.extend(clock(own, &view));
+    if view.out_of_incarnations {
+        let text = "the id has used all its incarnations. Replace the node by one with another id";
+        symptoms.push(FindingKind::ReadOnly.at(own, text));
+    }
+    if node.caches().is_limited_by_disk() {
+        symptoms.push(FindingKind::CacheDisk.at(own, "the disk is too small for the caches"));
+    }
+    if view.buffer_full {
+        let text = "too many received writes wait for earlier ones";
+        symptoms.push(FindingKind::DeliveryBufferFull.at(own, text));
+    }
+    if let CatchUp::Stalled(peer) = node.health().catch_up() {
+        let text = format!("writes are missing, because node {peer} answers but sends nothing");
+        symptoms.push(FindingKind::CatchUpStalled.at(own, text));
+    }
+    for (index, link) in view.links.iter().enumerate() {
+        if let Some(peer) = link.node
+            && node.contacts().restarts_often(LinkId(index), node.incidents().lifetime())
+        {
+            symptoms.push(FindingKind::Restarts.at(peer.0, "the process has restarted several times"));
+        }
+    }
+    symptoms
+}
+
+fn disk(node: &NodeHandle, data_bytes: u64) -> Option<Symptom> {
+    let own = node.members().own.0;
+    if node.health().has_room().is_err() {
+        return Some(FindingKind::DiskFull.at(own, "the disk has reached its reserve (CAUSEWAY_MIN_FREE_BYTES)"));
+    }
+    let inspector = node.inspector();
+    let space = inspector.disk_space().ok()?;
+    let room = DiskSpace { free: space.free.saturating_sub(inspector.min_free_bytes()), ..space };
+    is_low(room, data_bytes)
+        .then(|| FindingKind::DiskLow.at(own, format!("the disk has only {} MiB left for writes", room.free >> 20)))
+}
+
+/// A tenth of a large disk is plenty for a node with little data.
+fn is_low(room: DiskSpace, data_bytes: u64) -> bool {
+    room.free < room.size / 10 && room.free < data_bytes + (1 << 30)
+}
+
+fn clock(own: u32, view: &View) -> Option<Symptom> {
+    let skew_ms = view.time.own_skew_ms;
+    if skew_ms.unsigned_abs() > CLOCK_AGREEMENT_MS {
+        let direction = if skew_ms > 0 { "ahead of" } else { "behind" };
+        let text =
+            format!("the clock is {:.0} s {direction} the median of the members", skew_ms.unsigned_abs() as f64 / 1e3);
+        return Some(FindingKind::WrongClock.at(own, text));
+    }
+    let is_disputed = !view.time.is_agreed && view.links.iter().all(|link| link.has_answered);
+    is_disputed.then(|| FindingKind::WrongClock.at(own, "no majority of the members' clocks agrees within a minute"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disk_is_low_below_a_tenth_unless_the_data_is_small() {
+        let is_low =
+            |free: u64, size: u64, data: u64| is_low(DiskSpace { free: free << 30, size: size << 30 }, data << 30);
+        assert!(is_low(9, 100, 50) && !is_low(10, 100, 50));
+        assert!(is_low(5, 100, 5) && !is_low(5, 100, 4));
+    }
+}

@@ -1,0 +1,78 @@
+//! The symptoms that follow from the ordinary fields of a node report. Nodes of release 0.5.0 send these fields, too.
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::format::group::reports::{GroupStatus, Standing};
+use causeway_protocol::format::report::{LinkReport, NodeReport, Symptom};
+
+use super::FindingKind;
+
+/// Replication lags if a write has waited so long for a peer that answers.
+const MAX_LAG_MS: u64 = 10_000;
+
+/// `made` is the time of the report by its node's clock.
+pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
+    let node = report.node;
+    let members = report.members.clone().unwrap_or_default();
+    let mut symptoms = Vec::new();
+    if members.is_removed {
+        symptoms.push(FindingKind::Removed.at(node, "a process still runs, although the other nodes have removed it"));
+    }
+    if members.draining {
+        symptoms.push(FindingKind::Draining.at(node, "a drain has begun"));
+    }
+    if report.read_only {
+        symptoms.push(FindingKind::ReadOnly.at(node, "a write to the disk has failed"));
+    }
+    if let Some(damage) = report.damage {
+        let text = if damage.keys { "stored keys are damaged" } else { "the log of writes is damaged" };
+        symptoms.push(FindingKind::Damage.at(node, text));
+    }
+    if let Some(transfer) = report.incoming_transfer {
+        let text = format!("a state transfer from node {} is under way", transfer.peer);
+        symptoms.push(Symptom { since_ms: Some(transfer.began_ms), ..FindingKind::CatchingUp.at(node, text) });
+    }
+    for id in &report.duplicate_ids {
+        symptoms.push(FindingKind::DuplicateId.at(*id, "two running processes have the same id"));
+    }
+    symptoms.extend(report.links.iter().filter_map(|link| lag(link, made)));
+    symptoms.extend(report.group.iter().flat_map(|group| of_group(node, group)));
+    symptoms
+}
+
+fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
+    let has_other_finding = link.away_since_ms.is_some() || link.state_transfer.is_some();
+    if has_other_finding || made.0.saturating_sub(link.oldest_waiting_ms?) <= MAX_LAG_MS {
+        return None;
+    }
+    let cause = link.why.as_ref().map_or(String::new(), |why| format!(": {why}"));
+    let text = format!("writes are missing that are over {} s old, although the link is up{cause}", MAX_LAG_MS / 1_000);
+    Some(Symptom { since_ms: link.oldest_waiting_ms, ..FindingKind::ReplicationLags.at(link.to?, text) })
+}
+
+fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
+    let of_standing = match group.standing {
+        // A search ends within five seconds, with a primary or with another standing.
+        Standing::Led | Standing::Alone | Standing::Searching => None,
+        Standing::CutOff => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
+        Standing::Apart => Some(FindingKind::WritingApart.at(node, "ordered writes run without a majority")),
+        Standing::Unordered | Standing::Upgrading => {
+            Some(FindingKind::Unordered.at(node, "no group decides the writes to ordered databases yet"))
+        }
+    };
+    let obstacle = group.obstacle.iter().map(|text| FindingKind::GroupBlocked.at(node, text));
+    let warnings = group.warnings.iter().map(|text| FindingKind::GroupAtRisk.at(node, text));
+    of_standing.into_iter().chain(obstacle).chain(warnings).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn link_lags_after_ten_seconds_unless_it_is_down() {
+        let link = LinkReport { to: Some(2), oldest_waiting_ms: Some(1_000), ..LinkReport::default() };
+        assert_eq!(lag(&link, WallMs(11_000)), None);
+        assert_eq!(lag(&link, WallMs(11_001)).map(|symptom| symptom.node), Some(2));
+        assert_eq!(lag(&LinkReport { away_since_ms: Some(1), ..link }, WallMs(11_001)), None);
+    }
+}

@@ -1,0 +1,168 @@
+//! Turns node reports into findings: merges the equal symptoms of several nodes, and compares the reports. Has no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::format::report::{LinkReport, NodeReport, Symptom};
+use causeway_protocol::members::{MemberList, disagreements, nodes};
+
+use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported};
+
+/// `current` has `own` and the reports of the peers that this node reaches, in the order of their ids.
+pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> Vec<Finding> {
+    let mut symptoms = Vec::new();
+    let mut lists = Vec::new();
+    for report in current {
+        let made = report.usage.map_or(now, |usage| WallMs(usage.measured_ms));
+        symptoms.extend(report.symptoms.iter().cloned());
+        symptoms.extend(reported::symptoms(report, made));
+        lists.push(member_list(report, made));
+    }
+    let mut findings = merge(&symptoms);
+    findings.extend(unreachable(current));
+    findings.extend(own.links.iter().filter_map(|link| missing_report(link, current)));
+    findings.extend(differing_members(&lists));
+    findings.extend(differing_settings(current));
+    findings.extend(several_primaries(current));
+    let versions = Vec::from_iter(current.iter().map(|report| (report.node, report.version.clone())));
+    findings.extend(difference(FindingKind::VersionsDiffer, "The release", &versions));
+    findings
+}
+
+fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
+    let mut groups = BTreeMap::<_, Vec<&Symptom>>::new();
+    for symptom in symptoms {
+        // A peer with a newer release may know more kinds. That difference is a finding itself.
+        if let Some(kind) = FindingKind::ALL.iter().find(|kind| kind.name() == symptom.kind) {
+            groups.entry((*kind, symptom.database, &symptom.text)).or_default().push(symptom);
+        }
+    }
+    let mut findings = Vec::new();
+    for ((kind, database, text), group) in groups {
+        let ids = Vec::from_iter(BTreeSet::from_iter(group.iter().map(|symptom| symptom.node)));
+        let message = match database {
+            Some(database) => format!("In database {database} at {}, {text}.", nodes(&ids)),
+            None => format!("At {}, {text}.", nodes(&ids)),
+        };
+        let mut keys = Vec::new();
+        for key in group.iter().flat_map(|symptom| &symptom.keys) {
+            add_key(&mut keys, key);
+        }
+        let count = group.iter().filter_map(|symptom| symptom.count).reduce(u64::saturating_add);
+        let since_ms = group.iter().filter_map(|symptom| symptom.since_ms).min();
+        findings.push(Finding { kind, nodes: ids, database, message, keys, count, since_ms });
+    }
+    findings
+}
+
+/// Returns the peer's name for the start of a sentence.
+fn peer_name(link: &LinkReport) -> String {
+    link.to.map_or_else(|| format!("The peer at {}", link.address), |id| format!("Node {id}"))
+}
+
+fn unreachable(current: &[&NodeReport]) -> Vec<Finding> {
+    let mut by_peer = BTreeMap::<_, Vec<(u32, &LinkReport)>>::new();
+    for report in current {
+        for link in report.links.iter().filter(|link| link.away_since_ms.is_some()) {
+            by_peer.entry((link.to, peer_name(link))).or_default().push((report.node, link));
+        }
+    }
+    let mut findings = Vec::new();
+    for ((peer, name), links) in by_peer {
+        let sources = Vec::from_iter(links.iter().map(|(source, _)| *source));
+        let cause =
+            links.iter().find_map(|(_, link)| link.why.as_ref()).map_or(String::new(), |why| format!(": {why}"));
+        let message = format!("{name} can't be reached from {}{cause}.", nodes(&sources));
+        let since_ms = links.iter().filter_map(|(_, link)| link.away_since_ms).min();
+        findings.push(Finding { since_ms, ..Finding::new(FindingKind::Unreachable, Vec::from_iter(peer), message) });
+    }
+    findings
+}
+
+fn missing_report(link: &LinkReport, current: &[&NodeReport]) -> Option<Finding> {
+    if link.away_since_ms.is_some() || current.iter().any(|report| Some(report.node) == link.to) {
+        return None;
+    }
+    let message = format!("{} has sent no recent report.", peer_name(link));
+    Some(Finding::new(FindingKind::NoReport, Vec::from_iter(link.to), message))
+}
+
+fn member_list(report: &NodeReport, made: WallMs) -> MemberList {
+    let members = report.members.clone().unwrap_or_default();
+    // A node remembers an unlisted sender until it restarts, even if that sender was stopped long ago.
+    let recent_ms = made.0.saturating_sub(MAX_REPORT_AGE.as_millis() as u64);
+    let running = members.unknown.iter().filter(|unknown| unknown.heard_ms >= recent_ms);
+    MemberList {
+        node: report.node,
+        peers: report.links.iter().map(|link| link.to).collect(),
+        removed: members.removed.iter().copied().collect(),
+        unknown: running.map(|unknown| unknown.node).collect(),
+    }
+}
+
+fn differing_members(lists: &[MemberList]) -> Option<Finding> {
+    let clauses = disagreements(lists);
+    if clauses.is_empty() {
+        return None;
+    }
+    let message = format!("The lists of members differ: {}.", clauses.join("; "));
+    Some(Finding::new(FindingKind::MembersDiffer, lists.iter().map(|list| list.node).collect(), message))
+}
+
+fn differing_settings(current: &[&NodeReport]) -> Vec<Finding> {
+    let mut by_name = BTreeMap::<&str, Vec<(u32, String)>>::new();
+    for report in current {
+        let mut add = |name, value| by_name.entry(name).or_default().push((report.node, value));
+        add("CAUSEWAY_REDIS_CACHE", databases(report.cache.map_or(0, |cache| cache.configured)));
+        add("CAUSEWAY_REDIS_ORDERED", databases(report.ordered.map_or(0, |ordered| ordered.databases)));
+        if let Some(ordered) = report.ordered {
+            add("CAUSEWAY_REDIS_ORDERED_MAJORITY", u8::from(ordered.needs_majority).to_string());
+        }
+        for (name, value) in &report.settings {
+            add(name, value.clone());
+        }
+    }
+    let mut findings = Vec::new();
+    for (name, values) in by_name {
+        let Some(mut finding) = difference(FindingKind::SettingsDiffer, name, &values) else { continue };
+        finding.message += match name {
+            "CAUSEWAY_REDIS_CACHE" => " Nothing is evicted from a database until all nodes name it.",
+            "CAUSEWAY_REDIS_CACHE_MAX_BYTES" => " The largest limit counts.",
+            "CAUSEWAY_REDIS_ORDERED" | "CAUSEWAY_REDIS_ORDERED_MAJORITY" => " Ids, locks and jobs can repeat.",
+            _ => "",
+        };
+        findings.push(finding);
+    }
+    findings
+}
+
+/// Spells a set of databases as the settings do.
+fn databases(bits: u16) -> String {
+    let numbers = (0..u16::BITS).filter(|number| bits >> number & 1 == 1);
+    match bits {
+        0 => "none".to_owned(),
+        u16::MAX => "all".to_owned(),
+        _ => Vec::from_iter(numbers.map(|number| number.to_string())).join(","),
+    }
+}
+
+/// Returns a finding unless all nodes have the same value.
+fn difference(kind: FindingKind, subject: &str, values: &[(u32, String)]) -> Option<Finding> {
+    let mut by_value = BTreeMap::<&str, Vec<u32>>::new();
+    for (node, value) in values {
+        by_value.entry(value).or_default().push(*node);
+    }
+    if by_value.len() < 2 {
+        return None;
+    }
+    let listed = Vec::from_iter(by_value.iter().map(|(value, ids)| format!("{value} at {}", nodes(ids))));
+    let message = format!("{subject} differs: {}.", listed.join("; "));
+    Some(Finding::new(kind, values.iter().map(|(node, _)| *node).collect(), message))
+}
+
+fn several_primaries(current: &[&NodeReport]) -> Option<Finding> {
+    let primaries = current.iter().filter(|report| report.primary == Some(report.node));
+    let ids = Vec::from_iter(primaries.map(|report| report.node));
+    let message = format!("Each of the {} acts as the primary.", nodes(&ids));
+    (ids.len() > 1).then(|| Finding::new(FindingKind::TwoPrimaries, ids, message))
+}
