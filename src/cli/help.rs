@@ -69,4 +69,14 @@ mod tests {
         grouped.sort_unstable();
         assert_eq!(grouped, commands);
     }
+
+    #[test]
+    fn help_lists_every_setting_with_its_default() {
+        let help = settings();
+        for setting in SETTINGS {
+            let default = setting.default.map_or(String::new(), |default| format!(" [default: {default}]"));
+            let entry = format!("{}\n    {}{default}\n", setting.variable(), setting.about);
+            assert!(help.contains(&entry), "{help}");
+        }
+    }
 }

@@ -114,11 +114,14 @@ pub enum CliCommand {
     /// Shows which nodes have a write, and why the others lack it
     #[command(after_help = "Exit codes: 0 shown, 2 wrong command line, 3 no answer, a refusal or no such write")]
     Receipt(receipt::ReceiptArgs),
-    /// Shows all nodes and the links between them, as one node knows them
+    /// Shows what is wrong with the cluster, and all nodes and links
     ///
-    /// Prints one line for each node and one for each direction between two nodes: whether the link is up, how much
-    /// data waits for it, how long writes take, and how old this information is.
-    #[command(after_help = "Exit codes: 0 shown, 2 wrong command line, 3 no answer or a refusal")]
+    /// Begins with the findings: what is wrong, what it does to clients, and the remedy. Then prints one line for each node
+    /// and one for each direction between two nodes: whether the link is up, how much data waits for it, how long writes
+    /// take, and how old this information is.
+    #[command(
+        after_help = "Exit codes: 0 shown, 1 a finding (with --check), 2 wrong command line, 3 no answer or a refusal"
+    )]
     Status(status::StatusArgs),
     /// Compares the nodes' lists of members
     ///
@@ -303,6 +306,11 @@ fn tip_for(command: &clap::Command, word: &str) -> Option<String> {
         _ => config::nearest(&word, names()).or_else(|| names().find(|name| name.starts_with(&word)))?,
     };
     Some(format!("there is '{meant}'"))
+}
+
+/// Splits the text of a setting that is a list. Trims each part, and drops empty parts.
+fn comma_separated(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
 #[cfg(test)]

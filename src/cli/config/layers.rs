@@ -13,7 +13,7 @@ use super::parse;
 use super::problem::{ConfigProblem, ConfigProblems, nearest};
 use super::settings::SETTINGS;
 use super::system_memory::SystemMemory;
-use crate::NodeArguments;
+use crate::{NodeArguments, comma_separated};
 
 /// The prefix of all variables. In the file, the names have no prefix and are in lower case.
 const PREFIX: &str = "CAUSEWAY_";
@@ -132,7 +132,7 @@ impl MergedValues {
         let form = if is_size { "in bytes or with a unit, such as 256Mi or 1GB" } else { "without leading zeros" };
         let expected = format!("a whole number from {} to {}, {form}", range.start(), range.end());
         let text = as_text(self.required(key, &expected)?);
-        let has_unit = text.as_ref().is_some_and(|text| text.ends_with(char::is_alphabetic));
+        let has_unit = text.as_deref().is_some_and(parse::has_unit);
         let number = text.and_then(|text| if is_size { parse::size(&text) } else { parse::number(&text) });
         match number {
             Some(number) if range.contains(&number) => Some(number),
@@ -185,7 +185,7 @@ impl MergedValues {
         let value = self.required(key, expected)?;
         let parts = match &value.kind {
             ValueKind::Array(parts) => parts.iter().map(as_text).collect::<Option<Vec<_>>>(),
-            _ => as_text(value).map(|text| text.split(',').map(str::to_owned).collect()),
+            _ => as_text(value).map(|text| comma_separated(&text).map(str::to_owned).collect()),
         };
         let Some(parts) = parts else { return self.invalid(key, expected) };
         let parts = parts.into_iter().map(|part| part.trim().to_owned());

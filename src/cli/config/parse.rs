@@ -20,8 +20,11 @@ pub(super) fn number<T: FromStr + ToString>(text: &str) -> Option<T> {
 
 /// Parses a number of bytes. `Mi` and `MiB` are powers of 1,024, `M` and `MB` of 1,000.
 pub(super) fn size(text: &str) -> Option<u64> {
-    let has_unit = text.ends_with(|last: char| last.is_ascii_alphabetic());
-    if has_unit { text.parse().ok().map(|ByteSize(bytes)| bytes) } else { number(text) }
+    if has_unit(text) { text.parse().ok().map(|ByteSize(bytes)| bytes) } else { number(text) }
+}
+
+pub(super) fn has_unit(size: &str) -> bool {
+    size.ends_with(|last: char| last.is_ascii_alphabetic())
 }
 
 type ParseResult<T> = Result<T, String>;

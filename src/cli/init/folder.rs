@@ -15,6 +15,7 @@ use super::authority::IssuedCertificate;
 use super::host::SiteHost;
 use super::plan::FilePlan;
 use super::{InitArgs, read_text, toml_list};
+use crate::comma_separated;
 use crate::config::MAX_MEMBERS;
 use crate::failure::CliError;
 
@@ -79,7 +80,7 @@ fn parts(setting: &Value) -> Vec<String> {
         ValueKind::Array(parts) => Vec::from_iter(parts.iter().map(Value::to_string)).join(","),
         other => other.to_string(),
     };
-    text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
+    comma_separated(&text).map(str::to_owned).collect()
 }
 
 fn list<'de, D: Deserializer<'de>, T: FromStr, List: FromIterator<T>>(from: D) -> Result<List, D::Error> {

@@ -4,11 +4,13 @@
 
 use toml_edit::{Array, Item, RawString, Value};
 
+use crate::comma_separated;
+
 /// Returns the list of a setting. It first makes one of a number, or of a text with commas.
 pub(super) fn of_setting(setting: &mut Item) -> Option<&mut Array> {
     let value = setting.as_value_mut()?;
     let mut list: Array = match &*value {
-        Value::String(text) => text.value().split(',').map(str::trim).filter(|part| !part.is_empty()).collect(),
+        Value::String(text) => comma_separated(text.value()).collect(),
         Value::Integer(number) => Array::from_iter([*number.value()]),
         _ => return value.as_array_mut(),
     };
