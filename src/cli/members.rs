@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use causeway_client::RawRequest;
+use causeway_protocol::members::{MemberList, disagreements};
 use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -105,14 +106,13 @@ impl MemberNode {
         Some(named.iter().map(u32::to_string).chain(unnamed).collect())
     }
 
-    fn lists(&self, id: u32) -> bool {
-        self.node == Some(id)
-            || self.facts.as_ref().is_some_and(|facts| facts.links.iter().any(|link| link.to == Some(id)))
-    }
-
-    /// Whether the node knows the ids of all its peers.
-    fn is_named(&self) -> bool {
-        self.facts.as_ref().is_some_and(|facts| facts.links.iter().all(|link| link.to.is_some()))
+    fn member_list(&self) -> Option<MemberList> {
+        Some(MemberList {
+            node: self.node?,
+            peers: self.facts.as_ref()?.links.iter().map(|link| link.to).collect(),
+            removed: self.removed().cloned().unwrap_or_default(),
+            unknown: self.unknown().into_iter().flatten().collect(),
+        })
     }
 
     fn removed(&self) -> Option<&BTreeSet<u32>> {
@@ -162,32 +162,9 @@ impl MembersAnswer {
 
     /// Returns one sentence for each disagreement.
     fn disagreements(&self) -> Vec<String> {
-        let rows = self.rows();
-        let ids: BTreeSet<u32> = rows.iter().filter_map(|row| row.node).collect();
-        let removed: BTreeSet<u32> = rows.iter().filter_map(MemberNode::removed).flatten().copied().collect();
-        let mut found = Vec::new();
-        for id in ids.union(&removed) {
-            let by = |names: &dyn Fn(&MemberNode) -> bool| {
-                let told = rows.iter().filter(|row| row.facts.is_some() && names(row));
-                told.filter_map(|row| row.node).collect::<Vec<u32>>()
-            };
-            let listing = by(&|row| row.lists(*id));
-            let lacking = by(&|row| !row.lists(*id) && row.is_named());
-            let removing = by(&|row| row.removed().is_some_and(|removed| removed.contains(id)));
-            // A node always lists itself. So if nobody lists a node, it has not reported anything.
-            let hearing = by(&|row| row.unknown().is_some_and(|unknown| unknown.contains(id)));
-            if !listing.is_empty() && !lacking.is_empty() {
-                let (lacking, listing) = (nodes(&lacking, "does", "do"), nodes(&listing, "does", "do"));
-                found.push(format!("{lacking} not list {id}, {listing}"));
-            }
-            if listing.is_empty() && !hearing.is_empty() {
-                found.push(format!("{} {id}, and nobody lists it", nodes(&hearing, "hears", "hear")));
-            }
-            if !listing.is_empty() && !removing.is_empty() {
-                found.push(format!("{} {id} as removed, and it is still listed", nodes(&removing, "names", "name")));
-            }
-        }
-        found.extend(rows.iter().filter_map(MemberNode::obstacle));
+        let lists = Vec::from_iter(self.nodes.iter().filter_map(MemberNode::member_list));
+        let mut found = disagreements(&lists);
+        found.extend(self.nodes.iter().filter_map(MemberNode::obstacle));
         found
     }
 
@@ -202,7 +179,8 @@ impl MembersAnswer {
 
     /// Returns a table of the nodes, and the disagreements.
     fn shown(&self, disagreements: &[String]) -> String {
-        let mut table = Table::new(&["NODE", "LIST", "REMOVED", "UNKNOWN", "DRAINING", "VERSION", "FACTS", "ADDRESS"]);
+        let mut table =
+            Table::new(&["NODE", "LIST", "REMOVED", "UNKNOWN", "DRAINING", "VERSION", "REPORTED", "ADDRESS"]);
         for row in self.rows() {
             let fact = |fact: Option<String>| Cell::from(fact.unwrap_or_else(|| "?".to_owned()));
             let draining = row.facts.as_ref().and_then(|facts| facts.draining);
@@ -241,18 +219,6 @@ fn ids<'a>(ids: impl IntoIterator<Item = &'a u32>) -> String {
     if ids.is_empty() { "-".to_owned() } else { ids.join(",") }
 }
 
-/// Returns a phrase such as "node 1 does" or "nodes 1 and 2 do".
-fn nodes(ids: &[u32], one: &str, several: &str) -> String {
-    match ids {
-        [] => format!("nobody {one}"),
-        [id] => format!("node {id} {one}"),
-        [first @ .., last] => {
-            let first: Vec<String> = first.iter().map(u32::to_string).collect();
-            format!("nodes {} and {last} {several}", first.join(", "))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -284,7 +250,7 @@ mod tests {
         let text = anstream::adapter::strip_str(&cluster.shown(&disagreements)).to_string();
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-        assert_eq!(lines[2], "NODE LIST REMOVED UNKNOWN DRAINING VERSION FACTS ADDRESS");
+        assert_eq!(lines[2], "NODE LIST REMOVED UNKNOWN DRAINING VERSION REPORTED ADDRESS");
         assert_eq!(lines[3], "0 0,1 2 - no 0.1.0 now -");
         assert_eq!(lines[4], "1 0,1 2 - yes 0.1.0 now http://node1:7000");
         assert_eq!(lines.last().unwrap(), "nodes agree, as far as they have told");

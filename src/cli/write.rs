@@ -62,6 +62,7 @@ pub(super) struct SetAnswer {
     sums: BTreeMap<String, String>,
     #[serde(default)]
     pub(super) missing: Vec<String>,
+    warning: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -74,6 +75,9 @@ impl WriteArgs {
     pub(super) async fn set(&self, client: &NodeClient, request: RawRequest) -> Result<SetAnswer, CliError> {
         let answer = self.send(client, request, "a write with --idempotency-key is safe to repeat there").await?;
         let written: SetAnswer = parse(&answer)?;
+        if let Some(warning) = &written.warning {
+            output::note(format_args!("warning: {}", output::escaped(warning)));
+        }
         match self.json {
             true => output::raw_line(answer.body())?,
             false => output::line(written.sums.values().next().unwrap_or(&written.dot))?,

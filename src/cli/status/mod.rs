@@ -1,32 +1,34 @@
-//! `causeway status`: shows the whole cluster as one node knows it.
+//! `causeway status`: shows the findings, and the whole cluster as one node knows it.
 
+mod findings;
 mod view;
-
-use std::time::Duration;
 
 use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
-use serde::Deserialize;
+use findings::FindingsAnswer;
+use view::StatusAnswer;
 pub(super) use view::age;
-use view::{StatusAnswer, duration};
 
 use super::client::{EVENTS, NodeClient, parse};
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
-use super::output::{self, BAD};
+use super::output::{self, WAITING, escaped};
 
 /// Moves the cursor to the upper left corner, and clears everything after it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
 
-/// Nodes accept this difference between their clocks.
-const TOLERANCE: Duration = Duration::from_secs(60);
+/// The width of findings on a terminal. In a pipe, each text stays on one line, so that `grep` finds it.
+const TERMINAL_COLUMNS: usize = 80;
 
 #[derive(Clone, Debug, Args)]
 pub struct StatusArgs {
     /// Shows the state again whenever it has changed
     #[arg(long)]
     watch: bool,
-    /// Prints the node's answer in JSON; with --watch, one line for each change
+    /// Exits with 1 if there is any finding
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
+    /// Prints the nodes' reports in JSON, without the findings; with --watch, one line for each change
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -40,20 +42,37 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
     }
     let answer = client.ask(&RawRequest::get("/cluster")).await?;
     let cluster: StatusAnswer = parse(&answer)?;
-    match status.json {
+    if status.json && !status.check {
+        return output::raw_line(answer.body());
+    }
+    let findings = fetch_findings(&client.only(&answer.node)).await;
+    let printed = match status.json {
         true => output::raw_line(answer.body()),
-        false => output::line(report(&client.only(&answer.node), &cluster).await),
+        false => output::line(report(&findings, &cluster)),
+    };
+    // A closed output counts as a success, which must not hide a finding.
+    if status.check {
+        findings?.check()?;
+    }
+    printed
+}
+
+async fn fetch_findings(client: &NodeClient) -> Result<FindingsAnswer, CliError> {
+    match client.fetch(&RawRequest::get("/findings")).await {
+        Err(CliError::Refused { status: 404, .. }) => {
+            Err(CliError::Failed("the node has no route /findings, which came with release 0.6.0".to_owned()))
+        }
+        outcome => outcome,
     }
 }
 
-/// Returns the tables, and a warning if the clock of the asked node is wrong.
-async fn report(client: &NodeClient, cluster: &StatusAnswer) -> String {
-    // An older node does not report its clock.
-    let clock: Option<StatusClock> = client.fetch(&RawRequest::get("/status")).await.ok();
-    match clock.and_then(|clock| clock.warning()) {
-        Some(warning) => format!("{cluster}\n\n{BAD}{warning}{BAD:#}"),
-        None => cluster.to_string(),
-    }
+/// Returns the findings, or why they are missing, and then the tables.
+fn report(findings: &Result<FindingsAnswer, CliError>, cluster: &StatusAnswer) -> String {
+    let verdict = match findings {
+        Ok(findings) => findings.shown(if output::is_terminal() { TERMINAL_COLUMNS } else { usize::MAX }),
+        Err(error) => format!("{WAITING}The cluster's health is unknown: {}{WAITING:#}", escaped(&error.to_string())),
+    };
+    format!("{verdict}\n\n{cluster}")
 }
 
 async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CliError> {
@@ -71,60 +90,31 @@ async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CliError>
 }
 
 async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse) -> Result<(), CliError> {
-    while let Ok(Some(event)) = events.event().await {
-        if event.name != "cluster" {
-            continue;
+    // The findings can take longer than the next event. The channel then skips events, so that the tables don't fall behind.
+    let (sender, mut newest) = tokio::sync::watch::channel(String::new());
+    let receive = async move {
+        while let Ok(Some(event)) = events.event().await {
+            if event.name != "cluster" {
+                continue;
+            }
+            if status.json {
+                output::line(event.data)?;
+            } else {
+                sender.send_replace(event.data);
+            }
         }
-        if status.json {
-            output::line(event.data)?;
-            continue;
+        Ok(())
+    };
+    let print = async {
+        while newest.changed().await.is_ok() {
+            let findings = fetch_findings(client).await;
+            let cluster = serde_json::from_str(&newest.borrow_and_update()).map_err(CliError::bad_json)?;
+            if output::is_terminal() {
+                output::bytes(CLEAR)?;
+            }
+            output::line(format_args!("{}\n", report(&findings, &cluster)))?;
         }
-        let cluster: StatusAnswer = serde_json::from_str(&event.data).map_err(CliError::bad_json)?;
-        let report = report(client, &cluster).await;
-        if output::is_terminal() {
-            output::bytes(CLEAR)?;
-        }
-        output::line(format_args!("{report}\n"))?;
-    }
-    Ok(())
-}
-
-/// The node's clock in the answer of `GET /status`.
-#[derive(Deserialize)]
-struct StatusClock {
-    node: u32,
-    clock_offset_seconds: f64,
-    clocks_agreed: bool,
-}
-
-impl StatusClock {
-    fn warning(&self) -> Option<String> {
-        let Self { node, clock_offset_seconds, clocks_agreed } = *self;
-        let offset = Duration::try_from_secs_f64(clock_offset_seconds.abs().round()).unwrap_or(Duration::MAX);
-        let direction = if clock_offset_seconds > 0.0 { "ahead of" } else { "behind" };
-        let wrong = format!("the clock of node {node} is {} {direction} the members' median", duration(offset));
-        let alone = "no majority of clocks has agreed yet, so values expire by this node's own clock";
-        match (offset > TOLERANCE, clocks_agreed) {
-            (false, true) => None,
-            (false, false) => Some(format!("node {node}: {alone}")),
-            (true, true) => Some(format!("{wrong}: check the time service; values still expire by cluster time")),
-            (true, false) => Some(format!("{wrong}: check the time service; {alone}")),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_wrong_clock_is_reported_with_its_effect() {
-        let warning = |clock_offset_seconds, clocks_agreed| {
-            StatusClock { node: 1, clock_offset_seconds, clocks_agreed }.warning().unwrap_or_default()
-        };
-        assert_eq!(warning(-59.0, true), "");
-        let (ahead, behind) = (warning(7_199.9, true), warning(-90.0, false));
-        assert!(ahead.contains("node 1 is 2 h ahead of") && ahead.ends_with("cluster time"), "{ahead}");
-        assert!(behind.contains("90 s behind") && behind.ends_with("own clock"), "{behind}");
-    }
+        Ok(())
+    };
+    tokio::try_join!(receive, print).map(drop)
 }

@@ -39,13 +39,12 @@ struct StatusReport {
     conflicts: u64,
     disk_bytes: u64,
     read_only: bool,
-    // Older versions do not report `twins`, `draining`, `is_removed`, `damage`, `primary` and `ordered`.
+    // Older versions do not report `twins`, `draining`, `is_removed`, `primary` and `ordered`.
     #[serde(default)]
     twins: Vec<u32>,
     draining: Option<bool>,
     #[serde(default)]
     is_removed: bool,
-    damage: Option<StatusDamage>,
     primary: Option<u32>,
     #[serde(default)]
     ordered: StatusOrdered,
@@ -53,22 +52,6 @@ struct StatusReport {
     delivery_buffer: u64,
     catching_up: Option<StatusTransfer>,
     links: Vec<StatusLink>,
-}
-
-/// Where a node has records that can't be read any more: in its keys or in its log.
-#[derive(Clone, Debug, Deserialize)]
-struct StatusDamage {
-    keys: bool,
-    log: bool,
-}
-
-impl StatusDamage {
-    /// Returns what the damage means for users.
-    fn shown(&self) -> String {
-        let keys = self.keys.then_some("reads of some keys fail until a peer's whole state has taken their place");
-        let log = self.log.then_some("its log is given up to where it can't be read");
-        keys.into_iter().chain(log).collect::<Vec<_>>().join("; ")
-    }
 }
 
 /// A state transfer between two nodes.
@@ -114,13 +97,8 @@ impl fmt::Display for StatusAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "cluster '{}' as node {} knows it, {}\n", shown(&self.cluster), self.node, self.at)?;
         write!(f, "{}\n\n{}", self.nodes(), self.links())?;
-        if let lines @ [_, ..] = &self.ordering()[..] {
-            write!(f, "\n\n{}", lines.join("\n"))?;
-        }
-        let damage = |node: &StatusNode| Some((name(node.node), node.facts.as_ref()?.damage.as_ref()?.shown()));
-        for (number, (node, damage)) in self.nodes.iter().filter_map(damage).enumerate() {
-            let apart = if number == 0 { "\n\n" } else { "\n" };
-            write!(f, "{apart}{BAD}node {node} is DAMAGED: {damage}{BAD:#}")?;
+        if let Some(lines) = self.ordering() {
+            write!(f, "\n\n{lines}")?;
         }
         Ok(())
     }
@@ -128,7 +106,18 @@ impl fmt::Display for StatusAnswer {
 
 impl StatusAnswer {
     fn nodes(&self) -> Table {
-        let head = ["NODE", "STATE", "VERSION", "KEYS", "CONFLICTS", "DISK", "BUFFER", "REQUESTS", "FACTS", "ADDRESS"];
+        let head = [
+            "NODE",
+            "STATE",
+            "VERSION",
+            "KEYS",
+            "CONFLICTS",
+            "DISK",
+            "AWAITING EARLIER",
+            "AWAITING DISK",
+            "REPORTED",
+            "ADDRESS",
+        ];
         let mut table = Table::new(&head);
         for node in &self.nodes {
             let fact = |fact: fn(&StatusReport) -> String| Cell::from(node.facts.as_ref().map_or("-".to_owned(), fact));
@@ -140,8 +129,8 @@ impl StatusAnswer {
                 fact(|facts| facts.keys.to_string()),
                 fact(|facts| facts.conflicts.to_string()),
                 fact(|facts| bytes(facts.disk_bytes)),
-                fact(|facts| counted(facts.delivery_buffer, "op")),
-                fact(|facts| facts.waiting_requests.to_string()),
+                fact(|facts| counted(facts.delivery_buffer, "write")),
+                fact(|facts| counted(facts.waiting_requests, "write")),
                 age(node.age_ms).into(),
                 shown(address).into(),
             ]);
@@ -171,9 +160,13 @@ impl StatusAnswer {
         node.node.is_some_and(|id| heard.into_iter().any(|facts| facts.twins.contains(&id)))
     }
 
+    fn own_report(&self) -> Option<&StatusReport> {
+        self.nodes.iter().find(|node| node.is_self)?.facts.as_ref()
+    }
+
     /// Returns the link from the asked node to this one.
     fn link_to(&self, node: &StatusNode) -> Option<&StatusLink> {
-        let own = self.nodes.iter().find(|own| own.is_self && !node.is_self)?.facts.as_ref()?;
+        let own = self.own_report().filter(|_| !node.is_self)?;
         own.links.iter().find(|link| link.address == node.address || (link.to.is_some() && link.to == node.node))
     }
 
@@ -183,7 +176,7 @@ impl StatusAnswer {
     }
 
     fn links(&self) -> Table {
-        let head = ["FROM", "TO", "STATE", "TO SHIP", "OLDEST", "LATENCY p50 / p99", "FACTS", "WHY"];
+        let head = ["FROM", "TO", "STATE", "UNDELIVERED", "OLDEST", "LATENCY p50 / p99", "REPORTED", "WHY"];
         let mut table = Table::new(&head);
         for (node, facts) in self.nodes.iter().filter_map(|node| Some((node, node.facts.as_ref()?))) {
             for link in &facts.links {
@@ -191,7 +184,7 @@ impl StatusAnswer {
                     (Some(transfer), _) => Cell::styled(format!("whole state, {}", transfer.shown()), WAITING),
                     (None, 0) => Cell::from("-"),
                     (None, ops) => {
-                        Cell::styled(format!("{}, {}", counted(ops, "op"), bytes(link.bytes_to_ship)), WAITING)
+                        Cell::styled(format!("{}, {}", counted(ops, "write"), bytes(link.bytes_to_ship)), WAITING)
                     }
                 };
                 let oldest = link.oldest_waiting.as_ref().map(|at| self.since(at));
@@ -235,13 +228,16 @@ impl StatusAnswer {
 
     /// Returns how long ago a time was, by the clock of the asked node.
     fn since(&self, time: &str) -> String {
-        let parse = |text: &str| humantime::parse_rfc3339(text).ok();
-        match (parse(time), parse(&self.at)) {
-            // The clock of another node may be ahead.
-            (Some(time), Some(at)) => duration(at.duration_since(time).unwrap_or_default()),
-            _ => format!("since {}", shown(time)),
-        }
+        elapsed(time, &self.at).unwrap_or_else(|| format!("since {}", shown(time)))
     }
+}
+
+/// Returns the time between two timestamps, if both are valid.
+pub(super) fn elapsed(since: &str, now: &str) -> Option<String> {
+    let since = humantime::parse_rfc3339(since).ok()?;
+    let now = humantime::parse_rfc3339(now).ok()?;
+    // The clock of another node may be ahead.
+    Some(duration(now.duration_since(since).unwrap_or_default()))
 }
 
 fn name(node: Option<u32>) -> String {
@@ -257,7 +253,7 @@ pub(crate) fn age(age_ms: Option<u64>) -> String {
     }
 }
 
-pub(super) fn duration(duration: Duration) -> String {
+fn duration(duration: Duration) -> String {
     match duration.as_secs() {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7_200 => format!("{} min", seconds / 60),

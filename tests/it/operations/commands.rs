@@ -3,6 +3,7 @@
 mod backup;
 mod certificates;
 mod collections;
+mod findings;
 mod follow;
 mod init;
 mod secret;

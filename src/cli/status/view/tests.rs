@@ -61,14 +61,14 @@ fn status_has_one_line_per_node_and_link() {
     let expected = [
         "cluster 'causeway' as node 0 knows it, 2026-11-24T14:10:00.000Z",
         "",
-        "NODE|STATE|VERSION|KEYS|CONFLICTS|DISK|BUFFER|REQUESTS|FACTS|ADDRESS",
-        "0|up|0.1.0|12|1|1.5 MiB|0 ops|0|now|(this one)",
-        "1|away 37 s|0.1.0|12|1|1.5 MiB|0 ops|0|37 s ago|http://node1:7000",
+        "NODE|STATE|VERSION|KEYS|CONFLICTS|DISK|AWAITING EARLIER|AWAITING DISK|REPORTED|ADDRESS",
+        "0|up|0.1.0|12|1|1.5 MiB|0 writes|0 writes|now|(this one)",
+        "1|away 37 s|0.1.0|12|1|1.5 MiB|0 writes|0 writes|37 s ago|http://node1:7000",
         "?|away 37 s|-|-|-|-|-|-|never|http://node2:7000",
         "",
-        "FROM|TO|STATE|TO SHIP|OLDEST|LATENCY p50 / p99|FACTS|WHY",
-        "0|1|away 37 s|12 ops, 23.4 KiB|5 min|-|now|refused",
-        "0|2|away 37 s|1 op, 2.0 KiB|5 min|-|now|refused",
+        "FROM|TO|STATE|UNDELIVERED|OLDEST|LATENCY p50 / p99|REPORTED|WHY",
+        "0|1|away 37 s|12 writes, 23.4 KiB|5 min|-|now|refused",
+        "0|2|away 37 s|1 write, 2.0 KiB|5 min|-|now|refused",
         "1|0|was up|-|-|1.2 / 3.5 ms|37 s ago",
     ];
     assert_eq!(tables(None), expected);
@@ -77,9 +77,9 @@ fn status_has_one_line_per_node_and_link() {
 #[test]
 fn one_way_cut_is_shown() {
     let shown = tables(Some("2026-11-24T14:09:23.000Z"));
-    assert_eq!(shown[4], "1|up|0.1.0|12|1|1.5 MiB|0 ops|0|now|http://node1:7000");
+    assert_eq!(shown[4], "1|up|0.1.0|12|1|1.5 MiB|0 writes|0 writes|now|http://node1:7000");
     assert_eq!(shown[8], "0|1|up, one way|-|-|1.2 / 3.5 ms|now");
-    assert_eq!(shown[10], "1|0|away 37 s|12 ops, 23.4 KiB|5 min|-|now|refused");
+    assert_eq!(shown[10], "1|0|away 37 s|12 writes, 23.4 KiB|5 min|-|now|refused");
 }
 
 #[test]
@@ -108,27 +108,6 @@ fn reason_for_a_stalled_link_is_shown() {
 }
 
 #[test]
-fn damage_is_shown_per_node() {
-    let damaged = |keys: bool, log: bool| {
-        let mut facts = facts(&[]);
-        facts["damage"] = json!({"keys": keys, "log": log});
-        facts
-    };
-    let mut whole = facts(&[]);
-    whole["damage"] = Value::Null;
-    let text = printed(&cluster(&[damaged(true, false), damaged(true, true), whole, facts(&[])]));
-    let told: Vec<&str> = text.lines().filter(|line| line.contains("DAMAGED")).collect();
-    assert_eq!(
-        told,
-        [
-            "node 0 is DAMAGED: reads of some keys fail until a peer's whole state has taken their place",
-            "node 1 is DAMAGED: reads of some keys fail until a peer's whole state has taken their place; its log is \
-             given up to where it can't be read",
-        ]
-    );
-}
-
-#[test]
 fn duplicate_id_is_shown_from_any_fresh_report() {
     let mut knows = facts(&[link(0, None, 0)]);
     knows["twins"] = json!([0]);
@@ -144,35 +123,27 @@ fn duplicate_id_is_shown_from_any_fresh_report() {
 }
 
 #[test]
-fn members_are_those_of_the_primary_and_each_standing_is_explained() {
-    let member = |standing: &str, primary: Option<u32>, lagging: &[u32]| {
+fn voters_are_those_that_the_primary_reports() {
+    let member = |standing: &str, primary: Option<u32>, voters: &[u32]| {
         let mut facts = facts(&[]);
-        let group = json!({
-            "standing": standing, "primary": primary, "term": 4, "voters": [0, 1, 2], "learners": [3], "lagging": lagging,
-        });
-        facts["ordered"] = json!({"databases": [0], "majority": true, "group": group});
+        let group = json!({"standing": standing, "primary": primary, "term": 4, "voters": voters, "learners": [3]});
+        facts["ordered"] = json!({"databases": [2], "majority": true, "group": group});
+        facts["primary"] = json!(primary);
         facts
     };
-    let after_settings = |reports: &[Value]| {
-        let text = printed(&cluster(reports));
-        text.split_once("(writes need a majority)\n").unwrap().1.lines().map(str::to_owned).collect::<Vec<_>>()
-    };
-    let cut_off = member("cut-off", None, &[0, 1, 2, 3]);
-    let led = [cut_off.clone(), member("led", Some(1), &[0]), member("led", Some(1), &[0, 3])];
-    let expected = [
-        "voters: nodes 0, 1, 2 (term 4)",
-        "not voting yet: node 3",
-        "lagging or away: node 0",
-        "node 0: CUT OFF from the majority; ordered writes are refused",
-    ];
-    assert_eq!(after_settings(&led), expected);
-    let without_primary = [cut_off.clone(), member("searching", None, &[0]), cut_off, member("upgrading", None, &[])];
-    let expected = [
-        "node 1: looking for a primary; ordered writes wait",
-        "nodes 0, 2: CUT OFF from the majority; ordered writes are refused",
-        "node 3: upgrading; writes are ordered as in release 0.4.0 until all nodes have a newer one",
-    ];
-    assert_eq!(after_settings(&without_primary)[2..], expected);
+    let follower = member("led", Some(1), &[0, 1]);
+    let reports = [follower.clone(), member("led", Some(1), &[0, 1, 2]), follower, member("cut-off", None, &[0])];
+    let text = printed(&cluster(&reports));
+    let expected = "\n\nordered: database 2 (writes need a majority)\nprimary: node 1\n\
+                    voters: nodes 0, 1 and 2 (term 4)\nnot voting yet: node 3";
+    assert!(text.ends_with(expected), "{text}");
+}
+
+#[test]
+fn primary_is_not_shown_without_ordered_databases() {
+    let mut facts = facts(&[]);
+    facts["primary"] = json!(0);
+    assert!(!printed(&cluster(&[facts])).contains("primary"));
 }
 
 #[test]
