@@ -5,12 +5,21 @@ from secrets import token_urlsafe
 import pytest
 
 from nodes import Cluster
-from support import Tokens
+from support import LAYOUT, Tokens, agreed_primary
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("nodes"), linked=True) as cluster:
+    """A cluster with the layout of the docs."""
+    with Cluster(tmp_path_factory.mktemp("nodes"), linked=True, **LAYOUT) as cluster:
+        agreed_primary(cluster.nodes)
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def local(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A cluster with the default settings: all databases are local, and each side of a partition has a primary."""
+    with Cluster(tmp_path_factory.mktemp("local"), linked=True) as cluster:
         yield cluster
 
 
@@ -21,10 +30,12 @@ def tokens() -> Tokens:
 
 @pytest.fixture(scope="module")
 def guarded(tokens: Tokens, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A cluster that requires tokens."""
+    """A cluster with the layout of the docs that requires tokens."""
     directory = tmp_path_factory.mktemp("guarded")
     rights = ["admin read,status,admin *", "all read,write *", "shop read,write shop/"]
     lines = (f"{line} {sha256(token.encode()).hexdigest()}\n" for line, token in zip(rights, tokens, strict=True))
     (directory / "tokens").write_text("".join(lines))
-    with Cluster(directory, linked=True, CAUSEWAY_TOKENS_FILE=f"{directory}/tokens").with_token(tokens.admin) as nodes:
-        yield nodes
+    cluster = Cluster(directory, linked=True, CAUSEWAY_TOKENS_FILE=f"{directory}/tokens", **LAYOUT)
+    with cluster.with_token(tokens.admin):
+        agreed_primary(cluster.nodes, tokens.admin)
+        yield cluster

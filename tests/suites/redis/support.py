@@ -16,6 +16,8 @@ from nodes import ROOT, WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
 
 KITS = Path(os.environ["CAUSEWAY_TEST_KITS"])
 TIMEOUT_SECONDS = 300
+# The databases that the docs advise: 0 is local, 1 is a cache, and 2 is ordered.
+LAYOUT = {"CAUSEWAY_REDIS_CACHE": "1", "CAUSEWAY_REDIS_ORDERED": "2", "CAUSEWAY_REDIS_ORDERED_MAJORITY": "1"}
 # Commands for `sites_at`.
 DJANGO = "{python} -m django runserver --settings django_app --noreload 127.0.0.1:{port}"
 FLASK = "{python} -m flask --app {name} run --host 127.0.0.1 --port {port}"

@@ -60,9 +60,9 @@ SUPPORTED = [each for each in all_scenarios() if each not in MISSING_COMMANDS]
 
 
 @pytest.mark.parametrize("scenario", SUPPORTED)
-def test_scenario_passes(cluster: Cluster, scenario: str) -> None:
-    check(scenario, cluster.nodes[0].redis_port)
-    cluster.until_equal()
+def test_scenario_passes(local: Cluster, scenario: str) -> None:
+    check(scenario, local.nodes[0].redis_port)
+    local.until_equal()
 
 
 @pytest.fixture(scope="module")
@@ -81,17 +81,17 @@ def test_scenario_passes_at_an_ordered_follower(ordered: Cluster, scenario: str)
 
 
 @pytest.mark.parametrize("scenario", MISSING_COMMANDS)
-def test_scenario_needs_a_missing_command(cluster: Cluster, scenario: str) -> None:
-    with needing(MISSING_COMMANDS[scenario], cluster.nodes[0]) as port:
+def test_scenario_needs_a_missing_command(local: Cluster, scenario: str) -> None:
+    with needing(MISSING_COMMANDS[scenario], local.nodes[0]) as port:
         check(scenario, port)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("library", ["redis", "valkey"])
-def test_libraries_parse_the_descriptions(cluster: Cluster, library: str, protocol: int) -> None:
+def test_libraries_parse_the_descriptions(local: Cluster, library: str, protocol: int) -> None:
     program = f"""
 import json, {library}
-client = {library}.Redis("127.0.0.1", {cluster.nodes[0].redis_port}, db=5, client_name="web", protocol={protocol})
+client = {library}.Redis("127.0.0.1", {local.nodes[0].redis_port}, db=5, client_name="web", protocol={protocol})
 client.set("a", "v", ex=9000)
 print(json.dumps([client.client_info(), client.client_list(), client.info("all")]))
 """

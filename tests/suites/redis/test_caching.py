@@ -1,10 +1,7 @@
 """Libraries that cache, in a cache database or in the client."""
 
 import subprocess
-from collections.abc import Iterator
 from zipfile import ZipFile
-
-import pytest
 
 from nodes import ROOT, Cluster
 from support import KITS, TIMEOUT_SECONDS, ask, documented, installed_with, kit_python, output_of
@@ -12,20 +9,14 @@ from support import KITS, TIMEOUT_SECONDS, ask, documented, installed_with, kit_
 ROUNDS = 200
 
 
-@pytest.fixture(scope="module")
-def caches(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("caches"), CAUSEWAY_REDIS_CACHE="1") as cluster:
-        yield cluster
-
-
 def urls(cluster: Cluster) -> list[str]:
     return [f"redis://127.0.0.1:{node.redis_port}/1" for node in cluster.nodes[:2]]
 
 
-def test_redis_py(caches: Cluster) -> None:
-    near = caches.nodes[0]
+def test_redis_py(cluster: Cluster) -> None:
+    near = cluster.nodes[0]
     with installed_with(documented("caches.md", "Caching in the client", near.redis_port), "caching.py") as directory:
-        printed = output_of(kit_python(), str(directory / "caching.py"), *urls(caches))
+        printed = output_of(kit_python(), str(directory / "caching.py"), *urls(cluster))
     assert printed.decode().split() == ["True"] * ROUNDS
     # Of three reads, two come from the client's memory.
     assert f"cmdstat_mget:calls={ROUNDS}," in ask(near, "INFO", "commandstats")
@@ -40,13 +31,17 @@ def run_java(name: str, settings: str, *arguments: str) -> list[str]:
     return [line for line in printed.splitlines() if " -- " not in line]
 
 
-def test_lettuce(caches: Cluster) -> None:
+def test_lettuce(cluster: Cluster) -> None:
     expected = [f"false java{number} java{number}" for number in range(ROUNDS)]
-    assert run_java("Caching.java", "", *urls(caches)) == expected
+    assert run_java("Caching.java", "", *urls(cluster)) == expected
 
 
-def test_spring_puts_its_cache_into_the_cache_database(caches: Cluster) -> None:
-    node = caches.nodes[0]
+def test_spring_keeps_its_sessions_apart_from_its_cache(cluster: Cluster) -> None:
+    node = cluster.nodes[0]
     recipe = (ROOT / "docs/redis/programs.md").read_text().split("```java\n")[1].split("```")[0]
-    assert run_java("SpringCache.java", recipe.replace("6390", str(node.redis_port))) == ["welcome"]
+    properties = documented("programs.md", "Spring", node.redis_port).splitlines()
+    properties += ["server.address=127.0.0.1", "server.port=0", "spring.main.banner-mode=off"]
+    options = [f"--{line}" for line in [*properties, "logging.level.root=error"] if not line.startswith("#")]
+    assert run_java("SpringCache.java", recipe.replace("6390", str(node.redis_port)), *options) == ["welcome", "ann"]
+    assert len(ask(node, "-n", "0", "KEYS", "spring:session:*").split()) == 1
     assert ask(node, "-n", "1", "TTL", "pages::home") == "-1"

@@ -194,14 +194,14 @@ class TestContainers:
 
 
 def test_clients_of_primary_meet_after_a_partition(
-    cluster: Cluster, tmp_path_factory: pytest.TempPathFactory, capsys: pytest.CaptureFixture[str]
+    local: Cluster, tmp_path_factory: pytest.TempPathFactory, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    nodes = primary_first(cluster)
+    nodes = primary_first(local)
     old, *others = ports = [node.redis_port for node in nodes]
     with ExitStack() as stack:
         minority = stack.enter_context(writing(tmp_path_factory.mktemp("minority"), ports, ["primary"]))
         with reporting("heal of a partition, on the smaller side", minority, capsys):
-            with cluster.without(cluster.nodes.index(nodes[0])):
+            with local.without(local.nodes.index(nodes[0])):
                 until(lambda: old not in map(primary_at, others) or None)
                 majority = stack.enter_context(writing(tmp_path_factory.mktemp("majority"), ports[::-1], ["primary"]))
                 new = primary_at(others[0])

@@ -1,4 +1,4 @@
-"""Celery with a producer at each node and all workers at node 0, and Celery on the Sentinel name `primary`."""
+"""Celery with the settings of the docs, and in a local database with all workers at one node."""
 
 import fcntl
 from collections import Counter
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 from threading import Event
 
@@ -19,17 +20,15 @@ from support import (
     ask_port,
     documented,
     double_pops,
-    installed,
     installed_with,
     primary_first,
     running,
-    sites_at,
     until_listening,
 )
 
 SITE = "{apps_python} -m flask --app jobs:site run --host 127.0.0.1 --port {port}"
 WORKERS = 2
-# The database of the documented settings. It is a local one here, which is the harder case for these tests.
+# The database of the documented settings.
 QUEUE_DATABASE = ("-n", "2")
 # A step of the test lasts until each node that runs has acknowledged so many more tasks.
 TASKS_PER_STEP = 15
@@ -76,14 +75,14 @@ def until_more_acknowledged(*producers: Producer) -> None:
 
 
 @contextmanager
-def working(node: Node, runs: Path) -> Iterator[None]:
+def working(node: Node, settings: str, runs: Path) -> Iterator[None]:
     """Runs workers, which append the name of each task to a file. At the end, they finish their running tasks."""
-    with installed(node, "Celery", "jobs.py") as directory, ExitStack() as stack:
+    with installed_with(settings, "jobs.py") as directory, ExitStack() as stack:
         runs.touch()
         (directory / "runs").symlink_to(runs)
         command = [apps_python(), "-m", "celery", "--app=jobs:app", "worker", "--concurrency=2"]
         workers = [
-            stack.enter_context(running([*command, f"--hostname=worker{number}"], cwd=directory))
+            stack.enter_context(running([*command, f"--hostname=worker{number}@{node.port}"], cwd=directory))
             for number in range(WORKERS)
         ]
         until(lambda: f"blocked_clients:{WORKERS}" in ask(node, "INFO", "clients").split() or None)
@@ -104,15 +103,34 @@ def until_all_ran(names: set[str], runs: Path) -> None:
         missing = until_fewer_missing(missing)
 
 
-@pytest.fixture(scope="module")
-def sites(cluster: Cluster) -> Iterator[list[str]]:
-    with sites_at(cluster.nodes, "Celery", "jobs.py", SITE) as sites:
-        yield sites
+@contextmanager
+def serving(settings: str) -> Iterator[str]:
+    """Runs a site that sends tasks, and yields its URL."""
+    (port,) = free_ports(1)
+    command = SITE.format(apps_python=apps_python(), port=port).split()
+    with installed_with(settings, "jobs.py") as directory, running(command, cwd=directory) as process:
+        until_listening(process, port)
+        yield f"http://127.0.0.1:{port}"
 
 
-def test_results_reach_every_node(cluster: Cluster, sites: list[str], tmp_path: Path) -> None:
-    with working(cluster.nodes[0], tmp_path / "runs"):
-        assert [get(f"{site}/call?name=tea").text for site in sites] == ["TEA"] * 3
+def test_tasks_run_once_with_workers_at_every_node(cluster: Cluster, tmp_path: Path) -> None:
+    runs = tmp_path / "runs"
+    names = [f"task{number}" for number in range(200)]
+    with ExitStack() as stack:
+        sites = []
+        for node in cluster.nodes:
+            settings = documented("programs.md", "Celery", node.redis_port)
+            stack.enter_context(working(node, settings, runs))
+            sites.append(stack.enter_context(serving(settings)))
+        for name, site in zip(names, cycle(sites)):
+            assert get(f"{site}/call?name={name}").text == name.upper()
+    assert runs.read_text().split() == names
+    assert double_pops(cluster) == [0] * 3
+
+
+def local_settings(node: Node) -> str:
+    """Returns the documented settings with the local database in the place of the ordered one."""
+    return documented("programs.md", "Celery", node.redis_port).replace('/2"', '/0"')
 
 
 def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs: Path) -> None:
@@ -139,9 +157,13 @@ def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs:
     until_more_acknowledged(*producers)
 
 
-def test_acknowledged_tasks_run_once_through_cuts_and_kills(cluster: Cluster, sites: list[str], tmp_path: Path) -> None:
-    home, runs = cluster.nodes[0], tmp_path / "runs"
-    with working(home, runs):
+def test_local_queue_runs_tasks_once_through_cuts_and_kills(cluster: Cluster, tmp_path: Path) -> None:
+    home = cluster.nodes[0]
+    runs = tmp_path / "runs"
+    with working(home, local_settings(home), runs), ExitStack() as stack:
+        sites = [stack.enter_context(serving(local_settings(node))) for node in cluster.nodes]
+        assert [get(f"{site}/call?name=tea").text for site in sites] == ["TEA"] * 3
+        runs.write_text("")
         with producing(sites) as producers:
             until_more_acknowledged(*producers)
             for victim in 1, 2:
@@ -160,7 +182,7 @@ def test_acknowledged_tasks_run_once_through_cuts_and_kills(cluster: Cluster, si
     assert not producers[0].failed
     cluster.until_equal()
     # A second copy of a task could still be queued, or reserved by a worker.
-    assert [ask(node, *QUEUE_DATABASE, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
+    assert [ask(node, "EXISTS", "celery", "unacked") for node in cluster.nodes] == ["0"] * 3
     assert double_pops(cluster) == [0] * 3
 
 
@@ -175,20 +197,15 @@ def working_on_primary(settings: str, runs: Path) -> Iterator[None]:
             worker.wait(WAIT_LIMIT_SECONDS)
 
 
-def kill_with_waiting_tasks(cluster: Cluster, token: str, producer: Producer) -> tuple[Node, str]:
-    """Kills the primary while tasks run and wait. Returns that node, and a task that is only on its disk."""
+def kill_with_waiting_tasks(cluster: Cluster, token: str, producer: Producer) -> None:
+    """Kills the primary while tasks run and wait."""
     node = primary_first(cluster, token)[0]
     # A kill between a worker's BRPOP and its entry in `unacked` loses the task, as with Redis. A full worker pops none.
     for port in (each.redis_port for each in cluster.nodes):
         until(partial(is_worker_full, port, token))
-    victim = cluster.nodes.index(node)
-    with cluster.without(victim):
-        until_more_acknowledged(producer)
-        stranded = producer.acknowledged[-1]
-        node.kill()
-        cluster.break_links(victim)
     until_more_acknowledged(producer)
-    return node, stranded
+    node.kill()
+    until_more_acknowledged(producer)
 
 
 def is_worker_full(port: int, token: str) -> bool | None:
@@ -198,19 +215,16 @@ def is_worker_full(port: int, token: str) -> bool | None:
 def test_acknowledged_tasks_on_primary_survive_kills(
     guarded: Cluster, tokens: Tokens, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    token, runs, (port,) = tokens.all_keys, tmp_path / "runs", free_ports(1)
+    token = tokens.all_keys
+    runs = tmp_path / "runs"
     monkeypatch.setenv("TOKEN", token)
     settings = documented("failover.md", "Celery", *(node.redis_port for node in guarded.nodes))
-    site = f"http://127.0.0.1:{port}"
 
     def run_a_task(name: str) -> None:
         until(lambda: get(f"{site}/send?name={name}").is_success or None)
         until_all_ran({name}, runs)
 
-    with ExitStack() as stack:
-        directory = stack.enter_context(installed_with(settings, "jobs.py"))
-        command = SITE.format(apps_python=apps_python(), port=port).split()
-        until_listening(stack.enter_context(running(command, cwd=directory)), port)
+    with serving(settings) as site:
         runs.touch()
         with working_on_primary(settings, runs), runs.open() as lock:
             # An idle worker follows the primary.
@@ -224,13 +238,11 @@ def test_acknowledged_tasks_on_primary_survive_kills(
 
             fcntl.flock(lock, fcntl.LOCK_EX)
             with producing([site]) as (producer,):
-                node, stranded = kill_with_waiting_tasks(guarded, token, producer)
+                kill_with_waiting_tasks(guarded, token, producer)
 
         # Celery 5.7 ends a worker that loses its connection while it has reserved tasks. A supervisor starts the next.
         with working_on_primary(f"{settings}app.conf.broker_transport_options |= {IMPATIENT}\n", runs):
-            until_all_ran({producer.acknowledged[-1]}, runs)
-            assert stranded not in runs.read_text().split()
-            node.start()
+            # The killed node stays away: a majority has each acknowledged task.
             until_all_ran(set(producer.acknowledged), runs)
 
     times = Counter(runs.read_text().split())

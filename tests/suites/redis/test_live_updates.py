@@ -6,7 +6,7 @@ from pathlib import Path
 import httpx
 
 from nodes import WAIT_LIMIT_SECONDS, Cluster, Node, get, until
-from support import ask, sites_at
+from support import LAYOUT, ask, sites_at
 
 
 class ChatClient:
@@ -54,7 +54,7 @@ def add_route(node: Node, name: str) -> None:
 
 
 def test_traefik_follows_the_routes_of_another_node(tmp_path: Path) -> None:
-    with Cluster(tmp_path, linked=True, CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS="KEA") as cluster:
+    with Cluster(tmp_path, linked=True, CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS="KEA", **LAYOUT) as cluster:
         near, _, far = cluster.nodes
         add_route(far, "first")
         cluster.until_equal()

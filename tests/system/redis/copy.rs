@@ -7,11 +7,12 @@ use std::fs;
 use std::process::Command;
 
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, linked_cluster, until_info, url};
+use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, until_info, url};
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add};
-use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode};
+use causeway_testkit::redis::ordered::{MAJORITY, until_primary_among};
+use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode, cluster};
 use causeway_testkit::tokens::{self, issue};
-use causeway_testkit::{Authority, Run, TlsFiles, causeway, free_ports, run_with_variables, until};
+use causeway_testkit::{Authority, Cluster, Run, TlsFiles, causeway, free_ports, run_with_variables, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -19,6 +20,17 @@ const MOVING: &str = include_str!("../../../docs/redis/moving.md");
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 /// In the year 2100.
 const END: u64 = 4_102_444_800_123;
+
+/// Starts nodes with the databases that the docs advise, and waits until they can be the source of a copy.
+pub(super) async fn layout_cluster() -> (Cluster, [u16; 3]) {
+    let (cluster, ports) = cluster(&[("CAUSEWAY_REDIS_CACHE", "1"), ("CAUSEWAY_REDIS_ORDERED", "2"), MAJORITY]).await;
+    until_primary_among(&cluster, &[0, 1, 2]).await;
+    for port in ports {
+        until_info(port, "causeway_peers", |peers| !peers.contains('?')).await;
+        until_info(port, "causeway_sync", |sync| sync == "ok").await;
+    }
+    (cluster, ports)
+}
 
 /// Writes small and large keys of each type, and returns how many.
 fn fill(client: &mut Client) -> usize {
@@ -160,7 +172,7 @@ async fn master_of_a_redis_cluster_is_a_source() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis-server 7.2, and util-linux's script"]
 async fn the_page_moves_a_redis_in_and_back() {
-    let (redis, (cluster, ports)) = (RealRedis::start(&DEBUG).await, linked_cluster().await);
+    let (redis, (cluster, ports)) = (RealRedis::start(&DEBUG).await, layout_cluster().await);
     let (keys, program) = (fill(&mut redis.client()), causeway().get_program().to_str().unwrap().to_owned());
     let (before, http) = (contents(&redis), cluster.launches.iter().map(|launch| launch.port.to_string()));
     let nodes = http.collect::<Vec<_>>().join(",");

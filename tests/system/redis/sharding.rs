@@ -6,12 +6,14 @@ use std::process::Command;
 
 use causeway_testkit::init::InitDirectory;
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::redis::copy::{copy, copy_with, linked_cluster, url};
+use causeway_testkit::redis::copy::{copy, copy_with, url};
 use causeway_testkit::redis::ordered::{ALL, MAJORITY, OrderedNodes};
 use causeway_testkit::redis::{Client, RedisNode, encode, strings};
 use causeway_testkit::{KillOnDrop, causeway, free_ports, succeed, until};
 use serde_json::json;
 use tempfile::TempDir;
+
+use super::copy::layout_cluster;
 
 const PAGE: &str = include_str!("../../../docs/redis/sharding.md");
 const KEYS: usize = 300;
@@ -81,7 +83,7 @@ fn key_count(port: u16, database: u8) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs twemproxy and redis-cli"]
 async fn keys_move_in_stay_writable_in_a_partition_and_move_to_a_third_cluster() {
-    let ((one, one_ports), (two, two_ports)) = tokio::join!(linked_cluster(), linked_cluster());
+    let ((one, one_ports), (two, two_ports)) = tokio::join!(layout_cluster(), layout_cluster());
     let site = async |node: usize, more: &str| Proxy::of_site([one_ports[node], two_ports[node]], more).await;
     let (near, far, old) = (site(0, "").await, site(1, "").await, RedisNode::start(&[]).await);
     old.client().call(&for_each_key(|at| format!("SADD cart:{at} old; EXPIRE cart:{at} 10000")));
@@ -105,7 +107,7 @@ async fn keys_move_in_stay_writable_in_a_partition_and_move_to_a_third_cluster()
     // Some keys would be deleted before they are read.
     assert!(copy(one_ports[0], near.port).failed(2).contains("hold the same data"));
     let three = RedisNode::start(&[]).await;
-    let grown = site(0, &format!("    - 127.0.0.1:{}:1 three\n  redis_db: 1\n", three.port)).await;
+    let grown = site(0, &format!("    - 127.0.0.1:{}:1 three\n  redis_db: 3\n", three.port)).await;
     let hosts = [
         ("one.a.example.com:6379", one_ports[0]),
         ("two.a.example.com:6379", two_ports[0]),
@@ -117,7 +119,7 @@ async fn keys_move_in_stay_writable_in_a_partition_and_move_to_a_third_cluster()
     assert!((1..=10_000).contains(&grown.client().call("TTL cart:7").as_i64().unwrap()));
     let ports = [one_ports[0], two_ports[0], three.port];
     assert_eq!(ports.map(|port| key_count(port, 0)), [0; 3]);
-    assert!(key_count(three.port, 1) > 0 && ports.iter().map(|port| key_count(*port, 1)).sum::<usize>() == KEYS + 1);
+    assert!(key_count(three.port, 3) > 0 && ports.iter().map(|port| key_count(*port, 3)).sum::<usize>() == KEYS + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
