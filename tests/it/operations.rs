@@ -3,5 +3,6 @@
 mod backup;
 mod commands;
 mod exports;
+mod findings;
 mod metrics;
 mod processes;

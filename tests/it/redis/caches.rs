@@ -182,16 +182,22 @@ async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
     cluster.cut_off(0);
     cluster.restart(0).await;
     until_size(ports[0], |bytes| bytes == 3_000 << 10).await;
-    cluster.nodes[0]
-        .until_logged("differ in CAUSEWAY_REDIS_CACHE_MAX_BYTES (node 0: 1048576, node 1: 1073741824")
-        .await;
     connect(ports[0]).expect("CONFIG GET maxmemory; DBSIZE", json!([["maxmemory", "1073741824"], 3_000]));
+    cluster.heal();
+    cluster.api(0).until_finding_says("settings-differ", "CAUSEWAY_REDIS_CACHE_MAX_BYTES").await;
 
+    cluster.cut_off(0);
     cluster.restart(1).await;
     cluster.restart(2).await;
     cluster.heal();
     cluster.nodes[0].until_logged("% of their keys are evicted").await;
     cluster.nodes[0].until_logged("the caches are within their limit again").await;
+    cluster.api(0).until_finding("cache-excess").await;
+    cluster.until_converged().await;
+    for node in 0..3 {
+        cluster.restart(node).await;
+    }
+    cluster.api(0).until_no_finding("cache-excess").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -33,16 +33,17 @@ async fn until_stored(nodes: &[Process], keys: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn one_wrong_clock_is_logged_and_loses_nothing() {
+async fn one_wrong_clock_is_named_and_loses_nothing() {
     let clocks = Clocks::install();
     let cluster = start(&clocks).await;
     let mut keys = vec!["first".to_owned()];
     log_in(cluster.api(2), "first").await;
-    let jumps =
-        [(2 * HOUR, "s ahead of the median"), (-22 * HOUR, "s behind the median"), (0, "members' clocks again")];
-    for (offset, line) in jumps {
+    for (offset, direction) in [(2 * HOUR, Some("ahead")), (-22 * HOUR, Some("behind")), (0, None)] {
         clocks.set(2, offset);
-        cluster.nodes[2].until_logged(line).await;
+        match direction {
+            Some(text) => assert_eq!(cluster.api(0).until_finding_says("wrong-clock", text).await["nodes"], json!([2])),
+            None => cluster.api(0).until_no_finding("wrong-clock").await,
+        }
         for (id, Process { api, .. }) in cluster.nodes.iter().enumerate() {
             let is_own_offset = |shown: f64| (shown - if id == 2 { offset as f64 } else { 0.0 }).abs() < 60.0;
             api.until_metric("causeway_clock_offset_seconds", is_own_offset).await;
@@ -62,10 +63,6 @@ async fn one_wrong_clock_is_logged_and_loses_nothing() {
                 assert_eq!(node.api.read(key).await.as_deref(), Some("ann"), "{key} at an offset of {offset} s");
             }
         }
-    }
-    for (_, line) in jumps {
-        let counts: Vec<_> = cluster.nodes.iter().map(|node| node.times_logged(line)).collect();
-        assert_eq!(counts, [0, 0, 1], "{line}");
     }
     // A slow clock does not keep values, either.
     clocks.set(0, 3 * HOUR);

@@ -49,6 +49,7 @@ async fn copied_volume_is_detected_and_loses_no_writes() {
     let nodes = [&node0, &twin, &node1, &node2];
     for node in nodes {
         until_twins_are(node, &[0]).await;
+        node.api.until_finding_at("duplicate-id", &[0]).await;
     }
     assert_eq!([node0.times_logged(OWN), twin.times_logged(OWN)], [1, 1]);
     assert_eq!([node1.times_logged(OTHERS), node2.times_logged(OTHERS)], [1, 1]);
@@ -69,6 +70,7 @@ async fn copied_volume_is_detected_and_loses_no_writes() {
     assert_eq!(twin.terminate().await.code(), Some(0));
     for node in [&node0, &node1, &node2] {
         until_twins_are(node, &[]).await;
+        node.api.until_no_finding("duplicate-id").await;
         assert_eq!(node.times_logged(OVER), 1, "{}", node.log());
     }
     assert_eq!(node0.api.metric("causeway_twins{of=\"self\"}").await, Some(0.0));

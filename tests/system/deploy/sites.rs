@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use causeway_testkit::pages::{lines_to_type, section};
-use causeway_testkit::{HANG_TIMEOUT, causeway, succeed};
+use causeway_testkit::{HANG_TIMEOUT, causeway, scaled, succeed};
 use tempfile::TempDir;
 
 pub(super) const APPLICATION: &str = include_str!("../../../docs/redis/application.md");
@@ -45,14 +45,7 @@ fn documented_cluster_is_installed_grown_and_repaired_under_load() {
 #[test]
 #[ignore = "needs root, systemd, rsync, iproute2, curl, redis-cli, and Python with its index of packages"]
 fn documented_application_works_at_three_sites_through_a_partition() {
-    let directory = typed_sections();
-    let shop = directory.path().join("examples/shop");
-    fs::create_dir_all(&shop).unwrap();
-    for file in ["shop.py", "start", "requirements.txt"] {
-        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/shop").join(file), shop.join(file)).unwrap();
-    }
-    // The hosts reach no index of packages, so they share one installation.
-    succeed(Command::new("bash").args(["-e", "typed/Install the shop"]).current_dir(&directory));
+    let directory = installed_shop();
     let (_, settings) = section(APPLICATION, "## With failover").split_once("```python\n").unwrap();
     let settings = settings
         .split("```")
@@ -63,7 +56,28 @@ fn documented_application_works_at_three_sites_through_a_partition() {
         .replace("\"x", "\"a.example");
     let failover = format!("token = open('shop.token').read().strip()\n{settings}assert sessions.set('cart', 'tea')\n");
     fs::write(directory.path().join("failover.py"), failover).unwrap();
-    run_on_hosts(directory.path(), include_str!("sites/shop.sh"));
+    run_on_hosts(directory.path(), include_str!("sites/partition.sh"));
+}
+
+#[test]
+#[ignore = "takes ten minutes; needs root, systemd, rsync, iproute2, curl, and Python with its index of packages"]
+fn long_run_of_the_application_gives_no_finding() {
+    let directory = installed_shop();
+    fs::write(directory.path().join("seconds"), scaled(600).to_string()).unwrap();
+    run_on_hosts(directory.path(), include_str!("sites/healthy.sh"));
+}
+
+fn installed_shop() -> TempDir {
+    let directory = typed_sections();
+    let shop = directory.path().join("examples/shop");
+    fs::create_dir_all(&shop).unwrap();
+    for file in ["shop.py", "start", "requirements.txt"] {
+        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/shop").join(file), shop.join(file)).unwrap();
+    }
+    // The hosts reach no index of packages, so they share one installation.
+    succeed(Command::new("bash").args(["-e", "typed/Install the shop"]).current_dir(&directory));
+    fs::write(directory.path().join("shop.sh"), include_str!("sites/shop.sh")).unwrap();
+    directory
 }
 
 fn typed_sections() -> TempDir {

@@ -57,7 +57,11 @@ async fn nodes_are_replaced_one_by_one_while_clients_write() {
     for node in 0..NODES {
         upgrade.replace(node).await;
         upgrade.check(&format!("{} new", node + 1)).await;
+        if node + 1 < NODES {
+            upgrade.cluster.api(node).until_finding("versions-differ").await;
+        }
     }
+    upgrade.cluster.api(0).until_no_finding("versions-differ").await;
     upgrade.go_back(NODES - 1).await;
     upgrade.finish().await;
 }

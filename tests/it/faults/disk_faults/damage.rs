@@ -178,11 +178,14 @@ async fn lost_value_blocks_replication_until_rewritten() {
 
     let (node, peer) = (launch(0, 2).start_ready().await, launch(1, 2).start_ready().await);
     node.until_logged("key 'key002' is damaged").await;
+    peer.api.until_finding_at("damage", &[0]).await;
+    peer.api.until_finding_at("damage-found", &[0]).await;
     write(&node.api, 2..3).await;
     node.kill();
     let node = launch(0, 2).start_ready().await;
     until(async || (peer.api.status().await["keys"] == WRITES).then_some(()), async || node.log()).await;
     assert!(read(&peer.api, 2).await);
+    peer.api.until_healthy().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,10 +19,11 @@ use tempfile::TempDir;
 
 use super::scrape;
 
-/// The log lines whose message contains `part`.
+/// The log lines whose message contains `part`, without those of findings.
 fn lines(node: &Process, part: &str) -> Vec<Value> {
     let lines = node.log().lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect::<Vec<_>>();
-    lines.into_iter().filter(|line| line["message"].as_str().unwrap().contains(part)).collect()
+    let events = lines.into_iter().filter(|line| line["finding"].is_null());
+    events.filter(|line| line["message"].as_str().unwrap().contains(part)).collect()
 }
 
 async fn until_logged(node: &Process, part: &str) -> Value {
@@ -83,7 +84,9 @@ async fn full_delivery_buffer_and_recovery_are_logged_once() {
     let full = until_logged(&node, "the delivery buffer is full").await;
     assert_eq!((&full["level"], &full["ops"]), (&"WARN".into(), &2.into()));
     assert!(full["waits_for"].as_str().unwrap().starts_with(&ORIGIN.dot(1).to_string()), "{full}");
+    node.api.until_finding_at("delivery-buffer-full", &[0]).await;
     send_push(&[1]).await;
+    node.api.until_no_finding("delivery-buffer-full").await;
     until_logged(&node, "the delivery buffer has room again").await;
     assert_eq!(lines(&node, "the delivery buffer").len(), 2, "one line a change:\n{}", node.log());
     assert_eq!(scrape(&node.api).await.sum("causeway_delivery_buffer_ops"), 0.0);
@@ -104,12 +107,12 @@ async fn low_disk_space_is_logged_before_commits_fail() {
     let ballast = mounted_at.join("ballast");
     let free = scrape(&node.api).await.sum("causeway_disk_free_bytes") as usize;
     File::create(&ballast).unwrap().write_all(&vec![1; free - (10 << 20)]).unwrap();
-    let low = until_logged(&node, "the disk is almost full").await;
-    assert_eq!((&low["level"], &low["size_bytes"]), (&"WARN".into(), &SIZE.into()));
+    node.api.until_finding_at("disk-low", &[0]).await;
+    node.until_finding_logged("disk-low", 1).await;
     node.api.set("key", "value").await;
     std::fs::remove_file(&ballast).unwrap();
-    until_logged(&node, "the disk has room again").await;
-    assert_eq!(lines(&node, "the disk").len(), 2, "one line a change:\n{}", node.log());
+    node.api.until_healthy().await;
+    assert_eq!(node.until_finding_logged("disk-low", 2).await.len(), 2, "one line a change");
     assert_eq!(scrape(&node.api).await.sum("causeway_read_only"), 0.0);
 }
 
@@ -166,5 +169,5 @@ async fn peer_that_is_late_causes_a_warning_only_if_it_stays_away() {
     node.until_logged("the console is at http://shop.example").await;
     assert_eq!(node.times_logged(r#""level":"WARN""#), node.times_logged("has not answered since"), "{}", node.log());
     lonely.until_logged("has not answered since this node's start").await;
-    assert_eq!(lonely.times_logged(r#""level":"WARN""#), 1);
+    assert_eq!(lines(&lonely, "").iter().filter(|line| line["level"] == "WARN").count(), 1);
 }

@@ -92,6 +92,7 @@ async fn empty_node_is_catching_up_before_and_during_a_state_transfer() {
         status["catching_up"]["bytes"].as_u64().filter(|bytes| *bytes > 140_000)
     };
     until(progress, async || api.status().await.to_string()).await;
+    cluster.api(0).until_finding_at("catching-up", &[2]).await;
     expect_catching_up(&api, port, true).await;
 
     cluster.nodes[1].crash();
@@ -100,6 +101,7 @@ async fn empty_node_is_catching_up_before_and_during_a_state_transfer() {
     api.until_reads("999", &value).await;
     api.until_status(|status| status["state"] == "serving").await;
     assert_eq!(api.status().await["keys"], 1_000);
+    api.until_no_finding("catching-up").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,8 +128,10 @@ async fn node_whose_packets_vanish_becomes_ready() {
     assert_eq!(api.get("/readyz/strict").await.status, 200);
     assert_eq!(api.get("/read?key=session").await.header("causeway-catching-up"), Some("1"));
     assert_eq!(api.status().await["caught_up"], false);
+    api.until_finding_at("catch-up-stalled", &[2]).await;
     cluster.heal();
     api.until_reads("session", "ann").await;
+    api.until_no_finding("catch-up-stalled").await;
     until_answers(200, async || api.get("/backup").await).await;
 }
 

@@ -21,9 +21,8 @@ async fn hot_keys_stay_beside_a_clock_that_is_ahead_and_the_log_names_its_node()
         assert_eq!(reader.call(&read_hot_keys), 200, "in round {round}");
     }
     until_size(ports[0], |bytes| bytes <= 1 << 20).await;
-    cluster.nodes[1].until_logged("this node's clock is ").await;
-    for node in [&cluster.nodes[0], &cluster.nodes[2]] {
-        node.until_logged("the clock of node 1 is ").await;
-        assert_eq!(node.times_logged("this node's clock"), 0, "{}", node.log());
+    for node in &cluster.nodes {
+        node.until_logged("At node 1, the clock is ").await;
+        node.api.until_finding_at("wrong-clock", &[1]).await;
     }
 }
