@@ -53,6 +53,7 @@ const ASSETS: &[Asset] = assets! {
     "/console/dom.js" is "dom.js" as JAVASCRIPT,
     "/console/elements.js" is "elements.js" as JAVASCRIPT,
     "/console/feed.js" is "feed.js" as JAVASCRIPT,
+    "/console/findings.js" is "findings.js" as JAVASCRIPT,
     "/console/graph.js" is "graph.js" as JAVASCRIPT,
     "/console/groups.js" is "groups.js" as JAVASCRIPT,
     "/console/json.js" is "json.js" as JAVASCRIPT,

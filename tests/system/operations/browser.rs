@@ -6,6 +6,7 @@
 mod cluster;
 mod driver;
 mod feed;
+mod findings;
 mod keys;
 mod merging;
 mod reader;

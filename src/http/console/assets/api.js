@@ -22,7 +22,7 @@ export class ApiError extends Error {
   }
 }
 
-/** Request timeouts. The short one detects a lost node; `/cluster` may wait one second for other nodes. */
+/** Request timeouts. The short one detects a lost node; `/cluster` and `/findings` may wait one second for other nodes. */
 const TIMEOUT_MS = 10_000;
 const SHORT_TIMEOUT_MS = 3_000;
 
@@ -96,6 +96,7 @@ function path(base, parameters) {
 }
 
 export const cluster = () => fetchJson("/cluster", {}, SHORT_TIMEOUT_MS);
+export const findings = () => fetchJson("/findings", {}, SHORT_TIMEOUT_MS);
 export const status = () => fetchJson("/status", {}, SHORT_TIMEOUT_MS);
 export const latency = () => fetchJson("/latency");
 export const pending = (peer) => fetchJson(path("/pending", { peer }));
@@ -123,15 +124,17 @@ function decoded(found) {
   return { ...found, siblings: found.siblings.map((sibling) => ({ ...sibling, value: valueOf(sibling) })) };
 }
 
+/** Returns a page of the conflicts that need a choice, each with its causal context. Even an empty page can have a `next`. */
 export async function conflicts(parameters) {
-  const page = await fetchJson(path("/conflicts", { ...parameters, values: "base64" }));
-  return { ...page, keys: page.keys.map(decoded) };
+  const page = await fetchJson(path("/conflicts", { ...parameters, needs_choice: true, values: "base64" }));
+  return { next: page.next, keys: page.keys.map((found) => ({ ...decoded(found), context: page.context })) };
 }
 
-/** Returns the number of keys that `/conflicts` lists, or null if they exceed `limit`. */
-export async function conflictCount(limit) {
-  const page = await fetchJson(path("/conflicts", { limit }));
-  return page.next === null ? page.keys.length : null;
+/** Whether a row in a list of keys has a conflict that needs a choice. `kind` is that of its database. */
+export async function needsChoice({ key, siblings }, kind) {
+  if (siblings < 2 || kind === "cache") return false;
+  // If the node does not say, the values may differ.
+  return conflicts({ prefix: key, limit: 1 }).then((page) => page.keys[0]?.key === key, () => true);
 }
 
 /** Returns all siblings of a key, possibly none, and the causal context. */
@@ -147,7 +150,9 @@ export async function read(key) {
 /** Returns the key's row in a list of keys, or null if it has no value, and the kind of its database. */
 export async function listed(key) {
   const page = await keys({ database: databaseOf(key), prefix: key, limit: 1, details: true });
-  return { row: page.keys.find((row) => row.key === key) ?? null, kind: page.database_kind };
+  const row = page.keys.find((row) => row.key === key) ?? null;
+  if (row) row.needsChoice = await needsChoice(row, page.database_kind);
+  return { row, kind: page.database_kind };
 }
 
 /** Gives the values of a key a time to live in seconds, or none if `ttl` is null. */

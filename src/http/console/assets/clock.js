@@ -7,10 +7,9 @@ const REFRESH_MS = 1_500;
 
 /** Cluster time minus this browser's clock, or null while it is unknown: a token may lack the scope `status`. */
 let offsetMs = null;
-let own = null;
 let nextRefresh = 0;
 
-/** Asks this node for its clocks, unless it was asked a moment ago. Returns whether there is a new reading. */
+/** Asks this node for the cluster time, unless it was asked a moment ago. Returns whether there is a new reading. */
 export async function refresh() {
   if (performance.now() < nextRefresh) return false;
   nextRefresh = Infinity;
@@ -19,12 +18,10 @@ export async function refresh() {
   nextRefresh = performance.now() + REFRESH_MS;
   if (!status?.cluster_time) return false;
   offsetMs = Date.parse(status.cluster_time) - Date.now();
-  own = { ahead_ms: status.clock_offset_seconds * 1000, agreed: status.clocks_agreed };
   return true;
 }
 
-/** Returns `{ ahead_ms, agreed }` for this node's clock, or null before the first reading. */
-export const ofNode = () => own;
+export const isKnown = () => offsetMs !== null;
 
 /** Returns the milliseconds until `iso`. Before the first reading, this browser's clock counts. */
 export const until = (iso) => Date.parse(iso) - Date.now() - (offsetMs ?? 0);

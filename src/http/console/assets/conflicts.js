@@ -1,4 +1,4 @@
-// The view "Conflicts": keys with more than one value, each with a form that settles it.
+// The view "Conflicts": keys whose values need a choice, each with a form that settles it.
 
 import * as api from "./api.js";
 import { kindIn, unorderedWriteNotice } from "./databases.js";
@@ -8,6 +8,8 @@ import { COLLECTIONS, collectionType, confirmations, content, countdown, lastExp
 import { count } from "./words.js";
 
 const PAGE = 20;
+/** A request reads a limited number of keys. After so many requests without a full page, the user decides whether to go on. */
+const MAX_REQUESTS = 10;
 
 export class Conflicts {
   #announce;
@@ -34,8 +36,9 @@ export class Conflicts {
       this.#go({ prefix: this.#prefix.value, after: "" });
     };
     this.element = h("div", { class: "view" }, h("h1", { tabindex: -1 }, "Conflicts"),
-      h("p", { class: "lead" }, "These keys hold more than one value. The writes were concurrent, so the nodes kept all values. ",
-        "Choose the value to keep; it keeps its expiry. Your choice goes to all nodes, and replaces only the values you see here."),
+      h("p", { class: "lead" }, "These keys hold different values. The writes were concurrent, so the nodes kept all values. ",
+        "Choose the value to keep; it keeps its expiry. Your choice goes to all nodes, and replaces only the values you see here. ",
+        "Caches and equal values need no choice, and are left out."),
       h("form", { class: "line", onsubmit: submitted }, h("label", { for: "conflict-prefix" }, "Keys that begin with"), this.#prefix,
         h("button", { type: "submit" }, "Show")),
       this.#count, this.#list, this.#pages);
@@ -74,7 +77,7 @@ export class Conflicts {
       this.#outdated = false;
       const query = this.#query;
       try {
-        const page = await api.conflicts({ ...query, limit: PAGE });
+        const page = await fetchPage(query);
         if (query === this.#query) this.#mergePage(page);
         this.#error = null;
       } catch (error) {
@@ -90,7 +93,7 @@ export class Conflicts {
     this.#page = page;
     for (const found of page.keys) {
       const card = this.#cards.get(found.key);
-      const current = { ...found, context: page.context };
+      const current = { ...found };
       if (card) card.siblings = withExpiries(card.siblings, found.siblings);
       if (!card) this.#cards.set(found.key, current);
       else if (version(card.siblings) === version(found.siblings)) continue;
@@ -106,10 +109,12 @@ export class Conflicts {
 
   #draw() {
     const cards = [...this.#cards.values()];
-    const none = this.#query.prefix ? "No key with this prefix has a conflict." : "No key has a conflict.";
+    const { next } = this.#page;
+    const none = next !== null ? "No conflict so far. The next page has further keys."
+      : this.#query.after ? "No further key has a conflict."
+      : this.#query.prefix ? "No key with this prefix has a conflict." : "No key has a conflict.";
     render(this.#count, this.#error ? problem(this.#error) : !this.#loaded ? "Loading." : cards.length ? "" : none);
     render(this.#list, cards.map((card, index) => this.#card(card, index)));
-    const { next } = this.#page;
     render(this.#pages,
       this.#query.after ? h("button", { type: "button", onclick: () => this.#go({ ...this.#query, after: "" }) }, "First page") : null, " ",
       next !== null ? h("button", { type: "button", onclick: () => this.#go({ ...this.#query, after: next }) }, "Next page") : null);
@@ -175,6 +180,17 @@ export class Conflicts {
       this.#draw();
     }
   }
+}
+
+async function fetchPage({ prefix, after }) {
+  const keys = [];
+  let next = after;
+  for (let requests = 0; requests < MAX_REQUESTS && next !== null && keys.length < PAGE; requests++) {
+    const page = await api.conflicts({ prefix, after: next, limit: PAGE - keys.length });
+    keys.push(...page.keys);
+    next = page.next;
+  }
+  return { keys, next };
 }
 
 /** A collection can't be chosen, because HTTP can't write one. A HyperLogLog can't either, because it may be only a part of the count. */

@@ -6,7 +6,7 @@ import { h, keyLink, keyName, problem, render, writeLink } from "./dom.js";
 import { Elements } from "./elements.js";
 import { Groups } from "./groups.js";
 import { databaseOf } from "./names.js";
-import { collectionType, confirmation, confirmations, content, countdown, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
+import { collectionType, confirmation, confirmations, content, countdown, estimated, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
 
 /** The units of a time to live, in seconds. */
@@ -19,6 +19,8 @@ export class KeyPane {
   #held = null;
   /** The kind of the key's database, or null while it is unknown. */
   #kind = null;
+  /** The row of a list of keys that belongs to `#held`, or null if it is unknown. */
+  #row = null;
   /** The pages of the key's collections, by type. */
   #elements = new Map();
   #groups = null;
@@ -88,6 +90,7 @@ export class KeyPane {
       else {
         const untouched = first || this.#field.value === this.#shownValue();
         this.#held = held;
+        this.#row = listed?.row ?? null;
         if (untouched) this.#field.value = this.#shownValue();
       }
       this.#error = null;
@@ -151,14 +154,21 @@ export class KeyPane {
 
   #values(held) {
     if (!held.siblings.length) return h("p", { class: "muted" }, "It has no value.");
-    const outcome = held.siblings.every((sibling) => sibling.hyperloglog) ? "Redis clients see their union." : "Saving replaces all of them.";
-    const several = held.siblings.length > 1
-      ? h("p", { class: "notice" }, `It has ${count(held.siblings.length, "value")} from concurrent writes. ${outcome}`)
-      : null;
-    return [several, held.siblings.map((sibling) => {
+    return [held.siblings.length > 1 ? this.#several(held.siblings) : null, held.siblings.map((sibling) => {
       const type = collectionType(sibling);
       return h("div", { class: "held", "data-key": type ?? sibling.dot }, this.#elements.get(type)?.view() ?? content(sibling, { open: true }), metadata(sibling));
     })];
+  }
+
+  /** Explains why the key has several values. Only a conflict that needs a choice is a warning. */
+  #several(siblings) {
+    const { needsChoice = true, estimate } = this.#row ?? {};
+    const say = (style, outcome) => h("p", { class: `several ${style}` }, `It has ${count(siblings.length, "value")} from concurrent writes. ${outcome}`);
+    if (siblings.every((sibling) => sibling.hyperloglog)) {
+      return say("muted", `Redis clients see their union${estimate === undefined ? "" : `, of ${estimated(estimate)}`}.`);
+    }
+    if (this.#kind === "cache") return say("muted", "In a cache, that needs no choice.");
+    return needsChoice ? say("notice", "Saving replaces all of them.") : say("muted", "They are equal, so they need no choice.");
   }
 
   #expiryForm() {

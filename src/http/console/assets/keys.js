@@ -5,7 +5,7 @@ import { describe, kindIn } from "./databases.js";
 import { h, keyLink, NOTHING, problem, render, table } from "./dom.js";
 import { KeyPane } from "./key.js";
 import { databaseOf, DATABASES, keyOf, matchOfPattern, matchOfPrefix, readable } from "./names.js";
-import { COLLECTIONS, countdown } from "./values.js";
+import { COLLECTIONS, countdown, estimated } from "./values.js";
 import { bytes, count } from "./words.js";
 
 const PAGE = 100;
@@ -142,6 +142,16 @@ export class Keys {
     }
     this.#loading = false;
     this.#draw();
+    this.#markConflicts(searchCount);
+  }
+
+  /** A row has only the number of its values, so the node must say which of them need a choice. */
+  async #markConflicts(searchCount) {
+    for (const row of this.#found.filter((row) => row.needsChoice === undefined)) {
+      row.needsChoice = await api.needsChoice(row, this.#kind);
+      if (searchCount !== this.#searchCount) return;
+      if (row.needsChoice) this.#draw();
+    }
   }
 
   /** `row` is null if the key has no value any more. */
@@ -172,7 +182,7 @@ export class Keys {
     return !text ? "This database has no key." : mode === "match" ? "No key matches this pattern." : "No key has this prefix.";
   }
 
-  #row({ key, siblings, type, bytes: length, count: elements, expires_at }) {
+  #row({ key, siblings, needsChoice, type, bytes: length, count: elements, estimate, expires_at }) {
     const link = keyLink(key, readable(key).slice(DATABASES[this.#search.database].length));
     link.href = address(this.#search, key);
     if (key === this.#key) link.setAttribute("aria-current", "true");
@@ -181,9 +191,9 @@ export class Keys {
       key,
       level: key === this.#key ? "current" : null,
       cells: [
-        [link, siblings > 1 ? h("small", { class: "warn" }, ` ${siblings}\u00a0values`) : null],
+        [link, needsChoice ? h("small", { class: "warn" }, ` ${siblings}\u00a0values`) : null],
         collection?.name ?? (type === "hyperloglog" ? "HyperLogLog" : type),
-        collection ? count(elements, collection.element, collection.elements) : bytes(length),
+        collection ? count(elements, collection.element, collection.elements) : estimate === undefined ? bytes(length) : estimated(estimate),
         expires_at ? countdown(expires_at, { brief: true }) : NOTHING,
       ],
     };

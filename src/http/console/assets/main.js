@@ -7,11 +7,11 @@ import { model } from "./cluster.js";
 import { Conflicts } from "./conflicts.js";
 import { h, render } from "./dom.js";
 import { Feed } from "./feed.js";
+import * as findings from "./findings.js";
 import { Keys } from "./keys.js";
 import { Stream } from "./live.js";
 import { Overview } from "./overview.js";
 import { Receipt } from "./receipt.js";
-import { story } from "./story.js";
 import * as token from "./token.js";
 import { updateCountdowns } from "./values.js";
 import { plain, when } from "./words.js";
@@ -20,10 +20,8 @@ const byId = (id) => document.getElementById(id);
 
 /** The node sends its status at least every 2 s. After this much silence, the page checks whether the node answers. */
 const QUIET_MS = 5_000;
-/** The polling interval of the count of conflicts, and of the current view if the token lacks the scope `status`. */
+/** The polling interval of the current view if the token lacks the scope `status`. */
 const POLL_MS = 5_000;
-/** Up to this many conflicts, the page counts them itself. */
-const MAX_COUNTED_CONFLICTS = 20;
 
 const views = {
   overview: new Overview(),
@@ -40,8 +38,6 @@ let lastStatusAt = null;
 let lost = null;
 /** The node's refusal, if the token lacks the scope `status`. */
 let forbidden = null;
-/** The number of conflicts to settle; the node's own count when the page last asked for it; and when that was. */
-const conflicts = { count: 0, reported: 0, askedAt: 0 };
 
 /** Shows the result of an action, and announces it to screen readers. */
 function announce(words) {
@@ -60,29 +56,10 @@ function onStatus(report) {
     lost = null;
     announce(`${nameOf(report)} answers again.`);
   }
-  cluster = { ...model(report), clock: clock.ofNode(), conflicts: conflicts.count };
+  cluster = model(report);
   draw();
-  refreshClock();
-  countConflicts(cluster.self.facts.conflicts);
-}
-
-/** The node's count includes keys that need no choice: those with only HyperLogLogs, or with expired values. `/conflicts` omits them. */
-async function countConflicts(reported) {
-  const askedAt = performance.now();
-  if (reported === conflicts.reported && askedAt - conflicts.askedAt < POLL_MS) return;
-  Object.assign(conflicts, { reported, askedAt });
-  // The token may not cover all keys.
-  const listed = reported ? await api.conflictCount(MAX_COUNTED_CONFLICTS).catch(() => null) : 0;
-  if (askedAt !== conflicts.askedAt || !cluster) return;
-  cluster.conflicts = conflicts.count = listed ?? reported;
-  draw();
-}
-
-async function refreshClock() {
-  if (!(await clock.refresh()) || !cluster) return;
-  cluster.clock = clock.ofNode();
-  updateCountdowns();
-  draw();
+  findings.refresh().then((isNew) => isNew && draw());
+  clock.refresh().then((isNew) => isNew && updateCountdowns());
 }
 
 const nameOf = (report) => `node${report.node}`;
@@ -95,8 +72,8 @@ function draw() {
   byId("node").textContent = self.name;
   byId("cluster").textContent = cluster.cluster;
   byId("version").textContent = self.facts ? `Causeway ${self.facts.version}.` : "";
-  byId("conflict-count").hidden = !cluster.conflicts;
-  byId("conflict-count").textContent = plain(cluster.conflicts);
+  byId("conflict-count").hidden = !findings.conflictCount();
+  byId("conflict-count").textContent = plain(findings.conflictCount());
   const sign = { bad: "✕ ", warn: "! " }[byId("verdict").dataset.level] ?? "";
   document.title = lost ? `? ${self.name} lost – Causeway` : `${sign}${self.name} – Causeway`;
   for (const view of Object.values(views)) {
@@ -105,21 +82,20 @@ function draw() {
 }
 
 function drawVerdict() {
-  const { level, verdict } = verdictNow();
+  const { level, words } = verdictNow();
   const line = byId("verdict");
-  line.hidden = !verdict;
+  line.hidden = !words;
   line.dataset.level = level;
-  if (line.textContent !== verdict) line.textContent = verdict;
+  // The view "Cluster" has all findings right below this line.
+  const worst = cluster && current !== views.overview ? findings.all()[0] : null;
+  render(line, words, worst ? [" ", h("a", { href: "#/" }, h("bdi", {}, worst.message))] : null);
 }
 
-/** Returns the summary line. Without a connection or a token, the line is labelled "Last known". */
 function verdictNow() {
-  const unknown = (verdict) => ({ level: "unknown", verdict });
+  if (cluster) return findings.verdict({ isConnected: !lost && !token.isWanted() });
   // The token form already explains the situation.
-  if (!cluster && token.isWanted()) return unknown("");
-  if (!cluster) return unknown(forbidden ? `No cluster status. ${forbidden.message}` : "Loading the cluster's status.");
-  const { level, verdict } = story(cluster);
-  return lost || token.isWanted() ? unknown(`Last known: ${verdict}`) : { level, verdict };
+  if (token.isWanted()) return { level: "unknown", words: "" };
+  return { level: "unknown", words: forbidden ? `No cluster status. ${forbidden.message}` : "Loading the cluster's status." };
 }
 
 function drawLiveness() {
@@ -156,6 +132,7 @@ function forbid(error) {
   lost = null;
   forbidden = error;
   cluster = null;
+  findings.forget();
   views.overview.update(null);
   byId("conflict-count").hidden = true;
   document.title = "Causeway";
@@ -202,6 +179,7 @@ function navigate(event) {
     if (link.dataset.view === name) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
+  drawVerdict();
   next.show(parameters);
   if (cluster) next.update(cluster);
   if (event && moved) {

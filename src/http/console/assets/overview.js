@@ -1,13 +1,14 @@
-// The view "Cluster": findings in sentences, the graph, tables of nodes and links, and latency.
+// The view "Cluster": the findings, the graph, tables of nodes and links, and latency.
 
 import * as api from "./api.js";
 import { since } from "./cluster.js";
 import { h, keyLink, NOTHING, render, table, writeLink } from "./dom.js";
+import * as findings from "./findings.js";
 import { graph } from "./graph.js";
 import { Latency } from "./latency.js";
 import { isPrimary, orderedDatabases } from "./ordering.js";
 import { RequestRates } from "./rates.js";
-import { story } from "./story.js";
+import { stories } from "./story.js";
 import { bytes, count, duration, list, plain, progress, span, when } from "./words.js";
 
 /** With more links than this, the table starts with only this node's links and those that need attention. */
@@ -20,7 +21,7 @@ export class Overview {
   #pending = new Map();
   #latency = new Latency();
   #rates = new RequestRates();
-  #findings = h("section", { "aria-label": "What is going on", class: "statements" });
+  #findings = h("section", { "aria-label": "Findings", class: "statements" });
   #graph = h("section", { "aria-labelledby": "graph-title" });
   #nodes = h("section", { "aria-labelledby": "nodes-title" });
   #caches = h("section", { id: "caches", "aria-label": "Caches" });
@@ -55,8 +56,7 @@ export class Overview {
       for (const part of [this.#findings, this.#graph, this.#nodes, this.#caches, this.#links]) render(part);
       return;
     }
-    const { findings } = story(cluster);
-    render(this.#findings, findings.map((finding) => this.#finding(finding)));
+    render(this.#findings, findings.articles(cluster, (finding) => this.#stories(finding)));
     render(this.#graph, h("h2", { id: "graph-title" }, "Who reaches whom"), graph(cluster), legend());
     const ordered = orderedDatabases(cluster);
     render(this.#nodes, h("h2", { id: "nodes-title" }, "Nodes"), nodesTable(cluster, this.#rates), ordered ? h("p", { id: "ordered" }, ordered) : null,
@@ -65,13 +65,12 @@ export class Overview {
     render(this.#links, h("h2", { id: "links-title" }, "Links"), this.#linksTable());
   }
 
-  #finding({ key, level, title, body, peers = [] }) {
-    return h("article", { "data-key": key, class: `statement ${level}` }, h("h2", {}, title), h("p", {}, body),
-      peers.filter((peer) => peer.node !== null).map((peer) => this.#heal(peer, peers.length > 1)));
+  #stories(finding) {
+    return stories(this.#cluster, finding).map(({ node, words, hasBacklog }) => [h("p", {}, words), hasBacklog ? this.#heal(node) : null]);
   }
 
   /** Returns the details with the writes that the peer lacks. They load when opened, and reload when the count changes. */
-  #heal(peer, oneOfMany) {
+  #heal(peer) {
     const state = this.#pending.get(peer.node);
     const toggled = (event) => {
       if (!event.currentTarget.open) this.#pending.delete(peer.node);
@@ -81,10 +80,9 @@ export class Overview {
         this.#refresh(peer.node, state);
       }
     };
-    const { reported, state: way } = this.#cluster.link(this.#cluster.self, peer);
-    const waits = oneOfMany ? `${count(reported.ops_to_ship, "write")} (${bytes(reported.bytes_to_ship)}) for ${peer.name}. ` : "";
+    const way = this.#cluster.link(this.#cluster.self, peer).state;
     const question = way === "up" ? `What does ${peer.name} still lack?` : `What would ${peer.name} get, if it were back now?`;
-    return h("details", { "data-key": peer.key, ontoggle: toggled, class: "heal" }, h("summary", {}, `${waits}${question}`),
+    return h("details", { "data-key": peer.key, ontoggle: toggled, class: "heal" }, h("summary", {}, question),
       h("div", {}, state ? pendingWrites(peer, state) : null));
   }
 
@@ -161,8 +159,8 @@ function usage(reported) {
 
 function dataTable(cluster) {
   const rows = cluster.nodes.filter((node) => node.facts).map((node) =>
-    nodeRow(node, node.name, [plain(node.facts.keys), plain(node.facts.conflicts), bytes(node.facts.disk_bytes)]));
-  return h("div", { id: "data" }, h("h2", {}, "Data"), table(["Node", "Keys", "With several values", "Data on disk"], rows));
+    nodeRow(node, node.name, [plain(node.facts.keys), bytes(node.facts.disk_bytes)]));
+  return h("div", { id: "data" }, h("h2", {}, "Data"), table(["Node", "Keys", "Data on disk"], rows));
 }
 
 /** Returns nothing unless a node has cache databases. */
@@ -170,13 +168,12 @@ function cachesTable(cluster) {
   const nodes = cluster.nodes.filter((node) => node.facts?.caches);
   if (!nodes.length) return null;
   const rows = nodes.map((node) => {
-    const { databases, differing, bytes: size, max_bytes, hits, misses, evicted_keys } = node.facts.caches;
-    const named = [list(databases.map(String), 16),
-      differing.length ? h("small", { class: "bad" }, ` ${list(differing.map(String), 16)}: no cache at all nodes, so not evicted`) : null];
+    const { databases, bytes: size, max_bytes, hits, misses, evicted_keys } = node.facts.caches;
+    const named = `${databases.length === 1 ? "database" : "databases"} ${list(databases.map(String), 16)}`;
     const hitRate = hits + misses ? `${Math.round((100 * hits) / (hits + misses))}\u00a0% of ${count(hits + misses, "read")}` : NOTHING;
     return nodeRow(node, node.name, [named, `${bytes(size)} of ${bytes(max_bytes)}`, hitRate, plain(evicted_keys)]);
   });
-  return [h("h2", {}, "Caches"), table(["Node", "Databases", "Size", "Hits", "Evicted keys"], rows)];
+  return [h("h2", {}, "Caches"), table(["Node", "Cache", "Size", "Hits", "Evicted keys"], rows)];
 }
 
 function linkRow(cluster, link) {

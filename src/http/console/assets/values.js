@@ -29,11 +29,14 @@ export function collectionSummary(type, size) {
   return `a ${name} of ${count(size, element, elements)}`;
 }
 
+/** Formats the count of a HyperLogLog. */
+export const estimated = (estimate) => `about ${count(estimate, "element")}`;
+
 /** Shows the value of a sibling or of a change. `value` is null if the bytes in `base64` are not text. With `open`, JSON
  * is formatted at once. */
 export function content(shown, { open = false } = {}) {
-  const { value, base64, counter, hyperloglog, too_large } = shown;
-  if (hyperloglog) return h("i", { class: "muted" }, "a HyperLogLog");
+  const { value, base64, counter, hyperloglog, estimate, too_large } = shown;
+  if (hyperloglog) return h("i", { class: "muted" }, "a HyperLogLog", estimate === undefined ? null : ` of ${estimated(estimate)}`);
   const type = collectionType(shown);
   if (type) return h("i", { class: "muted" }, too_large ? `a large ${COLLECTIONS[type].name}` : collectionSummary(type, shown.count ?? elementCount(base64)));
   return [textOrBytes(value, base64, open), counter ? h("i", { class: "muted" }, " (sum of a counter)") : null];
@@ -63,10 +66,11 @@ function elementCount(base64) {
   return rest.slice(0, marker === 0xdc || marker === 0xde ? 2 : 4).reduce((sum, byte) => sum * 256 + byte);
 }
 
-/** Shows where and when a sibling was written, and when it expires. */
-export function metadata({ node, written_at, dot, counter, expires_at }) {
+/** Shows where and when a sibling was written, when it expires, and whether Redis clients see it among several. */
+export function metadata({ node, written_at, dot, counter, expires_at, redis }) {
   return h("p", { class: "muted" }, counter ? "added to " : "written ", writer(node), " at ", when(written_at), ", ",
-    writeLink(dot), expires_at ? [", ", countdown(expires_at)] : null);
+    writeLink(dot), expires_at ? [", ", countdown(expires_at)] : null,
+    redis ? [" ", h("span", { class: "on-redis" }, "Redis clients see this")] : null);
 }
 
 /** Shows the time left until an expiry; if `brief`, only as "in 5 min". `updateCountdowns` keeps it current. */
@@ -84,7 +88,7 @@ export function updateCountdowns() {
 function timeLeft(iso, brief) {
   const ms = clock.until(iso);
   if (brief) return ms > 0 ? `in ${duration(ms)}` : "expired";
-  return `${ms > 0 ? `expires in ${duration(ms)}` : "expired"}${clock.ofNode() ? "" : " by this browser's clock"}`;
+  return `${ms > 0 ? `expires in ${duration(ms)}` : "expired"}${clock.isKnown() ? "" : " by this browser's clock"}`;
 }
 
 /** Returns when the last of the siblings expires, or undefined if one never does. */

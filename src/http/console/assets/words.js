@@ -13,14 +13,14 @@ export function plain(amount) {
   return number.format(amount);
 }
 
-/** "812 B", "12 kB", "4.1 MB". */
+/** "812 B", "12 KiB", "4.1 MiB", "1 GiB". */
 export function bytes(amount) {
-  if (amount < 1000) return `${amount}\u00a0B`;
-  for (const unit of ["kB", "MB", "GB"]) {
-    amount /= 1000;
-    if (amount < 999.5) return `${amount < 9.95 ? amount.toFixed(1) : Math.round(amount)}\u00a0${unit}`;
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  while (amount >= 1023.5 && units.length > 1) {
+    amount /= 1024;
+    units.shift();
   }
-  return `${(amount / 1000).toFixed(1)}\u00a0TB`;
+  return `${Number(amount.toFixed(amount < 10 ? 1 : 0))}\u00a0${units[0]}`;
 }
 
 /** Formats a duration with at most two units. */

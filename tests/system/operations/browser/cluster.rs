@@ -18,7 +18,7 @@ async fn a_cut_link_shows_without_a_reload() {
     let browser = Browser::start().await;
     let cluster = Cluster::mesh().await;
     browser.open(&cluster.nodes[0], "/").await;
-    browser.until("#verdict", "All is well. 3 nodes, every link up, nothing waits.").await;
+    browser.until("#verdict", "All is well. 3 nodes, no findings.").await;
     browser.until("#liveness", "live").await;
     assert_eq!(browser.texts("svg.graph .node").await.len(), 3);
     assert_eq!(browser.texts("[aria-labelledby=links-title] tbody tr").await.len(), 6);
@@ -30,7 +30,8 @@ async fn a_cut_link_shows_without_a_reload() {
     browser.until("tr[data-key='0>2'] .state.cut", "").await;
 
     // Only the port of node2 is blocked: messages from node2 still arrive.
-    browser.until("#verdict", "node2 can't be reached from here").await;
+    browser.until(".statement.bad", "Node 2 can't be reached from ").await;
+    browser.until(".statement.bad", "the link is cut in one direction only").await;
     browser.until("tr[data-key='0>2']", "one way only").await;
     browser.until("tr[data-key='2>0'] .state", "up").await;
     cluster.api(0).set("waiting", "for node2").await;
@@ -39,7 +40,7 @@ async fn a_cut_link_shows_without_a_reload() {
     browser.pictures("one-way").await;
 
     heal();
-    browser.until("#verdict", "All is well. 3 nodes, every link up, nothing waits.").await;
+    browser.until("#verdict", "All is well. 3 nodes, no findings.").await;
     assert_eq!(browser.run("return window.loaded", &[]).await, "once", "it was loaded anew");
     browser.assert_no_errors().await;
 }
@@ -80,7 +81,12 @@ async fn page_shows_the_voters_writes_apart_and_different_settings() {
     let (mut cluster, ports) = cluster(&[ORDERED]).await;
     browser.open(&cluster.nodes[0], "/").await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
-    browser.until("#ordered", &format!("0, 2 (writes need no majority). The primary is node{primary}.")).await;
+    browser
+        .until(
+            "#ordered",
+            &format!("Databases 0 and 2 are ordered (writes need no majority). The primary is node{primary}."),
+        )
+        .await;
     browser.until("#ordered", ": node0, node1 and node2.").await;
     browser.until("[aria-labelledby=nodes-title] th", "is the primary").await;
     browser.until("#verdict", "All is well.").await;
@@ -89,21 +95,19 @@ async fn page_shows_the_voters_writes_apart_and_different_settings() {
     for node in [0, 2] {
         assert_eq!(Client::connect(ports[node]).call("INCR id"), 1);
     }
-    browser.until("#verdict", "node2 does not keep up with the primary.").await;
+    browser.until("[data-key=voter-lags]", "node 2").await;
     // Node 2 still reaches no peer, so it keeps the role.
     cluster.links[&(0, 2)].heal();
-    browser.until("#verdict", "and node2 each act as the primary.").await;
-    browser.until(".statement.bad", "No majority: ordered writes run apart at node2.").await;
-    browser.until(".statement.warn", "node2 ran 1 ordered write without a majority").await;
+    browser.until("[data-key=two-primaries]", "acts as the primary").await;
+    browser.until(".bad[data-key=writing-apart]", "node 2").await;
+    browser.until(".warn[data-key=wrote-apart]", "once").await;
     browser.picture("apart").await;
     cluster.heal();
-    browser.until("#verdict", "Two primaries have written.").await;
-    browser.until(".statement.warn", "node0 got 1 concurrent write,").await;
-    assert_eq!(browser.texts(".statement a.key[href='#/keys?key=id']").await, ["id"]);
+    browser.until("[data-key=concurrent-ordered-writes] a.key[href='#/keys?key=id']", "id").await;
 
     cluster.nodes[2].crash();
     cluster.nodes[2] = cluster.launches[2].clone().with(ORDERED.0, "none").start_ready().await;
-    browser.until(".statement.warn", "node0 and node1: 0, 2 (writes need no majority). node2: none.").await;
+    browser.until("[data-key=settings-differ]", "none at node 2").await;
     browser.pictures("ordered").await;
 
     Client::connect(ports[0]).call("SET id 5");
@@ -124,7 +128,7 @@ async fn nodes_show_their_release_requests_memory_and_free_disk() {
     let cell = |column: &str| format!("[aria-labelledby=nodes-title] tr[data-key='1'] td[data-label='{column}']");
     browser.open(&cluster.nodes[0], "/").await;
     browser.until(&cell("Release"), env!("CARGO_PKG_VERSION")).await;
-    browser.until(&cell("Memory"), "B of ").await;
+    browser.until(&cell("Memory"), "iB of ").await;
     browser.until(&cell("Free disk"), "B").await;
 
     let rate = async || browser.texts(&cell("Requests per second")).await.concat().replace(',', "").parse::<f64>().ok();
@@ -135,6 +139,7 @@ async fn nodes_show_their_release_requests_memory_and_free_disk() {
         (rate().await? > 0.0).then_some(())
     };
     until(is_busy, async || browser.text().await).await;
+    assert!(!browser.text().await.contains("primary"), "no database is ordered");
     browser.pictures("usage").await;
     browser.assert_no_errors().await;
 }
@@ -143,11 +148,12 @@ async fn nodes_show_their_release_requests_memory_and_free_disk() {
 #[ignore = "needs Chromium"]
 async fn caches_show_their_size_hits_and_evictions() {
     let browser = Browser::start().await;
-    let (cluster, ports) = cluster(&[caches::CACHE, ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "1MiB")]).await;
+    let (cluster, ports) = cluster(&[caches::CACHE, ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "64MiB")]).await;
     caches::connect(ports[0]).call("SET a 1; MGET a a a b");
     browser.open(&cluster.nodes[0], "/").await;
     let shown = browser.until("#caches", "% of 4").await;
     assert!(shown.contains("75") && shown.contains("Evicted keys"), "{shown}");
+    assert!(shown.contains("database 1") && shown.contains(" of 64 MiB"), "{shown}");
     assert_eq!(browser.texts("#caches tbody tr").await.len(), 3);
     browser.pictures("caches").await;
     browser.assert_no_errors().await;

@@ -38,7 +38,9 @@ async fn concurrent_hyperloglogs_are_no_conflict_to_settle() {
     browser.until(".view", "No key has a conflict.").await;
     browser.until_gone("#verdict", "conflicting").await;
     browser.open(&cluster.nodes[1], "/#/keys?key=visitors").await;
-    browser.until(".notice", "Redis clients see their union.").await;
+    browser.until(".several", "Redis clients see their union, of about 1,191 elements.").await;
+    browser.until(".key-list", "about 1,191 elements").await;
+    browser.pictures("hyperloglog").await;
     expect_everywhere(&cluster, ports, "PFCOUNT visitors", json!([1_191])).await;
     browser.assert_no_errors().await;
 }
@@ -68,7 +70,9 @@ async fn settling_over_a_merging_value_needs_a_confirmation() {
     add_concurrently(&cluster, ports, &["mixed"]).await;
     browser.open(&cluster.nodes[0], "/#/conflicts").await;
     browser.until(".notice", "Settling replaces the HyperLogLog.").await;
-    assert_eq!(browser.texts(".option:has(:disabled) label").await, ["a HyperLogLog"; 2]);
+    let disabled = browser.texts(".option:has(:disabled) label").await;
+    assert_eq!(disabled.len(), 2);
+    assert!(disabled.iter().all(|label| label.starts_with("a HyperLogLog of about ")), "{disabled:?}");
     browser.click(".option label", "text").await;
     browser.picture("confirmation").await;
     submit_with_confirmation(&browser, ".card", "Settle").await;

@@ -34,7 +34,7 @@ async fn console_explains_a_partition() {
     cluster.until_equal(2 * CONFLICTS.len() as u64).await;
     cluster.until_acknowledged().await;
     browser.open(&cluster.nodes[0], "/").await;
-    browser.until("#verdict", "Every link is up. 2 keys have conflicting values.").await;
+    browser.until(".statement.warn", "2 keys have conflicting values.").await;
     browser.until("[aria-labelledby=nodes-title] tr[data-key='1']", "now").await;
     cluster.cut_off(1);
     for number in 0..128 {
@@ -42,9 +42,9 @@ async fn console_explains_a_partition() {
     }
     let peer = cluster.api(0).until_peer(1, |peer| peer["away_since"].is_string() && peer["ops_to_ship"] == 128).await;
 
-    browser.until("#verdict", "node1 can't be reached from here. 2 keys have conflicting values.").await;
+    browser.until("#verdict", "1 critical finding and 1 warning.").await;
     browser.until(".statement.bad", "128 writes (").await;
-    browser.until(".statement.bad", "node2 can't reach it either.").await;
+    browser.until(".statement.bad", "Node 1 can't be reached from nodes 0 and 2").await;
     browser.picture("reader-cluster").await;
     browser.pictures("partition").await;
     browser.click(".heal summary", "What would node1 get").await;

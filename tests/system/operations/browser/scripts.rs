@@ -148,9 +148,16 @@ async fn every_view_shows_keys_and_values_as_text() {
     let origin = node.api.url("");
     let keys = || all.iter().map(|stored| shown_key(&stored.key));
 
+    browser.open(node, "/").await;
+    browser.until(".finding", &format!("{} keys have conflicting values", all.len())).await;
+    browser.until(".finding a.key", TEXTS[1]).await;
+    browser.pictures("scripts-findings").await;
+    assert_only_text(&browser, &origin).await;
+
     browser.open(node, "/#/keys").await;
     let listed = "return [...document.querySelectorAll('.key-list a.key')].map((link) => link.textContent)";
     until_shows(&browser, listed, "", keys()).await;
+    browser.until(".key-list tr:last-child", "2 values").await;
     assert_in_order(&browser, ".key-list a.key").await;
     browser.pictures("scripts-keys").await;
     assert_only_text(&browser, &origin).await;

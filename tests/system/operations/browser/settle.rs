@@ -24,8 +24,8 @@ async fn a_conflict_is_settled_by_the_keyboard_alone() {
     browser.open(&cluster.nodes[1], "/").await;
     browser.until("#verdict", "All is well").await;
     conflict(&cluster, KEY, VALUES).await;
-    browser.until("#verdict", "1 key has conflicting values.").await;
-    browser.until(".statement.warn", "1 key has more than one value.").await;
+    browser.until("#verdict", "1 warning.").await;
+    browser.until(".statement.warn", "1 key has conflicting values.").await;
 
     browser.tab_until("at.dataset.view === 'conflicts'").await;
     browser.press(Key::Enter).await;

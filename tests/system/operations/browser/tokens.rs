@@ -109,7 +109,7 @@ async fn token_is_requested_stored_per_tab_and_forgotten() {
     give(&browser, token).await;
     until_let_in(&browser).await;
     assert_eq!(browser.run("return document.activeElement.tagName", &[]).await, "H1");
-    browser.until("#verdict", "All is well. This is the only node; nothing waits.").await;
+    browser.until("#verdict", "All is well. 1 node, no findings.").await;
     browser.until("#liveness", "live").await;
     browser.until(".view", "Nothing yet.").await;
     locked.set("parcel", "sent").await;

@@ -124,9 +124,8 @@ async fn wrong_clock_is_reported_and_remaining_ttl_stays_right() {
     cluster.api(1).write(json!({ "values": { "login": "ada" }, "ttl": TTL })).await;
     browser.run_in_every_page("{ const now = Date.now; Date.now = () => now() - 86_400_000 }").await;
     browser.open(&cluster.nodes[0], "/").await;
-    browser.until("#verdict", "The clock of node0 is wrong.").await;
-    let warning = browser.until(".statement.warn", "The clock of node0 is 2 h ").await;
-    assert!(warning.contains("ahead of") && warning.contains("still expire on time"), "{warning}");
+    let warning = browser.until(".warn[data-key=wrong-clock] h2", "ahead of the median").await;
+    assert!(warning.contains("node 0"), "{warning}");
     browser.picture("clock").await;
 
     browser.open(&cluster.nodes[0], "/#/keys?key=login").await;
