@@ -138,7 +138,7 @@ kinds! {
         "Repair the time synchronization of the host."
     ClockSkew "clock-skew" Warning
         "The faster clock wins among concurrent values."
-        "Check the time synchronization of all hosts."
+        "Repair the time synchronization of the host."
     DiskLow "disk-low" Warning
         "The node will refuse writes when that room is used up."
         "Delete keys or other files, or enlarge the disk."
@@ -171,7 +171,7 @@ kinds! {
         "Start the trace collector, or lower OTEL_TRACES_SAMPLER_ARG."
     Conflicts "conflicts" Warning
         "All values are kept, but a plain read shows only one."
-        "Choose a value in the console, or write the key again."
+        "Choose a value in the console, or write the key again. In an ordered database, write it with a Redis client."
 }
 
 #[cfg(test)]

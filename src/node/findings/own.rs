@@ -7,6 +7,8 @@ use causeway_storage::DiskSpace;
 use super::FindingKind;
 use crate::{CatchUp, NodeHandle};
 
+const MAX_SKEW_MS: u64 = 1_000;
+
 pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
     let own = node.members().own.0;
     let view = node.view();
@@ -55,15 +57,16 @@ fn is_low(room: DiskSpace, data_bytes: u64) -> bool {
 }
 
 fn clock(own: u32, view: &View) -> Option<Symptom> {
-    let skew_ms = view.time.own_skew_ms;
-    if skew_ms.unsigned_abs() > CLOCK_AGREEMENT_MS {
-        let direction = if skew_ms > 0 { "ahead of" } else { "behind" };
-        let text =
-            format!("the clock is {:.0} s {direction} the median of the members", skew_ms.unsigned_abs() as f64 / 1e3);
-        return Some(FindingKind::WrongClock.at(own, text));
+    let skew_ms = view.time.own_skew_ms.unsigned_abs();
+    let direction = if view.time.own_skew_ms > 0 { "ahead of" } else { "behind" };
+    let text = format!("the clock is {:.0} s {direction} the median of the members", skew_ms as f64 / 1e3);
+    if skew_ms > CLOCK_AGREEMENT_MS {
+        Some(FindingKind::WrongClock.at(own, text))
+    } else if !view.time.is_agreed && view.links.iter().all(|link| link.has_answered) {
+        Some(FindingKind::WrongClock.at(own, "no majority of the members' clocks agrees within a minute"))
+    } else {
+        (skew_ms > MAX_SKEW_MS).then(|| FindingKind::ClockSkew.at(own, text))
     }
-    let is_disputed = !view.time.is_agreed && view.links.iter().all(|link| link.has_answered);
-    is_disputed.then(|| FindingKind::WrongClock.at(own, "no majority of the members' clocks agrees within a minute"))
 }
 
 #[cfg(test)]

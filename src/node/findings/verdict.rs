@@ -48,7 +48,12 @@ fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
         for key in group.iter().flat_map(|symptom| &symptom.keys) {
             add_key(&mut keys, key);
         }
-        let count = group.iter().filter_map(|symptom| symptom.count).reduce(u64::saturating_add);
+        let counts = group.iter().filter_map(|symptom| symptom.count);
+        let count = match kind {
+            // Several nodes notice the same event.
+            FindingKind::DoublePops | FindingKind::LostUpdates | FindingKind::ConcurrentOrderedWrites => counts.max(),
+            _ => counts.reduce(u64::saturating_add),
+        };
         let since_ms = group.iter().filter_map(|symptom| symptom.since_ms).min();
         findings.push(Finding { kind, nodes: ids, database, message, keys, count, since_ms });
     }
@@ -70,8 +75,10 @@ fn unreachable(current: &[&NodeReport]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for ((peer, name), links) in by_peer {
         let sources = Vec::from_iter(links.iter().map(|(source, _)| *source));
-        let cause =
-            links.iter().find_map(|(_, link)| link.why.as_ref()).map_or(String::new(), |why| format!(": {why}"));
+        let cause = links
+            .iter()
+            .find_map(|(_, link)| link.why.as_ref())
+            .map_or(String::new(), |why| format!(". Last error: {why}"));
         let message = format!("{name} can't be reached from {}{cause}.", nodes(&sources));
         let since_ms = links.iter().filter_map(|(_, link)| link.away_since_ms).min();
         findings.push(Finding { since_ms, ..Finding::new(FindingKind::Unreachable, Vec::from_iter(peer), message) });

@@ -1,6 +1,6 @@
 //! Logs a finding when two checks in a row have it, and again when it is over.
 
-use causeway_node::Finding;
+use causeway_node::{Finding, FindingKind};
 
 #[derive(Default)]
 pub(super) struct FindingLog {
@@ -14,7 +14,7 @@ impl FindingLog {
     }
 
     pub(super) fn note(&mut self, findings: Vec<Finding>, may_warn: bool) {
-        for ended in self.logged.extract_if(.., |logged| !is_among(logged, &findings)) {
+        for ended in self.logged.extract_if(.., |logged| is_over(logged, &findings)) {
             tracing::info!(finding = ended.kind.name(), "resolved: {}", ended.message);
         }
         let is_due =
@@ -28,9 +28,40 @@ impl FindingLog {
     }
 }
 
+/// The faults of a node that does not report are unknown, and not over.
+fn is_over(logged: &Finding, findings: &[Finding]) -> bool {
+    let silent =
+        findings.iter().filter(|finding| matches!(finding.kind, FindingKind::Unreachable | FindingKind::NoReport));
+    !is_among(logged, findings) && !silent.flat_map(|finding| &finding.nodes).any(|node| logged.nodes.contains(node))
+}
+
 /// Messages are not compared, because they have figures that change. A fault that spreads to further nodes stays the same fault.
 fn is_among(finding: &Finding, others: &[Finding]) -> bool {
     let shares_node =
         |other: &Finding| other.nodes == finding.nodes || other.nodes.iter().any(|node| finding.nodes.contains(node));
     others.iter().any(|other| other.kind == finding.kind && other.database == finding.database && shares_node(other))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(node: u32, kind: FindingKind) -> Finding {
+        Finding {
+            kind,
+            nodes: vec![node],
+            database: None,
+            message: String::new(),
+            keys: Vec::new(),
+            count: None,
+            since_ms: None,
+        }
+    }
+
+    #[test]
+    fn fault_is_not_over_while_its_node_is_unreachable() {
+        let draining = at(1, FindingKind::Draining);
+        assert!(!is_over(&draining, &[at(1, FindingKind::Unreachable)]));
+        assert!(is_over(&draining, &[at(2, FindingKind::Unreachable), at(2, FindingKind::Draining)]));
+    }
 }

@@ -11,7 +11,6 @@ use causeway_protocol::format::report::Symptom;
 use prometheus::proto::{Metric, MetricFamily};
 
 const CERTIFICATE_NOTICE_SECONDS: f64 = 7.0 * 24.0 * 3600.0;
-const MAX_CLOCK_AHEAD_SECONDS: f64 = 1.0;
 /// A busy voter may lag for a moment.
 const VOTER_PATIENCE: Duration = Duration::from_secs(10);
 /// Lost spans harm no client, so their finding goes sooner than an incident.
@@ -72,9 +71,6 @@ impl SymptomRules {
         }
         for (_, events) in self.increases(metrics, "causeway_damaged_records_total") {
             incidents.note(FindingKind::DamageFound, "reads have found damaged records", None, events);
-        }
-        if gauge(metrics, "causeway_clock_ahead_seconds") > MAX_CLOCK_AHEAD_SECONDS {
-            incidents.note(FindingKind::ClockSkew, "the time of a write was over a second ahead of the clock", None, 1);
         }
     }
 

@@ -104,8 +104,7 @@ async fn partition_leaves_incidents_with_their_databases_and_keys() {
         (witness.until_finding("lost-updates").await, 3, "db3/log"),
         (witness.until_finding("concurrent-ordered-writes").await, 2, "db2/id"),
     ] {
-        assert_eq!(json!([finding["database"], finding["keys"]]), json!([database, [key]]), "{finding}");
-        assert!(finding["count"].as_u64() >= Some(1), "{finding}");
+        assert_about(&finding, database, &[key], 1);
         humantime::parse_rfc3339(finding["since"].as_str().unwrap()).unwrap();
     }
 

@@ -134,14 +134,11 @@ async fn clocks_that_disagree_put_the_group_at_risk() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs libfaketime"]
-async fn writes_from_the_future_show_a_small_skew() {
+async fn small_skew_is_found_at_the_node_that_has_it() {
     let clocks = Clocks::install();
     clocks.set(2, 20);
-    let (cluster, ports) =
-        cluster_with(|id, launch| clocks.attach(id, launch.with("CAUSEWAY_INCIDENT_MS", "1000"))).await;
-    let writer = BusyClient::start(ports[2], "SET key #");
-    cluster.api(0).until_finding("clock-skew").await;
-    writer.stop();
+    let (cluster, _) = cluster_with(|id, launch| clocks.attach(id, launch)).await;
+    cluster.api(0).until_finding_at("clock-skew", &[2]).await;
     clocks.set_all(20);
     cluster.until_healthy().await;
 }
