@@ -59,7 +59,7 @@ tests:
             exp_annotations:
               summary: "a does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/operating/alerts.md#causewaynodedown
+              runbook: docs/help/troubleshooting.md#findings
       - alertname: CausewayReadOnly
         eval_time: 1m
         exp_alerts:
@@ -67,7 +67,7 @@ tests:
             exp_annotations:
               summary: "b is read-only"
               description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
-              runbook: docs/operating/alerts.md#causewayreadonly
+              runbook: docs/help/troubleshooting.md#findings
 
   # In Kubernetes, targets are pods. A deleted pod is no longer a target, and a recreated pod has a new address.
   - name: pods that are deleted, recreated, or hung
@@ -95,12 +95,12 @@ tests:
             exp_annotations:
               summary: "node1 does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/operating/alerts.md#causewaynodedown
+              runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: critical, job: causeway, namespace: a, pod: causeway-3, instance: "10.0.0.13:8000"}
             exp_annotations:
               summary: "10.0.0.13:8000 does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/operating/alerts.md#causewaynodedown
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayNotScraped, eval_time: 10m}
 
   - name: a pod that is cut off from the others, and one that was removed from the list of the first of them
@@ -134,7 +134,7 @@ tests:
             exp_annotations:
               summary: "node1:8000 does not answer"
               description: "The others take reads and writes; what only this node has arrives when it is back."
-              runbook: docs/operating/alerts.md#causewaynodedown
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: all pods are gone
     interval: 1m
@@ -149,7 +149,7 @@ tests:
             exp_annotations:
               summary: "Prometheus finds no node"
               description: "All are gone, or it does not know where they are. It can raise no other alert about them."
-              runbook: docs/operating/alerts.md#causewaynotscraped
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: records that are damaged, and stay so
     interval: 1m
@@ -167,7 +167,7 @@ tests:
             exp_annotations:
               summary: "a has damaged records (keys) that are not repaired"
               description: "Some reads of it fail. No peer gave it what it needs to repair itself."
-              runbook: docs/operating/alerts.md#causewaydamage
+              runbook: docs/help/troubleshooting.md#findings
       - alertname: CausewayDamageFound
         eval_time: 2m
         exp_alerts:
@@ -175,7 +175,7 @@ tests:
             exp_annotations:
               summary: "a found damaged records"
               description: "They are repaired from its peers. What has damaged them is not: look at its disk."
-              runbook: docs/operating/alerts.md#causewaydamagefound
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: a copied volume that was started
     interval: 1m
@@ -191,12 +191,12 @@ tests:
             exp_annotations:
               summary: "a reports a duplicate node id (self)"
               description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
-              runbook: docs/operating/alerts.md#causewaytwins
+              runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: warning, instance: b, of: others}
             exp_annotations:
               summary: "b reports a duplicate node id (others)"
               description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
-              runbook: docs/operating/alerts.md#causewaytwins
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayTwins, eval_time: 5m}
 
   - name: a node that is started again and again
@@ -211,7 +211,7 @@ tests:
           - exp_labels: {severity: warning, job: causeway, instance: a}
             exp_annotations:
               summary: "a was started 3 times in 15 minutes"
-              runbook: docs/operating/alerts.md#causewayrestarts
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: a partition
     interval: 1m
@@ -229,7 +229,7 @@ tests:
             exp_annotations:
               summary: "a can't reach node1"
               description: "Writes go on; those made here wait for it unless a third node can reach both."
-              runbook: docs/operating/alerts.md#causewaypeeraway
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayOpsWait, eval_time: 10m}
       - alertname: CausewayOpsWait
         eval_time: 15m
@@ -238,7 +238,7 @@ tests:
             exp_annotations:
               summary: "The backlog from a to node1 is growing"
               description: "The oldest op has waited for 14m 0s."
-              runbook: docs/operating/alerts.md#causewayopswait
+              runbook: docs/help/troubleshooting.md#findings
       # The alert for the unreachable peer already covers this.
       - {alertname: CausewayPushesFail, eval_time: 30m}
 
@@ -258,7 +258,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, peer: node1, outcome: malformed}
             exp_annotations:
               summary: "node1 answers a, and pushes to it fail: malformed"
-              runbook: docs/operating/alerts.md#causewaypushesfail
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayReplicationSlow, eval_time: 5m}
       - alertname: CausewayReplicationSlow
         eval_time: 15m
@@ -266,7 +266,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, peer: node2}
             exp_annotations:
               summary: "Replication from a to node2 is slow: p99 is 3.96s"
-              runbook: docs/operating/alerts.md#causewayreplicationslow
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: limits
     interval: 1m
@@ -285,11 +285,11 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a holds many ops that wait for dependencies: 60% of its buffer"
-              runbook: docs/operating/alerts.md#causewaydeliverybufferfills
+              runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: "b holds many ops that wait for dependencies: 70% of its buffer"
-              runbook: docs/operating/alerts.md#causewaydeliverybufferfills
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayOverloaded, eval_time: 1m}
       - alertname: CausewayOverloaded
         eval_time: 3m
@@ -297,11 +297,11 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a refuses requests: too much at once"
-              runbook: docs/operating/alerts.md#causewayoverloaded
+              runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: "b refuses requests: too much at once"
-              runbook: docs/operating/alerts.md#causewayoverloaded
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: a disk
     interval: 1m
@@ -316,7 +316,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "The disk of a will be full within a day at this rate"
-              runbook: docs/operating/alerts.md#causewaydiskfills
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayDiskLow, eval_time: 6h}
       - alertname: CausewayDiskLow
         eval_time: 7h
@@ -325,7 +325,7 @@ tests:
             exp_annotations:
               summary: "The disk of a is almost full: 8% are free"
               description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
-              runbook: docs/operating/alerts.md#causewaydisklow
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: refused peers
     interval: 1m
@@ -342,7 +342,7 @@ tests:
             exp_annotations:
               summary: "a refuses unauthenticated peer requests: wrong-mac"
               description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
-              runbook: docs/operating/alerts.md#causewaypeersrefused
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayPeersRefused, eval_time: 30m}
 
   - name: certificates and other files
@@ -363,7 +363,7 @@ tests:
             exp_annotations:
               summary: "A certificate of a expires in 6d 0h 0m 0s"
               description: "Then clients and nodes that check it don't connect any more. causeway_tls_first_to_expire names it."
-              runbook: docs/operating/alerts.md#causewaycertificateexpires
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayFileBad, eval_time: 10m}
       - alertname: CausewayFileBad
         eval_time: 12m
@@ -372,7 +372,7 @@ tests:
             exp_annotations:
               summary: "a can't use a file with secrets, tokens or certificates"
               description: "It goes on with what was there before, and would not start again. Its log says which file, and why."
-              runbook: docs/operating/alerts.md#causewayfilebad
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: conflicts, clocks and traces
     interval: 1m
@@ -388,7 +388,7 @@ tests:
           - exp_labels: {severity: info, instance: a}
             exp_annotations:
               summary: "More and more keys have several values: 40"
-              runbook: docs/operating/alerts.md#causewayconflictsgrow
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayClockSkew, eval_time: 4m}
       - alertname: CausewayClockSkew
         eval_time: 10m
@@ -396,7 +396,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Clocks differ: an op is 2.5s ahead of the clock of a"
-              runbook: docs/operating/alerts.md#causewayclockskew
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayClockSkew, eval_time: 30m}
       - {alertname: CausewaySpansLost, eval_time: 5m}
       - alertname: CausewaySpansLost
@@ -405,7 +405,7 @@ tests:
           - exp_labels: {severity: info, instance: a, reason: collector}
             exp_annotations:
               summary: "Traces of a have gaps: collector"
-              runbook: docs/operating/alerts.md#causewayspanslost
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: a clock that is two hours behind, and a horizon that stands still
     interval: 1m
@@ -420,7 +420,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "The clock of a is 2h 0m 0s from the members' median"
-              runbook: docs/operating/alerts.md#causewayclockoffset
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayClockOffset, eval_time: 12m}
       - {alertname: CausewayRemovalStalled, eval_time: 60m}
       - alertname: CausewayRemovalStalled
@@ -429,7 +429,7 @@ tests:
           - exp_labels: {severity: info, instance: a}
             exp_annotations:
               summary: "a can't remove expired values"
-              runbook: docs/operating/alerts.md#causewayremovalstalled
+              runbook: docs/help/troubleshooting.md#findings
 
   - name: one command over a limit
     interval: 1m
@@ -443,7 +443,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, setting: CAUSEWAY_MAX_ENTRIES}
             exp_annotations:
               summary: "A limit of a refuses Redis commands: CAUSEWAY_MAX_ENTRIES"
-              runbook: docs/operating/alerts.md#causewaylimitrefusals
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayLimitRefusals, eval_time: 25m}
 
   - name: one job that two nodes have popped
@@ -459,7 +459,7 @@ tests:
             exp_annotations:
               summary: "Consumers at a and at another node got the same jobs"
               description: "Keep queues in an ordered database: CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md."
-              runbook: docs/operating/alerts.md#causewaydoublepops
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayDoublePops, eval_time: 25m}
 
   - name: one update that another has hidden
@@ -475,7 +475,7 @@ tests:
             exp_annotations:
               summary: "a has noticed that concurrent updates hide each other"
               description: "Write each key that the log names at one node, or keep it in an ordered database: docs/redis/ordered.md."
-              runbook: docs/operating/alerts.md#causewaylostupdates
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayLostUpdates, eval_time: 25m}
 
   - name: one node refuses ordered writes, and later another writes apart
@@ -494,7 +494,7 @@ tests:
             exp_annotations:
               summary: "a is cut off from the majority of its ordered databases"
               description: "It refuses their writes, or its side writes apart."
-              runbook: docs/operating/alerts.md#causewaynomajority
+              runbook: docs/help/troubleshooting.md#findings
       - alertname: CausewayNoMajority
         eval_time: 7m
         exp_alerts:
@@ -502,7 +502,7 @@ tests:
             exp_annotations:
               summary: "b is cut off from the majority of its ordered databases"
               description: "It refuses their writes, or its side writes apart."
-              runbook: docs/operating/alerts.md#causewaynomajority
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayNoMajority, eval_time: 8m}
       - {alertname: CausewayWritesApart, eval_time: 5m}
       - alertname: CausewayWritesApart
@@ -512,7 +512,7 @@ tests:
             exp_annotations:
               summary: "b has written to ordered databases without a majority"
               description: "Ids, locks and jobs may have repeated. Its log lines 'this node has written apart' name the keys."
-              runbook: docs/operating/alerts.md#causewaywritesapart
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayWritesApart, eval_time: 25m}
 
   - name: a voter lags across a handover; a learner, a follower's view and the view of a side apart don't count
@@ -544,7 +544,7 @@ tests:
             exp_annotations:
               summary: "The voter node2 of the cluster shop is away or behind"
               description: "The ordered databases survive fewer failures of other voters meanwhile."
-              runbook: docs/operating/alerts.md#causewayvoterlags
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayVoterLags, eval_time: 9m}
 
   - name: a node stays unordered for longer than a rollout
@@ -561,7 +561,7 @@ tests:
             exp_annotations:
               summary: "a is in no group for its ordered databases: unordered"
               description: "A peer lacks CAUSEWAY_REDIS_ORDERED, or runs release 0.4.0 or older. Ids, locks and jobs can repeat."
-              runbook: docs/operating/alerts.md#causewayunordered
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayUnordered, eval_time: 37m}
 
   - name: two primaries in a partition, but not in a handover or in two clusters
@@ -581,7 +581,7 @@ tests:
           - exp_labels: {severity: warning, cluster: shop}
             exp_annotations:
               summary: "The cluster shop has 2 primaries"
-              runbook: docs/operating/alerts.md#causewaytwoprimaries
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayTwoPrimaries, eval_time: 12m}
 
   - name: one concurrent write of a second primary
@@ -596,7 +596,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Two primaries have written; the log of a names the keys"
-              runbook: docs/operating/alerts.md#causewayconcurrentorderedwrites
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayConcurrentOrderedWrites, eval_time: 25m}
 
   - name: settings that differ for longer than a rollout
@@ -611,5 +611,5 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a and a peer have different settings for ordered databases"
-              runbook: docs/operating/alerts.md#causewayorderedsettingsdiffer
+              runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayOrderedSettingsDiffer, eval_time: 17m}

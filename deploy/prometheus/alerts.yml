@@ -1,4 +1,4 @@
-# Alerting rules. Each alert has a section in docs/operating/alerts.md and a test in alerts-test.yml.
+# Alerting rules. Each alert has a row in docs/help/troubleshooting.md and a test in alerts-test.yml.
 groups:
   - name: causeway
     rules:
@@ -14,7 +14,7 @@ groups:
         annotations:
           summary: "{{ or $labels.instance $labels.peer }} does not answer"
           description: "The others take reads and writes; what only this node has arrives when it is back."
-          runbook: docs/operating/alerts.md#causewaynodedown
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayNotScraped
         expr: absent(up{job="causeway"})
@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: "Prometheus finds no node"
           description: "All are gone, or it does not know where they are. It can raise no other alert about them."
-          runbook: docs/operating/alerts.md#causewaynotscraped
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayReadOnly
         expr: causeway_read_only == 1
@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is read-only"
           description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
-          runbook: docs/operating/alerts.md#causewayreadonly
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDamage
         expr: causeway_damage == 1
@@ -40,7 +40,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged records ({{ $labels.part }}) that are not repaired"
           description: "Some reads of it fail. No peer gave it what it needs to repair itself."
-          runbook: docs/operating/alerts.md#causewaydamage
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDamageFound
         expr: increase(causeway_damaged_records_total[1h]) > 0
@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found damaged records"
           description: "They are repaired from its peers. What has damaged them is not: look at its disk."
-          runbook: docs/operating/alerts.md#causewaydamagefound
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayTwins
         expr: causeway_twins > 0
@@ -56,14 +56,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a duplicate node id ({{ $labels.of }})"
           description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
-          runbook: docs/operating/alerts.md#causewaytwins
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayRestarts
         expr: changes(process_start_time_seconds{job="causeway"}[15m]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} was started {{ $value }} times in 15 minutes"
-          runbook: docs/operating/alerts.md#causewayrestarts
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayPeerAway
         expr: causeway_peer_away == 1
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't reach {{ $labels.peer }}"
           description: "Writes go on; those made here wait for it unless a third node can reach both."
-          runbook: docs/operating/alerts.md#causewaypeeraway
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayPushesFail
         expr: >
@@ -82,7 +82,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} answers {{ $labels.instance }}, and pushes to it fail: {{ $labels.outcome }}"
-          runbook: docs/operating/alerts.md#causewaypushesfail
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayOpsWait
         expr: causeway_peer_to_ship_oldest_seconds > 300 and deriv(causeway_peer_to_ship_ops[10m]) > 0
@@ -91,7 +91,7 @@ groups:
         annotations:
           summary: "The backlog from {{ $labels.instance }} to {{ $labels.peer }} is growing"
           description: "The oldest op has waited for {{ humanizeDuration $value }}."
-          runbook: docs/operating/alerts.md#causewayopswait
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayReplicationSlow
         expr: >
@@ -101,7 +101,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replication from {{ $labels.instance }} to {{ $labels.peer }} is slow: p99 is {{ humanizeDuration $value }}"
-          runbook: docs/operating/alerts.md#causewayreplicationslow
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDeliveryBufferFills
         expr: >
@@ -111,7 +111,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} holds many ops that wait for dependencies: {{ humanizePercentage $value }} of its buffer"
-          runbook: docs/operating/alerts.md#causewaydeliverybufferfills
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayOverloaded
         expr: >
@@ -121,7 +121,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses requests: too much at once"
-          runbook: docs/operating/alerts.md#causewayoverloaded
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDiskLow
         expr: causeway_disk_free_bytes / causeway_disk_size_bytes < 0.1
@@ -130,7 +130,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full: {{ humanizePercentage $value }} are free"
           description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
-          runbook: docs/operating/alerts.md#causewaydisklow
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDiskFills
         expr: predict_linear(causeway_disk_free_bytes[6h], 24 * 3600) < 0
@@ -138,7 +138,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day at this rate"
-          runbook: docs/operating/alerts.md#causewaydiskfills
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayCertificateExpires
         expr: (causeway_tls_certificate_expires_timestamp_seconds > 0) - time() < 7 * 24 * 3600
@@ -146,7 +146,7 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}"
           description: "Then clients and nodes that check it don't connect any more. causeway_tls_first_to_expire names it."
-          runbook: docs/operating/alerts.md#causewaycertificateexpires
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayFileBad
         expr: >
@@ -156,7 +156,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't use a file with secrets, tokens or certificates"
           description: "It goes on with what was there before, and would not start again. Its log says which file, and why."
-          runbook: docs/operating/alerts.md#causewayfilebad
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayConflictsGrow
         expr: causeway_conflicts > 0 and delta(causeway_conflicts[30m]) > 0
@@ -164,7 +164,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "More and more keys have several values: {{ $value }}"
-          runbook: docs/operating/alerts.md#causewayconflictsgrow
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayClockSkew
         expr: max_over_time(causeway_clock_ahead_seconds[5m]) > 1
@@ -172,7 +172,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Clocks differ: an op is {{ humanizeDuration $value }} ahead of the clock of {{ $labels.instance }}"
-          runbook: docs/operating/alerts.md#causewayclockskew
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayClockOffset
         expr: abs(causeway_clock_offset_seconds) > 60
@@ -180,14 +180,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ humanizeDuration $value }} from the members' median"
-          runbook: docs/operating/alerts.md#causewayclockoffset
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayRemovalStalled
         expr: causeway_horizon_lag_seconds > 3600
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} can't remove expired values"
-          runbook: docs/operating/alerts.md#causewayremovalstalled
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDoublePops
         expr: increase(causeway_double_pops_total[15m]) > 0
@@ -195,7 +195,7 @@ groups:
         annotations:
           summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
           description: "Keep queues in an ordered database: CAUSEWAY_REDIS_ORDERED, docs/redis/ordered.md."
-          runbook: docs/operating/alerts.md#causewaydoublepops
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayLostUpdates
         expr: increase(causeway_lost_updates_total[15m]) > 0
@@ -203,7 +203,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has noticed that concurrent updates hide each other"
           description: "Write each key that the log names at one node, or keep it in an ordered database: docs/redis/ordered.md."
-          runbook: docs/operating/alerts.md#causewaylostupdates
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayNoMajority
         expr: sum without (standing) (causeway_ordered_standing{standing=~"cut-off|apart"}) > 0
@@ -212,7 +212,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is cut off from the majority of its ordered databases"
           description: "It refuses their writes, or its side writes apart."
-          runbook: docs/operating/alerts.md#causewaynomajority
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayWritesApart
         expr: increase(causeway_ordered_apart_writes_total[15m]) > 0
@@ -220,7 +220,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has written to ordered databases without a majority"
           description: "Ids, locks and jobs may have repeated. Its log lines 'this node has written apart' name the keys."
-          runbook: docs/operating/alerts.md#causewaywritesapart
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayVoterLags
         # Only the primary of a majority counts: to a node that is cut off, all members lag. The alert outlasts a change of the primary.
@@ -235,7 +235,7 @@ groups:
         annotations:
           summary: "The voter {{ $labels.member }} of the cluster {{ $labels.cluster }} is away or behind"
           description: "The ordered databases survive fewer failures of other voters meanwhile."
-          runbook: docs/operating/alerts.md#causewayvoterlags
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayUnordered
         expr: causeway_ordered_standing{standing=~"unordered|upgrading"} == 1
@@ -244,7 +244,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is in no group for its ordered databases: {{ $labels.standing }}"
           description: "A peer lacks CAUSEWAY_REDIS_ORDERED, or runs release 0.4.0 or older. Ids, locks and jobs can repeat."
-          runbook: docs/operating/alerts.md#causewayunordered
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayTwoPrimaries
         expr: sum by (job, namespace, cluster) (causeway_build_info and on (job, namespace, instance) causeway_primary == 1) > 1
@@ -252,14 +252,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cluster {{ $labels.cluster }} has {{ $value }} primaries"
-          runbook: docs/operating/alerts.md#causewaytwoprimaries
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayConcurrentOrderedWrites
         expr: increase(causeway_ordered_concurrent_writes_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Two primaries have written; the log of {{ $labels.instance }} names the keys"
-          runbook: docs/operating/alerts.md#causewayconcurrentorderedwrites
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayOrderedSettingsDiffer
         expr: causeway_ordered_differing_peers > 0
@@ -267,14 +267,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} and a peer have different settings for ordered databases"
-          runbook: docs/operating/alerts.md#causewayorderedsettingsdiffer
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayLimitRefusals
         expr: increase(causeway_redis_limit_refusals_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "A limit of {{ $labels.instance }} refuses Redis commands: {{ $labels.setting }}"
-          runbook: docs/operating/alerts.md#causewaylimitrefusals
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayPeersRefused
         expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
@@ -282,7 +282,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses unauthenticated peer requests: {{ $labels.reason }}"
           description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
-          runbook: docs/operating/alerts.md#causewaypeersrefused
+          runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewaySpansLost
         expr: sum by (instance, reason) (rate(causeway_spans_lost_total[5m])) > 0
@@ -290,4 +290,4 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "Traces of {{ $labels.instance }} have gaps: {{ $labels.reason }}"
-          runbook: docs/operating/alerts.md#causewayspanslost
+          runbook: docs/help/troubleshooting.md#findings

@@ -5,6 +5,7 @@ mod scrape;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use causeway_testkit::pages::section;
 use causeway_testkit::redis::{Client, cluster};
 use causeway_testkit::{Api, Cluster, send, sized, until};
 use reqwest::Method;
@@ -175,13 +176,15 @@ async fn the_page_about_metrics_is_complete_and_true() {
 #[test]
 fn alerts_have_runbooks_and_use_documented_metrics() {
     let alerts = include_str!("../../../deploy/prometheus/alerts.yml");
-    let (metrics, runbooks) =
-        (include_str!("../../../docs/operating/observability.md"), include_str!("../../../docs/operating/alerts.md"));
-    let names: Vec<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let metrics = include_str!("../../../docs/operating/observability.md");
+    let runbooks = include_str!("../../../docs/help/troubleshooting.md");
+    let names: BTreeSet<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(names.len() > 10, "{names:?}");
-    for name in &names {
-        assert!(runbooks.contains(&format!("\n## {name}\n")), "{name} has no section in docs/operating/alerts.md");
-        assert!(alerts.contains(&format!("runbook: docs/operating/alerts.md#{}\n", name.to_lowercase())), "{name}");
+    let cells = section(runbooks, "## Findings").split(['|', ',']).map(str::trim);
+    let listed: BTreeSet<&str> = cells.filter(|cell| cell.starts_with("Causeway")).collect();
+    assert_eq!(listed, names, "the alerts of docs/help/troubleshooting.md");
+    for rule in alerts.split("- alert: ").skip(1) {
+        assert!(rule.contains("runbook: docs/help/troubleshooting.md#findings\n"), "{rule}");
     }
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     for text in [alerts, runbooks] {

@@ -14,8 +14,18 @@ const RELEASED_LINKS: &[&str] = &[
     "docs/configuration.md",
     "docs/failover.md",
     "docs/formats.md",
+    "docs/http/api.md",
     "docs/internals/formats.md",
+    "docs/operating/configuration.md",
+    "docs/operating/limits.md",
+    "docs/operating/security.md",
     "docs/operations.md#memory",
+    "docs/redis/caches.md",
+    "docs/redis/failover.md",
+    "docs/redis/moving.md",
+    "docs/redis/ordered.md",
+    "docs/redis/overview.md",
+    "docs/redis/programs.md",
     "docs/security.md",
 ];
 
@@ -29,6 +39,12 @@ const RELEASED_RUNBOOKS: &[(&str, &str)] = &[
     ("docs/operations.md", FIRST_ALERTS),
     ("docs/alerts.md", FIRST_ALERTS),
     ("docs/alerts.md", "ClockOffset DoublePops NotScraped RemovalStalled"),
+    // Since 0.4.0.
+    ("docs/operating/alerts.md", FIRST_ALERTS),
+    ("docs/operating/alerts.md", "ClockOffset DoublePops NotScraped RemovalStalled"),
+    ("docs/operating/alerts.md", "ConcurrentOrderedWrites LimitRefusals OrderedSettingsDiffer TwoPrimaries"),
+    // Since 0.5.0.
+    ("docs/operating/alerts.md", "LostUpdates NoMajority Unordered VoterLags WritesApart"),
 ];
 
 /// What builds, tests and nodes leave in a clone.
@@ -134,9 +150,11 @@ fn released_links_resolve() {
 #[test]
 fn index_lists_every_page() {
     let listed = links(include_str!("../../../docs/README.md"));
-    for (name, _) in text_files() {
-        // The pages beside the index only forward released links.
-        if let Some(page) = name.strip_prefix("docs/").filter(|page| page.contains('/') && page.ends_with(".md")) {
+    for (name, text) in text_files() {
+        if name == "docs/README.md" || text.starts_with("This page has [moved]") {
+            continue;
+        }
+        if let Some(page) = name.strip_prefix("docs/").filter(|page| page.ends_with(".md")) {
             assert!(listed.contains(&page), "docs/README.md lacks {page}");
         }
     }

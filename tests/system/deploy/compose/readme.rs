@@ -18,12 +18,12 @@ use crate::repo::readme::{README, Shell, TUTORIAL};
 const CLI: &str = include_str!("../../../../docs/operating/cli.md");
 const FAILOVER: &str = include_str!("../../../../docs/redis/failover.md");
 const GUIDE: &str = include_str!("../../../../docs/http/guide.md");
-const LOG: &str = include_str!("../../../../docs/operating/log.md");
 const OBSERVABILITY: &str = include_str!("../../../../docs/operating/observability.md");
 const OPERATIONS: &str = include_str!("../../../../docs/operating/operations.md");
 const ORDERED: &str = include_str!("../../../../docs/redis/ordered.md");
 const REDIS: &str = include_str!("../../../../docs/redis/overview.md");
 const SECURITY: &str = include_str!("../../../../docs/operating/security.md");
+const TROUBLESHOOTING: &str = include_str!("../../../../docs/help/troubleshooting.md");
 
 /// A fresh clone of the repository, and a shell in it.
 struct Clone {
@@ -77,7 +77,7 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     clone.shell.paste(CLI, &["## A first example"]);
     clone.shell.paste(OPERATIONS, &["## Check a node"]);
     clone.shell.paste(OBSERVABILITY, &["## A first look"]);
-    clone.shell.paste(LOG, &["## Reading the log"]);
+    clone.shell.paste(TROUBLESHOOTING, &["## Reading the log"]);
 
     stopped_and_started(&mut clone);
     built_anew(&mut clone, &image);
