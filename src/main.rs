@@ -140,7 +140,9 @@ async fn start_and_stop(
     let observer: Arc<dyn Observer> = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));
     let start = info_span!("start");
     let opening = {
-        let (config, observer, start) = (config.clone(), observer.clone(), start.clone());
+        let config = config.clone();
+        let observer = observer.clone();
+        let start = start.clone();
         spawn_blocking(move || start.in_scope(|| start_node(&config, options, observer)))
     };
     let mut running = tokio::select! {

@@ -92,7 +92,8 @@ pub(super) fn serve(
 ) -> Vec<ListenerTask> {
     let ServerParts { node, registry, mut api, guard, tls, stop, workers } = parts;
     let [[bodies, redis_bodies], [answers, redis_answers]] = port_budgets(config, node, &api);
-    (api.bodies, api.answers) = (bodies, answers);
+    api.bodies = bodies;
+    api.answers = answers;
     let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
     let redis =
         listeners.redis.map(|listener| (listener, redis_options(config, &api, redis_bodies, redis_answers, registry)));
@@ -103,11 +104,9 @@ pub(super) fn serve(
         + config.redis_max_connections * (usize::from(redis.is_some()) + usize::from(listeners.sentinel.is_some()));
     let http_connections = max_connections(config.max_connections, all_wanted);
     let mut options = |whose: &'static str, tls, max_connections| {
-        let metrics = listen::ListenerMetrics::register(registry, whose);
-        limits.push(connection_limit(whose, metrics.clone()));
-        let (idle_timeout, stop_grace) = (Duration::from_millis(config.keep_alive_ms), REQUESTS_GRACE);
-        let workers = Some(workers.clone());
-        ListenOptions { idle_timeout, stop_grace, workers, tls, metrics, max_connections, ..ListenOptions::default() }
+        let options = ListenOptions { tls, max_connections, ..listen_options(config, registry, workers, whose) };
+        limits.push(connection_limit(whose, options.metrics.clone()));
+        options
     };
     let shutdown = || {
         let mut stopping = stop.subscribe();
@@ -153,6 +152,16 @@ pub(super) fn serve(
         .push(tokio::spawn(watched("the HTTP port", listen::serve(listeners.clients, clients, options, shutdown()))));
     tokio::spawn(watched("the check of the limits", watches::watch(limits, node.clone())));
     servers
+}
+
+fn listen_options(config: &Config, registry: &Registry, workers: &Arc<Workers>, whose: &'static str) -> ListenOptions {
+    ListenOptions {
+        idle_timeout: Duration::from_millis(config.keep_alive_ms),
+        stop_grace: REQUESTS_GRACE,
+        workers: Some(workers.clone()),
+        metrics: listen::ListenerMetrics::register(registry, whose),
+        ..ListenOptions::default()
+    }
 }
 
 /// Gives the node's reports the sums of the counters that the metrics have, so that a request counts nothing more.

@@ -81,7 +81,8 @@ pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
     }
     // Handle signals before the file is created: a stop must remove the unfinished file.
     let stop = |kind| signal(kind).map_err(|error| CliError::Failed(format!("can't wait for signals: {error}")));
-    let (mut interrupt, mut terminate) = (stop(SignalKind::interrupt())?, stop(SignalKind::terminate())?);
+    let mut interrupt = stop(SignalKind::interrupt())?;
+    let mut terminate = stop(SignalKind::terminate())?;
     let mut written = BackupFile::create(file, *force).map_err(|error| match error {
         BackupError::Exists { path } if path == *file => {
             CliError::Usage(format!("{} is there already; --force replaces it", path.display()))
@@ -211,8 +212,10 @@ fn print(file: &Path, summary: &BackupSummary, json: bool, before: &str) -> Resu
 
 fn summary_line(file: &Path, summary: &BackupSummary, before: &str) -> String {
     let BackupSummary { cluster, node, taken, keys, bytes, .. } = summary;
-    let (file, taken) = (file.display(), output::time(*taken));
-    let (keys, bytes) = (counted(*keys, "key"), counted(*bytes, "byte"));
+    let file = file.display();
+    let taken = output::time(*taken);
+    let keys = counted(*keys, "key");
+    let bytes = counted(*bytes, "byte");
     format!("{before}{file}: {keys}, {bytes}, node {node} of cluster '{cluster}' as of {taken}")
 }
 

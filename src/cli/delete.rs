@@ -56,7 +56,9 @@ pub(super) async fn run(delete: &DeleteArgs) -> Result<(), CliError> {
 
 /// Repeats the request until the node has no more keys to delete.
 async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawRequest) -> Result<(), CliError> {
-    let (mut total, mut acknowledged, mut answers) = (0, Ok(()), Vec::new());
+    let mut total = 0;
+    let mut acknowledged = Ok(());
+    let mut answers = Vec::new();
     loop {
         let answer = write.send(client, request.clone(), "run the command again to delete the rest").await;
         if answer.is_err() && total > 0 {

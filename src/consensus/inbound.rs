@@ -80,7 +80,8 @@ async fn install(member: &RaftMember, ballot: Ballot, snapshot: GroupSnapshot) -
 }
 
 async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
-    let (context, journal) = (&member.state.context, &member.state.journal);
+    let context = &member.state.context;
+    let journal = &member.state.journal;
     let deadline = Instant::now() + HOLD;
     if let Some(previous) = call.previous.filter(|_| call.may_overtake) {
         let mut appended = journal.appended.subscribe();
@@ -90,7 +91,8 @@ async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
         member.state.open.give_up();
     }
     let count_ready = |view: &View| ready_entries(&call.entries, &journal.log.lock(), view);
-    let (mut previous, mut passed) = (call.previous, 0);
+    let mut previous = call.previous;
+    let mut passed = 0;
     loop {
         let ready = count_ready(&context.durable()).max(passed);
         let answer = pass(member, &call, previous, &call.entries[passed..ready]).await?;

@@ -72,7 +72,8 @@ impl Leadership {
 
     /// Runs a batch in a task of its own, so that it ends even if its client goes.
     pub(crate) fn start(&self, id: BatchId, batch: ForwardedBatch) {
-        let (bytes, running_bytes) = (batch.size(), self.running_bytes.clone());
+        let bytes = batch.size();
+        let running_bytes = self.running_bytes.clone();
         running_bytes.fetch_add(bytes, Ordering::Relaxed);
         let proposal = self.proposal(Some(id));
         let running = self.context.host.run(batch, RunMode::Proposed(proposal.clone()));

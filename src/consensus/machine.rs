@@ -32,7 +32,8 @@ pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 /// Returns when the replica has applied the entries. `note_taken` learns whether it takes their ops.
 async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: impl Fn(bool)) -> Result<(), FormatError> {
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
-    let (mut lacking, durable) = (Vec::new(), context.durable());
+    let mut lacking = Vec::new();
+    let durable = context.durable();
     for entry in entries {
         if let GroupPayload::Writes(SharedWrites(writes)) = &entry.payload
             && writes.last_op.is_some_and(|last| !durable.ancestry.covers(&durable.vector, last))

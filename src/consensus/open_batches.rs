@@ -54,7 +54,8 @@ impl OpenBatches {
             table.next_number += 1;
             table.open.insert(number, OpenBatch { outcome, is_half_done: false });
         }
-        let (numbers, is_too_late) = (first..table.next_number, table.term != term);
+        let numbers = first..table.next_number;
+        let is_too_late = table.term != term;
         if is_too_late {
             self.settle_in(&mut table, numbers, &BatchOutcome::Declined);
         }

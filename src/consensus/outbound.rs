@@ -78,7 +78,8 @@ impl RaftLink {
         let bytes = entries.iter().map(GroupEntry::size).sum();
         // No other heartbeat leaves while one is under way.
         let timeout = if entries.is_empty() && !may_overtake { FRESH } else { disk_timeout(bytes) };
-        let (ballot, committed) = (raft::ballot(request.vote), request.leader_commit.map(raft::entry_id));
+        let ballot = raft::ballot(request.vote);
+        let committed = request.leader_commit.map(raft::entry_id);
         let call = GroupCall::Append(AppendCall { ballot, previous, entries, committed, may_overtake });
         match self.call(call, bytes, timeout).await? {
             GroupAnswer::Appended(matched) if (previous..=last).contains(&matched) => {

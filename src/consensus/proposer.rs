@@ -68,7 +68,9 @@ fn draft_entry(
     member: &MemberState,
 ) -> (EntryWrites, Vec<StepCompletion>) {
     let mut writes = EntryWrites { primary: member.own.node, vector: draft.base().clone(), ..EntryWrites::default() };
-    let (mut completions, mut bytes, began) = (Vec::new(), 0, Instant::now());
+    let mut completions = Vec::new();
+    let mut bytes = 0;
+    let began = Instant::now();
     while bytes < FULL_BYTES
         && began.elapsed() < DRAFT_TIME
         && let Some(DraftJob { batch, step }) = jobs.pop_front()

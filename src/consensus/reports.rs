@@ -90,7 +90,8 @@ impl HeardPeers {
 
     /// `own` is this node's last report. The result has it with the present list and peers.
     pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, mut own: VoterReport) -> VoterReports<'a> {
-        let (mut peers, mut outsiders) = (Vec::new(), Vec::new());
+        let mut peers = Vec::new();
+        let mut outsiders = Vec::new();
         for answer in self.0.iter().filter_map(HeardPeer::answer) {
             match answer {
                 PeerNews::Voter(report) => peers.push(report.clone()),

@@ -91,8 +91,8 @@ async fn fetch(member: &RaftMember, id: BatchId, keeper: VoterId) -> Option<Batc
         let request = member.state.request(keeper, GroupCall::FetchReplies(id));
         match member.state.context.call(&url, request, 0, CALL_TIMEOUT).await {
             Ok(GroupAnswer::Outcome(_, outcome)) => {
-                let (context, request) =
-                    (member.state.context.clone(), member.state.request(keeper, GroupCall::DropReplies(id)));
+                let context = member.state.context.clone();
+                let request = member.state.request(keeper, GroupCall::DropReplies(id));
                 tokio::spawn(async move { context.call(&url, request, 0, CALL_TIMEOUT).await });
                 return Some(outcome);
             }
@@ -106,7 +106,9 @@ async fn fetch(member: &RaftMember, id: BatchId, keeper: VoterId) -> Option<Batc
 pub(crate) async fn keep_sending(member: Arc<RaftMember>, mut waiting: mpsc::UnboundedReceiver<Arc<WaitingBatch>>) {
     // Each task returns the bytes of its bundle.
     let mut bundles = JoinSet::<usize>::new();
-    let (mut bytes_under_way, mut last_sent, mut next) = (0, Instant::now(), None);
+    let mut bytes_under_way = 0;
+    let mut last_sent = Instant::now();
+    let mut next = None;
     loop {
         if next.is_none() {
             next = waiting.recv().await;
@@ -123,7 +125,8 @@ pub(crate) async fn keep_sending(member: Arc<RaftMember>, mut waiting: mpsc::Unb
         {
             bytes_under_way -= bytes;
         }
-        let (mut batches, mut bytes) = (Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut bytes = 0;
         while let Some(item) = next.take_if(|item| item.leader == leader && bytes < FULL_BYTES) {
             batches.extend(item.content.lock().take().inspect(|(batch, _)| bytes += batch.size()));
             next = waiting.try_recv().ok();
@@ -145,7 +148,8 @@ async fn send_bundle(
     batches: Vec<(ForwardedBatch, OutcomeSender)>,
     bytes: usize,
 ) {
-    let (context, open) = (&member.state.context, &member.state.open);
+    let context = &member.state.context;
+    let open = &member.state.open;
     let (batches, outcomes): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
     let mut cleared = open.cleared.subscribe();
     let Some(first) = open.open(leader.term, outcomes) else { return };

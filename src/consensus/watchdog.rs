@@ -82,7 +82,8 @@ impl Watchdog {
         has_majority: bool,
         has_other_majority: bool,
     ) -> Option<&'static str> {
-        let (mut state, now) = (self.0.lock(), Instant::now());
+        let mut state = self.0.lock();
+        let now = Instant::now();
         if state.round_began.is_some_and(|began| now - began >= PROBE_AFTER) {
             journal.probe();
         }

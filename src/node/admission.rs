@@ -187,7 +187,8 @@ mod tests {
     #[test]
     fn permits_shrink_while_answers_are_late() {
         for (requests, few) in [(100, FEW), (2, 2)] {
-            let (admission, start) = (Admission::new(AdmissionLimit { requests, ..LIMIT }), Instant::now());
+            let admission = Admission::new(AdmissionLimit { requests, ..LIMIT });
+            let start = Instant::now();
             answer(&admission, start, 10 * GRACE);
             assert_eq!(free_permits(&admission), requests, "one stalled commit");
             answer(&admission, start, 11 * GRACE);

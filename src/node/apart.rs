@@ -19,7 +19,8 @@ impl ApartCounter {
         if !visible.op.is_ordered || visible.from.is_some() {
             return false;
         }
-        let (mut counted, now_ms) = (self.writes.lock(), visible.received.0);
+        let mut counted = self.writes.lock();
+        let now_ms = visible.received.0;
         let apart = counted.get_or_insert_default();
         if now_ms.abs_diff(apart.last_written_ms) >= INCIDENT_GAP_MS {
             apart.first_written_ms = now_ms;

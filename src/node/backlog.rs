@@ -78,7 +78,8 @@ pub(super) struct StagingPause<'a> {
 impl<'a> StagingPause<'a> {
     /// Blocks until it has the large turn and the backlog has no large op, or the node stops.
     pub(super) fn begin(inbox: &'a Inbox, account: &Account) -> Self {
-        let (_turn, (begin, begun)) = (account.large_turn().blocking_lock_owned(), oneshot::channel());
+        let _turn = account.large_turn().blocking_lock_owned();
+        let (begin, begun) = oneshot::channel();
         let _ = inbox.send(Command::Pause(begin));
         let _ = begun.blocking_recv();
         Self { inbox, _turn }

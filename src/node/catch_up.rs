@@ -155,7 +155,8 @@ impl CatchUpTracker {
     }
 
     fn state_at(&self, now: MonoMs, links: &[LinkView], is_new: bool) -> CatchUp {
-        let (mut stalling_peer, mut has_reached_one) = (None, false);
+        let mut stalling_peer = None;
+        let mut has_reached_one = false;
         let has_reached_all = self.targets.iter().all(|target| matches!(target, PeerTarget::Reached { .. }));
         for (target, link) in self.targets.iter().zip(links) {
             let is_away = link.away_since.is_some();

@@ -173,7 +173,8 @@ impl DiskReserve {
     fn take_for_at(&self, now: u64, demand: SpaceDemand) -> Result<(), DiskReserveReached> {
         self.check(now);
         let SpaceDemand { bytes, spender, exempt_growth } = demand;
-        let (bytes, min_free) = (bytes as u64, spender.must_leave(self.min_free));
+        let bytes = bytes as u64;
+        let min_free = spender.must_leave(self.min_free);
         let taken = self.subtract(bytes, min_free).or_else(|free| match exempt_growth {
             Some(growth) if self.take_exempt(bytes, growth as u64) => Ok(()),
             _ => Err(free),
@@ -265,8 +266,10 @@ mod tests {
 
     /// A reserve of 100 bytes, the disk's answer, and how often the disk was asked.
     fn reserve(free: u64) -> (DiskReserve, Arc<AtomicU64>, Arc<AtomicU64>) {
-        let (free, asked) = (Arc::new(AtomicU64::new(free)), Arc::new(AtomicU64::new(0)));
-        let (disk, count) = (free.clone(), asked.clone());
+        let free = Arc::new(AtomicU64::new(free));
+        let asked = Arc::new(AtomicU64::new(0));
+        let disk = free.clone();
+        let count = asked.clone();
         let ask = move || {
             count.fetch_add(1, Ordering::Relaxed);
             disk.load(Ordering::Relaxed)

@@ -43,7 +43,9 @@ impl GarbageSearch {
     fn next_changes(&mut self) -> Result<Vec<(Key, Change)>, Unreadable> {
         let storage = self.node.disk();
         let mut changes = Vec::new();
-        let (mut elements, mut bytes, mut read_bytes) = (0, 0, 0);
+        let mut elements = 0;
+        let mut bytes = 0;
+        let mut read_bytes = 0;
         while let Some(key) = self.keys.front().filter(|_| bytes < MAX_BYTES).cloned() {
             let (garbage, rest) = match self.begun.take() {
                 Some(begun) => begun,
@@ -88,12 +90,14 @@ pub async fn keep_removing_expired(node: NodeHandle) {
 /// Removes the garbage of one batch of keys: with a proposal in the ordered databases, and otherwise in the others.
 /// Returns whether more may be due.
 async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool {
-    let (searching, is_ordered) = (node.clone(), proposal.is_some());
+    let searching = node.clone();
+    let is_ordered = proposal.is_some();
     // The store notes a damaged record, and the owner logs it.
     let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching, is_ordered)).await else {
         return false;
     };
-    let (is_full, mut has_removed) = (search.is_full, false);
+    let is_full = search.is_full;
+    let mut has_removed = false;
     while !search.keys.is_empty() {
         let found = spawn_blocking(move || search.next_changes().map(|changes| (search, changes))).await;
         let Ok(Ok((continued, entries))) = found else { return false };
@@ -123,7 +127,8 @@ fn begin_search(node: &NodeHandle, is_ordered: bool) -> Result<Option<GarbageSea
         return Ok(None);
     };
     let ordered = node.ordering().removed_by_primary();
-    let (snapshot, mut keys) = (node.snapshot()?, VecDeque::new());
+    let snapshot = node.snapshot()?;
+    let mut keys = VecDeque::new();
     for through in if is_ordered { view.all_due_removals() } else { view.due_removals(node.members().own) } {
         keys.extend(
             snapshot.removals(through, MAX_KEYS - keys.len(), &|key| ordered.has(database_of(key)) == is_ordered)?,

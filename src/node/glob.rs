@@ -27,7 +27,8 @@ impl<'a> Glob<'a> {
 
     /// Returns the bytes with which all matches begin.
     pub fn prefix(self) -> Vec<u8> {
-        let (mut prefix, mut pattern) = (Vec::new(), self.0);
+        let mut prefix = Vec::new();
+        let mut pattern = self.0;
         while let [b'\\', byte, rest @ ..] | [byte, rest @ ..] = pattern
             && !b"*?[".contains(&pattern[0])
         {

@@ -152,7 +152,9 @@ fn since(steps: &VecDeque<LatencyStep>, now: WallMs, count: u64) -> impl Iterato
 }
 
 fn summary<'a>(steps: impl Iterator<Item = &'a LatencyStep>) -> Option<LatencyReport> {
-    let (mut ops, mut max_us, mut classes) = (0, 0, [0u64; CLASSES]);
+    let mut ops = 0;
+    let mut max_us = 0;
+    let mut classes = [0u64; CLASSES];
     for step in steps {
         ops += step.ops;
         max_us = max_us.max(step.max_us);
@@ -189,7 +191,8 @@ fn end_us(class: usize) -> u64 {
     if class == 0 {
         return FIRST_CLASS_US;
     }
-    let (doubling, quarter) = ((class as u64 - 1) / 4, (class as u64 - 1) % 4);
+    let doubling = (class as u64 - 1) / 4;
+    let quarter = (class as u64 - 1) % 4;
     (FIRST_CLASS_US << doubling) / 4 * (5 + quarter)
 }
 
@@ -232,7 +235,9 @@ mod tests {
 
     #[test]
     fn latencies_cover_only_acknowledged_ops() {
-        let (history, start, peer) = (History::behind(0), Instant::now(), NodeId(1));
+        let history = History::behind(0);
+        let start = Instant::now();
+        let peer = NodeId(1);
         let after = |ms| start + Duration::from_millis(ms);
         history.accepted(range(1, 90), start);
         history.accepted(range(91, 100), after(5));

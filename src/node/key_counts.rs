@@ -31,7 +31,8 @@ impl KeyCounter {
     }
 
     pub async fn until_counted(&self) -> Result<(), StorageError> {
-        let (storage, now) = (self.storage.clone(), self.views.cluster_time());
+        let storage = self.storage.clone();
+        let now = self.views.cluster_time();
         if self.storage.disk().counted_keys(now).is_some() {
             return Ok(());
         }

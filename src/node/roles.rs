@@ -131,7 +131,8 @@ impl Roles {
             fitness => fitness,
         };
         choice.decide(now, fitness);
-        let (report, directory) = (choice.report(), choice.directory());
+        let report = choice.report();
+        let directory = choice.directory();
         if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
             tracing::info!(term = report.term, "node {primary} is the primary");
         }

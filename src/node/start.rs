@@ -171,7 +171,8 @@ fn parts(
     let messages = Arc::new(MessageOutlet::default());
     let views = Arc::new(Views::new(own, published, inbox.clone(), epoch));
     let transfers = Arc::new(Transfers::new(peers.len()));
-    let (writes, pushes) = (Admission::new(options.admission), Admission::new(options.admission));
+    let writes = Admission::new(options.admission);
+    let pushes = Admission::new(options.admission);
     let disk_reserve = disk_reserve(options.min_free_bytes, storage.clone(), [&writes, &pushes], transfers.clone());
     let health = Arc::new(NodeHealth {
         views: views.clone(),

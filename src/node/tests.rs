@@ -75,7 +75,8 @@ fn write(key: &str, value: &str) -> Write {
 }
 
 fn spawn_write(node: &NodeHandle, key: &str, value: &str) -> JoinHandle<Result<AcceptedWrite, SubmitError>> {
-    let (node, write) = (node.clone(), write(key, value));
+    let node = node.clone();
+    let write = write(key, value);
     tokio::spawn(async move { node.write(write).await })
 }
 
@@ -137,7 +138,8 @@ async fn nothing_is_staged_beside_many_records_or_a_large_op() {
         let handle = node.handle.clone();
         let first = tokio::spawn(async move { handle.write(first).await });
         node.until_waiting(1).await;
-        let (handle, (running, ran)) = (node.handle.clone(), tokio::sync::oneshot::channel());
+        let handle = node.handle.clone();
+        let (running, ran) = tokio::sync::oneshot::channel();
         let decide = move |keys: &KeyReader<'_>| {
             let _ = running.send(());
             Ok::<_, AnyError>((!keys.snapshot.siblings("0")?.is_empty(), write("k", "v")))
@@ -167,7 +169,8 @@ async fn large_write_is_staged_during_a_commit() {
     let mut writes = Vec::new();
     // The first write goes to the disk, and each of the others must see the one before.
     for before in 0..3 {
-        let (handle, (staging, staged)) = (node.handle.clone(), tokio::sync::oneshot::channel());
+        let handle = node.handle.clone();
+        let (staging, staged) = tokio::sync::oneshot::channel();
         let decide = move |keys: &KeyReader<'_>| {
             staging.send(keys.staged_keys(std::ops::Bound::Unbounded).count()).unwrap();
             Ok::<_, AnyError>(((), write(&before.to_string(), "v")))
@@ -241,7 +244,8 @@ async fn a_read_only_node_trims_nothing() {
     wait_until(|| count(&node.storage.trims) > 0).await;
     node.storage.fail.store(true, Ordering::SeqCst);
     node.write(write("k", "lost")).await.unwrap_err();
-    let (trims, looks) = (count(&node.storage.trims), count(&node.storage.looks));
+    let trims = count(&node.storage.trims);
+    let looks = count(&node.storage.looks);
     wait_until(|| count(&node.storage.looks) >= looks + 2).await;
     assert_eq!(count(&node.storage.trims), trims);
 }
@@ -345,9 +349,11 @@ async fn other_commands_overtake_slow_transactions() {
     const TRANSACTIONS: usize = 8;
     let node = TestNode::start(options(ROOMY));
     let (all_queued, queueing) = mpsc::channel::<()>();
-    let (queueing, runs) = (Arc::new(Mutex::new(queueing)), Arc::new(Mutex::new(Vec::new())));
+    let queueing = Arc::new(Mutex::new(queueing));
+    let runs = Arc::new(Mutex::new(Vec::new()));
     let slow = |number| {
-        let (queueing, runs) = (queueing.clone(), runs.clone());
+        let queueing = queueing.clone();
+        let runs = runs.clone();
         node.transact(1, None, move |reader| {
             let _ = queueing.lock().unwrap().recv();
             std::thread::sleep(STEP_TIME);

@@ -139,7 +139,8 @@ pub async fn keep_removing_tombstones(node: NodeHandle) {
 async fn remove_all_spent(node: &NodeHandle, stable: &StableOps) -> Result<(), SubmitError> {
     let mut after = None;
     loop {
-        let (walking, stable) = (node.clone(), stable.clone());
+        let walking = node.clone();
+        let stable = stable.clone();
         // The store notes a damaged record, and the owner logs it.
         let Ok(Ok((found, passed))) = spawn_blocking(move || walk(&walking, &stable, after)).await else {
             return Ok(());

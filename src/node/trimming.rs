@@ -156,7 +156,8 @@ mod tests {
 
     #[test]
     fn low_disk_keeps_only_what_peers_lack_and_not_more_than_the_keys() {
-        let (young, mut trimming) = (sections(&[10 * MIB; 5], 0), TrimPolicy::new(1_024 * MIB));
+        let young = sections(&[10 * MIB; 5], 0);
+        let mut trimming = TrimPolicy::new(1_024 * MIB);
         trimming.low_on_space = Some(50 * MIB);
         assert_eq!(trimming.through(&young, &peers(&[Some(35)]), NOW), Some(30));
         assert_eq!(trimming.through(&young, &peers(&[None]), NOW), None);

@@ -59,7 +59,8 @@ impl Writers {
     fn take_turn(&self) -> Result<(), InboxClosed> {
         let mut owner = self.owner.lock().map_err(|_| InboxClosed)?;
         // Commands are taken under the lock, which keeps them in order.
-        let (mut commands, mut first_transaction) = (self.inbox.take(), None);
+        let mut commands = self.inbox.take();
+        let mut first_transaction = None;
         let is_due = |(command, _): &mut (Command, usize)| {
             !matches!(command, Command::Transaction(..))
                 || first_transaction.get_or_insert_with(Instant::now).elapsed() < STEP_TIME
@@ -68,7 +69,8 @@ impl Writers {
         if !commands.is_empty() {
             self.inbox.put_back(commands)?;
         }
-        let (has_stopped, timeout) = (owner.has_stopped(), owner.timeout());
+        let has_stopped = owner.has_stopped();
+        let timeout = owner.timeout();
         let writes = owner.open_writes();
         drop(owner);
         match work {

@@ -83,7 +83,8 @@ pub(super) struct Registration<'a> {
 
 impl ClientRegistry {
     pub(super) fn register(&self, endpoints: Endpoints) -> Registration<'_> {
-        let (id, opened) = (self.last_id.fetch_add(1, Ordering::Relaxed) + 1, Instant::now());
+        let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
+        let opened = Instant::now();
         let (session, buffers) = Default::default();
         let activity =
             ClientActivity { session, command: None, active: opened, is_blocked: false, queued: None, buffers };

@@ -48,7 +48,8 @@ impl ScanCursors {
     }
 
     pub(super) fn find(&self, cursor: u64) -> Option<Arc<[u8]>> {
-        let (place, queue) = (NUMBERS.contains(&cursor).then(|| cursor - NUMBERS.start)?, self.0.lock());
+        let place = NUMBERS.contains(&cursor).then(|| cursor - NUMBERS.start)?;
+        let queue = self.0.lock();
         queue.keys.get(usize::try_from((place + NUMBER_COUNT - queue.first) % NUMBER_COUNT).ok()?).cloned()
     }
 }

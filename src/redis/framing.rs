@@ -57,7 +57,8 @@ impl RawCommand {
 
     /// Reverses [`bytes`](Self::bytes).
     pub(super) fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
-        let (mut rest, mut words) = (&bytes[..], 0);
+        let mut rest = &bytes[..];
+        let mut words = 0;
         while !rest.is_empty() {
             let (length, after) = rest.split_first_chunk()?;
             rest = after.get(u32::from_le_bytes(*length) as usize..)?;
@@ -306,7 +307,8 @@ fn protocol_error(problem: &str) -> CommandError {
 
 /// Splits a line at blanks, except inside quotes. `None`: a quote is not closed, or a word continues after it.
 fn split_inline(line: &[u8]) -> Option<RawCommand> {
-    let (mut command, mut rest) = (RawCommand::default(), line.trim_ascii_start());
+    let mut command = RawCommand::default();
+    let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {
         let plain = rest.iter().take_while(|byte| !byte.is_ascii_whitespace() && !b"\"'".contains(byte)).count();
         let mut word = rest[..plain].to_vec();

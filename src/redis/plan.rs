@@ -64,7 +64,8 @@ impl Plan {
 
     /// Notes how many of the steps the primary has finished.
     pub(super) fn adapt_window(&mut self, finished: usize) {
-        let (sent, window) = (self.range.len(), &mut self.lessons.window);
+        let sent = self.range.len();
+        let window = &mut self.lessons.window;
         *window = if finished < sent { Some(2 * (finished + 1)) } else { window.map(|steps| steps.max(2 * sent)) };
     }
 

@@ -129,7 +129,9 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
 fn run(batches: Vec<MovedBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(MovedBatch, bool)>>, TransactionWrite) {
     let write = Write { may_skip_sync: true, ..Write::new(Vec::with_capacity(batches.len())) };
     let mut all = TransactionWrite { write, growth: Growth::None };
-    let (is_alone, slice_end, mut is_late) = (batches.len() == 1, Instant::now() + TIME_SLICE, false);
+    let is_alone = batches.len() == 1;
+    let slice_end = Instant::now() + TIME_SLICE;
+    let mut is_late = false;
     let run_one = |mut batch: MovedBatch| {
         if is_late {
             return Err(Need::OwnOp.into());

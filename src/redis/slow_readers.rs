@@ -55,14 +55,16 @@ impl SlowReaders {
 
     /// Closes the connection that holds the most, for a client that wants so many bytes in all. Returns whether it did.
     fn close_one_for(&self, wanted: usize, clients: &ClientRegistry) -> bool {
-        let (room, waiters) = (pipeline_bytes(&self.answers), self.answers.waiting_buffers());
+        let room = pipeline_bytes(&self.answers);
+        let waiters = self.answers.waiting_buffers();
         if wanted * waiters > room || !self.searches.allows(SEARCH_INTERVAL) {
             return false;
         }
         let open = clients.all();
         let held = Vec::from_iter(open.iter().map(|client| client.activity().buffers.charged_output));
         let Some(index) = greediest(&held, waiters, wanted, room) else { return false };
-        let (client, bytes) = (&open[index], held[index]);
+        let client = &open[index];
+        let bytes = held[index];
         clients.kill(client);
         tracing::warn!(
             client = %client.endpoints.remote,

@@ -58,7 +58,8 @@ pub(super) struct Socket<'a> {
 impl<'a> Socket<'a> {
     pub(super) fn new(server: &'a ServerState, client: &'a ClientEntry, stream: &'a mut dyn ClientStream) -> Self {
         let queue = |budget: &Arc<Budget>| ByteQueue::new(budget.lease(ALLOWANCE_BYTES));
-        let (input, output) = (queue(&server.options.bodies), queue(&server.options.answers));
+        let input = queue(&server.options.bodies);
+        let output = queue(&server.options.answers);
         Self {
             stream,
             server,
@@ -88,7 +89,8 @@ impl<'a> Socket<'a> {
 
     async fn wait_for_reader(&mut self) -> io::Result<()> {
         let ServerState { options, slow_readers, clients, .. } = self.server;
-        let (unread, may_run_ahead) = (self.output.len(), self.is_trusted && self.output.large_lease.is_none());
+        let unread = self.output.len();
+        let may_run_ahead = self.is_trusted && self.output.large_lease.is_none();
         tokio::select! {
             biased;
             moved = self.until(Self::has_room_for_replies) => moved?,

@@ -74,7 +74,8 @@ impl<'a> BatchStats<'a> {
 
     /// Takes the lookups of the command that has just run.
     pub(super) fn end(&mut self, spec: &CommandSpec, keys: &Keyspace<'_>) {
-        let (Lookups { hits, misses }, most) = (keys.take_lookups(), spec.counted_lookups());
+        let Lookups { hits, misses } = keys.take_lookups();
+        let most = spec.counted_lookups();
         self.lookups.hits += hits.min(most);
         self.lookups.misses += misses.min(most);
         self.clock = Instant::now();

@@ -220,7 +220,8 @@ fn label_of(steps: &[Step]) -> Option<(usize, &'static str)> {
 }
 
 fn span(name: &str, steps: &[Step], database: usize) -> Span {
-    let (name, commands) = (name.to_ascii_uppercase(), steps.iter().flat_map(Step::commands).count());
+    let name = name.to_ascii_uppercase();
+    let commands = steps.iter().flat_map(Step::commands).count();
     info_span!(
         "request",
         otel.name = name,

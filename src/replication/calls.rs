@@ -80,7 +80,8 @@ impl PeerCalls {
 
     /// Asks the peer for the challenge that requests must name.
     async fn hello(&self, wire: &PeerConnection<'_>, keys: &Keyring) -> Result<Challenge, PushFailure> {
-        let (body, empty) = (CallBody::from(Vec::new()), auth::digest(&[]));
+        let body = CallBody::from(Vec::new());
+        let empty = auth::digest(&[]);
         let reply = match self.signed(wire, keys, HELLO_CALL, None, body, empty).await? {
             Ok(reply) => reply,
             Err(reply) => return Err(refused(&reply)),

@@ -75,9 +75,11 @@ impl PeerConnection<'_> {
         let request = request.header(CONTENT_TYPE, message::CONTENT_TYPE).header(CONTENT_LENGTH, body.len());
         let response = request.body(in_chunks(body, self.progress.clone())).send().await.map_err(failed)?;
         self.progress.note();
-        let (status, headers) = (response.status(), response.headers());
+        let status = response.status();
+        let headers = response.headers();
         let content_type = headers.get(CONTENT_TYPE).map_or_else(Vec::new, |found| found.as_bytes().to_vec());
-        let (proof, wanted) = (text(headers, &HeaderName::from_static(auth::HEADER)), text(headers, &WWW_AUTHENTICATE));
+        let proof = text(headers, &HeaderName::from_static(auth::HEADER));
+        let wanted = text(headers, &WWW_AUTHENTICATE);
         let body = self.read(response, if path == GROUP_CALL { MAX_REPLIES_BYTES } else { MAX_ANSWER_BYTES }).await?;
         Ok(PeerReply { status, content_type, proof, wanted, body })
     }

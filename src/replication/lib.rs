@@ -123,8 +123,8 @@ pub fn spawn(
     }
     let role_runtime = options.role_runtime.clone().unwrap_or_else(Handle::current);
     if handle.ordering().settings().is_some() {
-        let (node, calls) =
-            (handle.clone(), GroupCalls::new(handle.members().own, options.clone(), role_runtime.clone()));
+        let node = handle.clone();
+        let calls = GroupCalls::new(handle.members().own, options.clone(), role_runtime.clone());
         let ordering = async move { node.ordering().keep_ordering(Arc::new(calls)).await };
         senders.spawn_on(watched("the group of the ordered databases", ordering), &role_runtime);
     }

@@ -101,7 +101,8 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
         timeout(REPORT_TIMEOUT, to_bytes(request.into_body(), MAX_REQUEST_BYTES)).await.map_err(CallRefusal::late)?;
     let bytes = bytes.map_err(|error| bad(format!("the request is incomplete or too long: {error}")))?;
     let request = report::decode_request(&bytes).map_err(|error| bad(error.to_string()))?;
-    let (own, cluster) = (node.members().own, node.members().cluster.clone());
+    let own = node.members().own;
+    let cluster = node.members().cluster.clone();
     let refused = |status, why: Rejection| Err(CallRefusal::Bad(status, why.to_string()));
     if request.cluster != *cluster {
         return refused(StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster });

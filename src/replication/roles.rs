@@ -21,10 +21,12 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Asks one peer again and again, until the node has ended. The peer is away after two failures in a row, because the first
 /// may come from a stale connection. A peer of an incompatible release is away, too: its clients don't get this node's writes.
 pub(super) async fn keep_asking(link: LinkId, transport: Transport, node: NodeHandle) {
-    let (cluster, from) = (node.members().cluster.to_string(), Some(node.members().own.0));
+    let cluster = node.members().cluster.to_string();
+    let from = Some(node.members().own.0);
     let mut has_failed = false;
     loop {
-        let (to, began) = (node.view().links[link.0].node.map(|node| node.0), Instant::now());
+        let to = node.view().links[link.0].node.map(|node| node.0);
+        let began = Instant::now();
         let request = report::encode_request(&ReportRequest { cluster: cluster.clone(), to, about: None, from });
         let answer = transport.role(request, ROLE_TIMEOUT).await.ok();
         let is_first_failure = answer.is_none() && !has_failed;

@@ -178,7 +178,9 @@ impl Sender {
         let expected = push.to;
         let (batch, span) = self.batch(push, wanted.clone(), probe || state).await;
         let (bytes, carried) = batch.as_ref().map_or((0, Vec::new()), |batch| (batch.body.len(), batch.ops.clone()));
-        let (transport, handle, link) = (self.transport.clone(), self.handle.clone(), self.link);
+        let transport = self.transport.clone();
+        let handle = self.handle.clone();
+        let link = self.link;
         let send = async move {
             let began = Instant::now();
             let answer = transport.push(batch?.body).await?;
@@ -283,8 +285,10 @@ impl Sender {
         if wanted.is_empty() {
             return (Ok(EncodedPush { body: encode(&push, &[]), ops: wanted }), Span::none());
         }
-        let (handle, limit) = (self.handle.clone(), self.limit);
-        let (observer, url) = (self.observer.clone(), self.transport.url.clone());
+        let handle = self.handle.clone();
+        let limit = self.limit;
+        let observer = self.observer.clone();
+        let url = self.transport.url.clone();
         let is_in_memory = handle.disk().has_ops_in_memory(&wanted);
         let read = move || {
             let stored = if probe { Ok(Vec::new()) } else { handle.disk().ops(&wanted, limit) };
@@ -310,7 +314,8 @@ impl Sender {
         let full = self.transport.options.batch;
         match failure {
             None => {
-                let (ops, bytes) = (ops.saturating_mul(2), bytes.saturating_mul(2));
+                let ops = ops.saturating_mul(2);
+                let bytes = bytes.saturating_mul(2);
                 self.limit = BatchLimit { ops: ops.min(full.ops), bytes: bytes.min(full.bytes) };
             }
             Some(PushFailure::Stalled(_)) => {

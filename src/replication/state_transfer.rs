@@ -106,7 +106,10 @@ impl TransferSender {
 
     /// Reads the next chunk, of about `bytes`.
     pub(super) async fn next(&self, push: Push, bytes: usize) -> Result<EncodedChunk, PushFailure> {
-        let (id, snapshot, head, after) = (self.id, self.snapshot.clone(), self.head.clone(), self.after.clone());
+        let id = self.id;
+        let snapshot = self.snapshot.clone();
+        let head = self.head.clone();
+        let after = self.after.clone();
         let read = tokio::task::spawn_blocking(move || {
             let found =
                 snapshot.chunk(after.as_ref(), BatchLimit { ops: MAX_KEYS, bytes }).map_err(PushFailure::unreadable)?;

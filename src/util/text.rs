@@ -76,7 +76,8 @@ mod tests {
     fn byte_order_mark_selects_the_encoding() {
         let text = "ö\r\n";
         let units = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
-        let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
+        let little = units(u16::to_le_bytes);
+        let big = units(u16::to_be_bytes);
         for bytes in [text.as_bytes().to_vec(), [&b"\xff\xfe"[..], &little].concat(), [&b"\xfe\xff"[..], &big].concat()]
         {
             assert_eq!(decode(&bytes).as_deref(), Ok(text));

@@ -28,7 +28,8 @@ impl ConfigWatch {
         if self.at_start.is_none() {
             return pending().await;
         }
-        let (mut seen, mut reported) = (self.at_start.clone(), self.at_start.clone());
+        let mut seen = self.at_start.clone();
+        let mut reported = self.at_start.clone();
         loop {
             tokio::time::sleep(INTERVAL).await;
             let now = self.off_thread(content).await.flatten();

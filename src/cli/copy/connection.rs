@@ -161,7 +161,8 @@ impl RedisClient {
         // A server may stop reading until its replies are read, so both happen at once.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
         let receive = async {
-            let (mut replies, mut room) = (Vec::with_capacity(commands.count), budget);
+            let mut replies = Vec::with_capacity(commands.count);
+            let mut room = budget;
             *reply_bytes = 0;
             for _ in 0..commands.count {
                 let (reply, bytes) = read_reply(reader, room).await?;
@@ -197,7 +198,11 @@ fn flatten(reply: RawReply) -> Reply {
 /// Returns a reply and its size in memory. A reply of more than `room` is skipped.
 async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) -> io::Result<(RawReply, usize)> {
     let foreign = || io::Error::other("the server does not speak the Redis protocol");
-    let (mut items, mut error, mut bytes, mut missing, mut line) = (Vec::new(), None, 0_usize, 1_usize, Vec::new());
+    let mut items = Vec::new();
+    let mut error = None;
+    let mut bytes = 0_usize;
+    let mut missing = 1_usize;
+    let mut line = Vec::new();
     while missing > 0 {
         missing -= 1;
         line.clear();

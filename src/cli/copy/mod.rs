@@ -94,7 +94,8 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
     let key_pattern = selection.as_ref().map(KeySelection::pattern);
     let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
     let tls = SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) };
-    let (source_database, target_database) = (from.database, to.database);
+    let source_database = from.database;
+    let target_database = to.database;
     let mut source = CopySide::connect(from, tls.clone()).await?;
     let mut target = CopySide::connect(to, tls).await?;
     let source_info = ServerInfo::of(&mut source).await?;

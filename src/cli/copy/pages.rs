@@ -98,7 +98,10 @@ pub(super) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 impl Page {
     /// Splits the elements into parts that fit one transaction each.
     pub(super) fn parts(&self) -> Vec<&[Vec<u8>]> {
-        let (step, mut parts, mut begin, mut bytes) = (self.key_type.writer().1, Vec::new(), 0, 0);
+        let step = self.key_type.writer().1;
+        let mut parts = Vec::new();
+        let mut begin = 0;
+        let mut bytes = 0;
         for (at, element) in (0..).step_by(step).zip(self.words.chunks(step)) {
             let size: usize = element.iter().map(|word| WORD_BYTES + word.len()).sum();
             if at > begin && bytes + size > TRANSACTION_BYTES {

@@ -70,7 +70,8 @@ impl Progress {
         let visited = self.visited;
         let extent = match self.expected.map(|expected| expected.max(visited).max(1)) {
             Some(all) => {
-                let (bar, width) = ("#".repeat((BAR_WIDTH * visited / all) as usize), BAR_WIDTH as usize);
+                let bar = "#".repeat((BAR_WIDTH * visited / all) as usize);
+                let width = BAR_WIDTH as usize;
                 format!("[{bar:-<width$}] {:3} %  {visited} of {all} keys", 100 * visited / all)
             }
             None => counted(visited, "key"),
@@ -92,7 +93,8 @@ impl Progress {
 
     pub(super) fn finish(mut self) -> Result<(), CliError> {
         self.hide();
-        let (keys, seconds) = (counted(self.copied, "key"), self.began.elapsed().as_secs_f64());
+        let keys = counted(self.copied, "key");
+        let seconds = self.began.elapsed().as_secs_f64();
         let evictions = match self.evicted {
             0 => String::new(),
             count => format!("; TO is a full cache, and has evicted {} meanwhile", counted(count, "key")),

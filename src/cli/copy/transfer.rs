@@ -59,7 +59,8 @@ impl Transfer {
 
     /// Copies the keys that match the pattern, or all.
     pub(super) async fn copy_database(&mut self, pattern: Option<&[u8]>) -> Result<(), CliError> {
-        let (mut next, mut count) = (Some(0), FIRST_BATCH_KEYS);
+        let mut next = Some(0);
+        let mut count = FIRST_BATCH_KEYS;
         while let Some(cursor) = next {
             let [cursor, wanted] = [cursor, count as u64].map(|number| number.to_string().into_bytes());
             let mut scan: Vec<&[u8]> = vec![b"SCAN", &cursor, b"COUNT", &wanted];
@@ -81,7 +82,9 @@ impl Transfer {
     /// Returns the size of the first pages.
     async fn copy_batch(&mut self, keys: &[Vec<u8>]) -> Result<usize, CliError> {
         let (mut questions, mut reads, mut writes) = <(Commands, Commands, Commands)>::default();
-        let (mut requests, mut written, mut large) = (Vec::new(), Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut written = Vec::new();
+        let mut large = Vec::new();
         let mut streams = Vec::new();
         keys.iter().for_each(|key| questions.push(&[b"TYPE", key]));
         for (key, reply) in keys.iter().zip(self.source.call(questions).await?) {
@@ -100,7 +103,8 @@ impl Transfer {
         requests.iter().for_each(|(key, request)| self.push_read(key, *request, &mut reads));
         let mut replies = self.source.call(reads).await?.into_iter();
         for (key, request) in requests {
-            let (page, before) = (self.take_page(request, &mut replies), writes.count);
+            let page = self.take_page(request, &mut replies);
+            let before = writes.count;
             if let Ok(Some((page, end))) = page
                 && let (&[whole], None) = (&page.parts()[..], page.next)
             {
@@ -110,7 +114,8 @@ impl Transfer {
                 large.push(key);
             }
         }
-        let (bytes, mut replies) = (self.source.reply_bytes, self.target.call(writes).await?.into_iter());
+        let bytes = self.source.reply_bytes;
+        let mut replies = self.target.call(writes).await?.into_iter();
         for (key, commands) in written {
             self.note(key, first_error(replies.by_ref().take(commands)).map(|()| true))?;
         }

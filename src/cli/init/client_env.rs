@@ -11,7 +11,8 @@ const ASSIGNMENT: &str = "CAUSEWAY_NODE=";
 
 pub(super) fn new(dir: &Path, members: &[HostFolder]) -> Result<String, CliError> {
     let dir = std::path::absolute(dir).map_err(CliError::file(dir))?;
-    let (ca, token) = (shell_word(&dir.join(CA))?, shell_word(&dir.join(ADMIN_TOKEN))?);
+    let ca = shell_word(&dir.join(CA))?;
+    let token = shell_word(&dir.join(ADMIN_TOKEN))?;
     Ok(changed(&format!("export CAUSEWAY_TLS_CA_FILE={ca}\nexport CAUSEWAY_TOKEN_FILE={token}\n"), &[], &[], members))
 }
 

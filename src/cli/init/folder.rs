@@ -266,7 +266,8 @@ impl HostFolder {
     }
 
     pub(super) fn check_same_cluster(&self, other: &Self) -> Result<(), CliError> {
-        let (ours, theirs) = (&self.settings, &other.settings);
+        let ours = &self.settings;
+        let theirs = &other.settings;
         let has_same_peers = BTreeSet::from_iter(&ours.peers) == BTreeSet::from_iter(&theirs.peers);
         let difference = if !has_same_peers || ours.removed != theirs.removed {
             "peers or removed"

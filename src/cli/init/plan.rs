@@ -68,7 +68,8 @@ impl FilePlan {
             output::note(format!("updated {}", path.display()));
         }
         for folder in &self.removed_folders {
-            let (path, saved) = (self.dir.join(folder), archive.join(folder));
+            let path = self.dir.join(folder);
+            let saved = archive.join(folder);
             fs::rename(&path, &saved).map_err(CliError::file(&path))?;
             output::note(format!("moved {} to {}", path.display(), saved.display()));
         }

@@ -119,7 +119,8 @@ async fn compare_until(client: &NodeClient, deadline: Instant) -> Result<VerifyR
 async fn ask_all(client: &NodeClient) -> Result<VerifyRound, CliError> {
     let request = RawRequest::get("/fingerprint").timeout(FINGERPRINT_TIMEOUT);
     let answers = join_all(client.nodes.iter().map(async |node| client.only(node).fetch(&request).await)).await;
-    let (mut fingerprints, mut unanswered): (Vec<(String, Fingerprint)>, Vec<_>) = (Vec::new(), Vec::new());
+    let mut fingerprints: Vec<(String, Fingerprint)> = Vec::new();
+    let mut unanswered: Vec<_> = Vec::new();
     for (node, answer) in client.nodes.iter().zip(answers) {
         match answer {
             Ok(fingerprint) => fingerprints.push((node.clone(), fingerprint)),
@@ -174,7 +175,8 @@ async fn both_buckets(
     deadline: Instant,
 ) -> Result<Option<(BucketAnswer, BucketAnswer)>, CliError> {
     let request = RawRequest::get("/fingerprint").query("bucket", &*bucket.to_string()).timeout(FINGERPRINT_TIMEOUT);
-    let (one, other) = (client.only(one), client.only(other));
+    let one = client.only(one);
+    let other = client.only(other);
     loop {
         match tokio::join!(one.fetch::<BucketAnswer>(&request), other.fetch::<BucketAnswer>(&request)) {
             (Ok(ours), Ok(theirs)) if ours.vector == theirs.vector => return Ok(Some((ours, theirs))),
@@ -221,7 +223,8 @@ fn report(outcome: &Result<(), CliError>, round: &VerifyRound, differences: &[Di
 
 fn describe(outcome: &Result<(), CliError>, round: &VerifyRound, differences: &[Difference]) -> Result<(), CliError> {
     if let (Ok(()), [(_, Fingerprint { keys, fingerprint, .. }), ..]) = (outcome, &round.fingerprints[..]) {
-        let (nodes, keys) = (round.fingerprints.len(), counted(*keys, "key"));
+        let nodes = round.fingerprints.len();
+        let keys = counted(*keys, "key");
         return output::line(format_args!("{GOOD}equal{GOOD:#}: {nodes} nodes, {keys}, fingerprint {fingerprint}"));
     }
     for Difference { nodes: [one, other], keys, buckets_left_out, .. } in differences {

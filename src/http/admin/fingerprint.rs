@@ -100,7 +100,8 @@ pub(super) async fn fingerprint(State(state): SharedAdminState, request: Request
     })?;
     // `_waiting` is dropped when the node stops. (The node does not notice that a client is gone before it answers.)
     let (gone, _waiting) = oneshot::channel::<()>();
-    let (walking, snapshot) = (state.clone(), state.node.lasting_snapshot().await?);
+    let walking = state.clone();
+    let snapshot = state.node.lasting_snapshot().await?;
     let answer = blocking(move || {
         let walk = FingerprintWalk { snapshot: &*snapshot, gone };
         let answer = match bucket {
@@ -270,7 +271,8 @@ mod tests {
             let element = Ok((Name::new(kind, name), siblings(&[(0, 1, value)])));
             key_fingerprint("k", &head, [element]).expect("nothing is read")
         };
-        let (hash, set) = (CollectionType::Hash, CollectionType::Set);
+        let hash = CollectionType::Hash;
+        let set = CollectionType::Set;
         let all = [
             plain("k", &head),
             with(hash, b"a", "1"),

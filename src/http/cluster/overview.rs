@@ -317,7 +317,8 @@ fn away(view: &View) -> Vec<bool> {
 /// Returns whether two views are equal, apart from ages and times of contact.
 fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
     let same_link = |(left, right): (&LinkReportView, &LinkReportView)| {
-        let (ours, theirs) = (&left.way, &right.way);
+        let ours = &left.way;
+        let theirs = &right.way;
         (left.to, &ours.away_since, ours.ops_to_ship, ours.up_to_date)
             == (right.to, &theirs.away_since, theirs.ops_to_ship, theirs.up_to_date)
     };

@@ -271,7 +271,8 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 
 fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
     // Read first, so that a node that has caught up shows what it got.
-    let (state, caught_up) = (node.health().state().name(), !node.health().catch_up().is_behind());
+    let state = node.health().state().name();
+    let caught_up = !node.health().catch_up().is_behind();
     let view: &View = &node.view();
     let report = node.inspector().report(None)?;
     let ancestry = view.ancestry.nearest(&view.vector, SHOWN_INCARNATIONS);

@@ -44,7 +44,8 @@ impl AllowedHosts {
 
     /// Refuses a request that may come from a stranger's page.
     pub(crate) fn check(&self, request: &Request) -> Result<(), Problem> {
-        let (named, headers) = (request.uri().authority(), request.headers());
+        let named = request.uri().authority();
+        let headers = request.headers();
         let in_headers = headers.get_all(HOST).iter().map(HeaderValue::as_bytes);
         for host in named.map(|named| named.as_str().as_bytes()).into_iter().chain(in_headers) {
             let known = std::str::from_utf8(host).is_ok_and(|host| self.answers_to(name_of(host)));

@@ -95,7 +95,8 @@ fn parse<S: JsonShape>(text: &str, shape: S, fields: &[&str], findings: &JsonFin
 }
 
 fn not_json(error: &serde_json::Error, text: &str) -> Problem {
-    let (line, column) = (error.line(), error.column());
+    let line = error.line();
+    let column = error.column();
     let detail = error.to_string();
     // Two errors are not about the grammar of JSON: half of a UTF-16 pair, and a number (never a value) that is too
     // large.
@@ -170,7 +171,8 @@ impl JsonFindings {
     fn check(&self, known: &[&str]) -> Result<(), Problem> {
         let unknown = self.unknown.take();
         if !unknown.is_empty() {
-            let (fields, known) = (if known.len() == 1 { "field" } else { "fields" }, known.join("', '"));
+            let fields = if known.len() == 1 { "field" } else { "fields" };
+            let known = known.join("', '");
             let detail =
                 format!("there is no field '{}'; this call takes the {fields} '{known}'", unknown.join("', '"));
             return Err(Problem::new(Kind::UnknownField, detail).with("fields", unknown));

@@ -65,7 +65,8 @@ struct ProblemParts {
 
 impl Problem {
     pub(crate) fn new(kind: Kind, detail: impl Into<String>) -> Self {
-        let (detail, members) = (detail.into(), Map::new());
+        let detail = detail.into();
+        let members = Map::new();
         Self(Box::new(ProblemParts { kind, detail, members, setting: kind.setting(), header: None }))
     }
 

@@ -20,7 +20,8 @@ pub(crate) fn params<'q, const N: usize>(
     let mut values = [const { None }; N];
     for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let (name, value) = (decode(name)?, decode(value)?);
+        let name = decode(name)?;
+        let value = decode(value)?;
         let Some(index) = known.iter().position(|known| *known == name) else {
             return Err(unknown(&name, &known));
         };

@@ -99,7 +99,8 @@ pub(crate) fn traced<B: 'static>(mut inner: impl RouteService<B>, tracing: Arc<T
 }
 
 fn note_status<B>(response: &Response<B>) {
-    let (status, span) = (response.status(), Span::current());
+    let status = response.status();
+    let span = Span::current();
     span.record("http.response.status_code", i64::from(status.as_u16()));
     if status.is_server_error() {
         span.record("error.type", status.as_str());

@@ -98,7 +98,8 @@ impl<'a> ValueReader<'a> {
 
     /// Returns the refusal of a collection that no answer can hold.
     pub(crate) fn too_large(&self, key: &str) -> Problem {
-        let (limit, route) = (self.max_bytes, routes::ELEMENTS);
+        let limit = self.max_bytes;
+        let route = routes::ELEMENTS;
         let detail =
             format!("the collection has more than {limit} bytes; read it page by page with GET {route}?key=KEY");
         Problem::new(Kind::CollectionTooLarge, detail).about(key).with("limit", limit)

@@ -88,7 +88,9 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
     KeyAccess::of(request.extensions()).to_prefix(&scope.prefix)?;
     write.session.reached(&state.node).await?;
 
-    let (scanned, session, replaces) = (state.clone(), write.session.clone(), write.replaces.clone());
+    let scanned = state.clone();
+    let session = write.session.clone();
+    let replaces = write.replaces.clone();
     let select = move || {
         let SessionState { snapshot, context, .. } =
             session.blocking_state(&scanned, ReadScope::Prefix(&scope.prefix))?;
@@ -105,7 +107,8 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
     }
     let held = body::hold_entries(&state.options, entries.len(), entries.iter().map(|(key, _)| key.len()).sum())?;
     let outcome = write.submit(entries, held).await?;
-    let (dot, context) = (Some(outcome.dot.to_string()), &outcome.context);
+    let dot = Some(outcome.dot.to_string());
+    let context = &outcome.context;
     Ok(outcome.answer_with(&DeletedPrefix {
         dot,
         context,
@@ -165,12 +168,15 @@ impl DeleteBatch {
         replaces: Replaces,
     ) -> Result<Self, Problem> {
         let limits = &state.options.limits;
-        let (view, now) = (state.node.view(), state.node.cluster_time());
+        let view = state.node.view();
+        let now = state.node.cluster_time();
         let is_replaced = |dot| match &replaces {
             Replaces::Held => true,
             Replaces::Seen(context) => context.seen.covers(dot, &view.ancestry),
         };
-        let (mut entries, mut deleted, mut more) = (Vec::new(), 0, false);
+        let mut entries = Vec::new();
+        let mut deleted = 0;
+        let mut more = false;
         let reader = ValueReader::new(snapshot, now, 0);
         let mut room = ValueBudget::new(limits.request_bytes);
         let is_ordered = |database| state.node.ordering().settings().is_some_and(|ordered| ordered.has(database));

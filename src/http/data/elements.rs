@@ -197,7 +197,8 @@ fn page(state: &DataState, session: &RequestSession, query: ElementQuery) -> Res
     page.expires_at = expiry.end().map(view::time);
 
     let range = after.into_iter().fold(NameRange::listed(collection.kind), NameRange::after);
-    let (mut room, mut last) = (ValueBudget::new(max_bytes), None);
+    let mut room = ValueBudget::new(max_bytes);
+    let mut last = None;
     for element in collection.elements(&key, snapshot.records(), &range) {
         let element = element?;
         let words = words_of(&element).map_or(0, Iterator::count);

@@ -99,7 +99,8 @@ fn key_in(uri: &Uri) -> Result<Cow<'_, str>, Problem> {
 }
 
 fn writable_key(state: &DataState, request: &Request) -> Result<Key, Problem> {
-    let (key, limit) = (key_in(request.uri())?, state.options.limits.key_bytes);
+    let key = key_in(request.uri())?;
+    let limit = state.options.limits.key_bytes;
     if counted_bytes(&key) > limit {
         return Err(problem::key_too_long(&key, limit));
     }

@@ -46,7 +46,8 @@ impl KeyRange {
     ) -> Result<Self, Problem> {
         access.to_prefix(prefix.as_deref().unwrap_or_default())?;
         let limit = query::page_limit(limit.as_deref(), state.options.limits.page_keys)?;
-        let (prefix, after) = (prefix.unwrap_or_default().into_owned(), after.map(|after| after.into_owned()));
+        let prefix = prefix.unwrap_or_default().into_owned();
+        let after = after.map(|after| after.into_owned());
         let session = RequestSession::of(headers, &state.options)?;
         session.reached(&state.node).await?;
         Ok(Self { prefix, after, limit, session })

@@ -124,7 +124,8 @@ pub(super) async fn answer(
     let is_json = query.resolve == Resolve::All || query.encoding == Encoding::Base64 || headers::wants_json(headers);
     let max_bytes = state.options.limits.answer_bytes;
     let body = if has_collection(&siblings) {
-        let (key, context) = (key.to_owned(), context.clone());
+        let key = key.to_owned();
+        let context = context.clone();
         let read = move || {
             let reader = ValueReader::new(&*snapshot, now, max_bytes);
             let siblings = reader.show(&key, &stored)?;

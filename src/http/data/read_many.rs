@@ -101,7 +101,9 @@ fn answer(state: &DataState, session: &RequestSession, keys: &[Key], query: Read
 }
 
 fn plain<'k>(keys: &'k [Key], query: ReadQuery, mut reader: ValueReader) -> Result<ReadManyAnswer<'k>, Problem> {
-    let (mut values, mut base64, mut several) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut values = BTreeMap::new();
+    let mut base64 = BTreeMap::new();
+    let mut several = BTreeMap::new();
     for key in keys {
         let siblings = reader.read(key)?;
         let encoded = match query.resolve.shown(&siblings) {

@@ -69,7 +69,8 @@ impl RequestSession {
     /// Returns the state for a read of keys that are all in this `scope`. The node must have [reached](Self::reached) the context.
     pub(super) async fn state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
         let DataState { node, contexts, .. } = state;
-        let (catching_up, snapshot) = (CatchingUp::of(node), node.snapshot()?);
+        let catching_up = CatchingUp::of(node);
+        let snapshot = node.snapshot()?;
         let context = match snapshot.last_synced() {
             None => contexts.of(snapshot.vector()),
             Some(_) if scope.meets(node.caches().configured()) => {

@@ -168,7 +168,8 @@ async fn resumed(state: &DataState, given: Cursor) -> Result<Option<Cursor>, Pro
 /// Returns the op at a position of the log.
 async fn op_at(node: &NodeHandle, position: u64) -> Result<Option<Dot>, Problem> {
     let Some(before) = position.checked_sub(1) else { return Ok(None) };
-    let (node, one) = (node.clone(), BatchLimit { ops: 1, bytes: 1 });
+    let node = node.clone();
+    let one = BatchLimit { ops: 1, bytes: 1 };
     let found = blocking(move || Ok(node.disk().ops_after(before, one)?.pop())).await?;
     Ok(found.filter(|op| op.position == position).map(|op| op.dot))
 }
@@ -196,7 +197,8 @@ impl WatchStream {
     async fn send_next(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
         let DataState { node, options, watched_log, .. } = &*self.state;
         let silent_until = self.last_sent + options.watch_keep_alive;
-        let (position, keys) = (self.cursor.position(), self.keys.clone());
+        let position = self.cursor.position();
+        let keys = self.keys.clone();
         let view = tokio::select! {
             biased;
             advanced = node.views().advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
@@ -232,10 +234,13 @@ impl WatchStream {
             return piece(changes, |change| Ok(change.event(&self.keys)));
         }
         let turn = self.state.collection_readers.clone().acquire_owned().await;
-        let (state, keys, mut rest) = (self.state.clone(), self.keys.clone(), std::mem::take(changes));
+        let state = self.state.clone();
+        let keys = self.keys.clone();
+        let mut rest = std::mem::take(changes);
         let detail = self.detail;
         let read = blocking(move || {
-            let (_turn, snapshot) = (turn, state.node.snapshot()?);
+            let _turn = turn;
+            let snapshot = state.node.snapshot()?;
             let mut reader =
                 CollectionReader::new(&*snapshot, state.node.cluster_time(), &state.options.limits, detail);
             Ok((piece(&mut rest, |change| change.event_with(&keys, &mut reader))?, rest))

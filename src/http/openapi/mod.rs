@@ -133,8 +133,8 @@ fn whole(bounds: Map<String, Value>) -> Value {
 
 /// Gives `/keys/{key}` the answers of `GET /read` and `PATCH /set` that are not refusals.
 fn complete_key_route(paths: &mut Value) {
-    let (read, set) =
-        (paths[routes::READ]["get"]["responses"].clone(), paths[routes::SET]["patch"]["responses"].clone());
+    let read = paths[routes::READ]["get"]["responses"].clone();
+    let set = paths[routes::SET]["patch"]["responses"].clone();
     for (method, answers) in [("get", &read), ("put", &set), ("delete", &set)] {
         for (status, answer) in answers.as_object().into_iter().flatten() {
             if answer["content"].get("application/problem+json").is_none() {

@@ -31,9 +31,11 @@ struct Listening {
 async fn listening(options: ListenOptions) -> Listening {
     let listener = TcpListener::bind("0.0.0.0:0").await.unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], listener.local_addr().unwrap().port()));
-    let (begun, finish) = (Arc::new(Notify::new()), Arc::new(Semaphore::new(0)));
+    let begun = Arc::new(Notify::new());
+    let finish = Arc::new(Semaphore::new(0));
     let slow = {
-        let (begun, finish) = (begun.clone(), finish.clone());
+        let begun = begun.clone();
+        let finish = finish.clone();
         move || async move {
             begun.notify_one();
             drop(finish.acquire().await);
@@ -136,7 +138,8 @@ async fn slow_reader_gets_the_whole_answer() {
     let listening = listening(options).await;
     let mut slow = TcpStream::connect(listening.address).await.unwrap();
     slow.write_all(last_request("/large").as_bytes()).await.unwrap();
-    let (mut piece, mut taken) = (vec![0; 1 << 20], 0);
+    let mut piece = vec![0; 1 << 20];
+    let mut taken = 0;
     loop {
         match slow.read(&mut piece).await.unwrap() {
             0 => break,
@@ -170,11 +173,15 @@ async fn unresolvable_name_admits_no_connection() {
 #[test]
 fn side_task_runs_before_most_connection_tasks() {
     const TASKS: usize = 1_000;
-    let (wake, before) = (Arc::new(Notify::new()), Arc::new(Mutex::new(None)));
+    let wake = Arc::new(Notify::new());
+    let before = Arc::new(Mutex::new(None));
     let done = Arc::new(AtomicUsize::new(0));
     let (begin, begun) = mpsc::channel();
     let beside = || {
-        let (wake, done, before, begin) = (wake.clone(), done.clone(), before.clone(), begin.clone());
+        let wake = wake.clone();
+        let done = done.clone();
+        let before = before.clone();
+        let begin = begin.clone();
         async move {
             begin.send(()).unwrap();
             wake.notified().await;
@@ -192,7 +199,8 @@ fn side_task_runs_before_most_connection_tasks() {
     });
     begun.recv_timeout(DEADLINE).unwrap();
     for _ in 0..TASKS {
-        let (done, ended) = (done.clone(), ended.clone());
+        let done = done.clone();
+        let ended = ended.clone();
         runtime.spawn(async move {
             done.fetch_add(1, Ordering::SeqCst);
             ended.send(()).unwrap();

@@ -85,7 +85,8 @@ impl PeerGuard {
     fn refuse(&self, refused: RejectedRequest) -> Response {
         self.0.refusals.with_label_values(&[refused.why.reason()]).inc();
         self.log(refused);
-        let (reason, why) = (refused.why.reason(), refused.why);
+        let reason = refused.why.reason();
+        let why = refused.why;
         let problem = format!(
             r#"{{"type":"/problems/peer-not-authenticated","title":"Not proven to come from this cluster","status":401,"detail":"{why}","reason":"{reason}"}}"#
         );

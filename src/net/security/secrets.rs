@@ -165,7 +165,8 @@ pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> Cli
     let Some((path, tokens)) = file else { return ClientAccess::default() };
     log_tokens("clients need a token", &tokens);
     let clients = ClientAccess::with(tokens.clone());
-    let (paths, active) = (vec![path.clone()], clients.clone());
+    let paths = vec![path.clone()];
+    let active = clients.clone();
     let read = move || read_tokens(&path).map_err(|why| InvalidFile::new(Role::Tokens, &path, why));
     let watch = FileWatch::new(paths, tokens, invalid_gauge, read, move |tokens| {
         log_tokens("the tokens of clients were reloaded", tokens);
@@ -213,7 +214,8 @@ impl FileWatch {
         current: Secrets,
         invalid_gauge: IntGauge,
     ) -> Self {
-        let (paths, cluster) = (vec![path.clone()], cluster.to_owned());
+        let paths = vec![path.clone()];
+        let cluster = cluster.to_owned();
         let read = move || read(&path).map_err(|why| InvalidFile::new(Role::Secrets, &path, why));
         Self::new(paths, current, invalid_gauge, read, move |secrets| {
             let keyring = Keyring::new(secrets, &cluster);
@@ -257,7 +259,8 @@ impl FileWatch {
             // away, a date), so try again at the next check.
             self.read.clear();
         }
-        let (path, error) = (invalid.path.display(), &invalid.why);
+        let path = invalid.path.display();
+        let error = &invalid.why;
         let message = invalid.to_string();
         if self.logged_error.as_ref() != Some(&message) {
             tracing::error!(%path, %error, "the file with {} {error}: the node keeps the previous content", invalid.role);
@@ -351,7 +354,8 @@ mod tests {
         let (_directory, path) = file_with_one_secret();
         let (mut watch, keys) = watch(&path);
         // The read is repeated although the file does not change.
-        let (mut reload, mut fails) = (std::mem::replace(&mut watch.reload, Box::new(|_| Ok(()))), 2);
+        let mut reload = std::mem::replace(&mut watch.reload, Box::new(|_| Ok(())));
+        let mut fails = 2;
         watch.reload = Box::new(move |was_invalid| match fails {
             0 => reload(was_invalid),
             _ => {

@@ -45,7 +45,8 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
     for database in databases {
         let mut after = None;
         loop {
-            let (searching, view) = (node.clone(), view.clone());
+            let searching = node.clone();
+            let view = view.clone();
             let step = spawn_blocking(move || step(&searching, &view, database, after)).await.ok()?;
             // The store notes a damaged record. The state that repairs it begins another search.
             let SearchStep { found, after: passed } = step.unwrap_or_default();

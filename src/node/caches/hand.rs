@@ -60,7 +60,10 @@ impl CacheKeys<'_> {
 impl Hand {
     /// Moves on until it has victims of so many bytes, or the round is full, or the database ends.
     pub(super) fn round(&mut self, keys: &CacheKeys<'_>, wanted_bytes: u64) -> Result<Vec<Victim>, Unreadable> {
-        let (mut victims, mut bytes, mut records, mut key_bytes) = (Vec::new(), 0, 0, 0);
+        let mut victims = Vec::new();
+        let mut bytes = 0;
+        let mut records = 0;
+        let mut key_bytes = 0;
         if !keys.databases.has(self.database) {
             self.next_database(keys.databases);
             return Ok(victims);

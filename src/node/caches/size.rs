@@ -128,7 +128,8 @@ impl CacheSize {
         before: &dyn KeyStates,
         after: &dyn KeyStates,
     ) -> Result<SizeChange, Unreadable> {
-        let (databases, mut by_key) = (self.databases(), HashMap::<&str, Vec<&KeyUpdate>>::new());
+        let databases = self.databases();
+        let mut by_key = HashMap::<&str, Vec<&KeyUpdate>>::new();
         for update in appends.iter().flat_map(|append| &append.states).filter(|it| databases.has_key(&it.key)) {
             by_key.entry(&update.key).or_default().push(update);
         }
@@ -154,7 +155,8 @@ impl CacheSize {
 }
 
 fn growth_of_elements(key: &str, updates: &[&KeyUpdate], before: &dyn KeyStates) -> Result<i64, Unreadable> {
-    let (mut growth, mut written) = (0, HashMap::new());
+    let mut growth = 0;
+    let mut written = HashMap::new();
     for change in updates.iter().flat_map(|update| &update.elements).filter(|change| !change.name.is_by_score()) {
         let new = element_bytes(&change.name, &change.after);
         // A change lacks the long values that it replaces.
@@ -175,7 +177,8 @@ pub(super) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyS
 
 /// The elements after the first `most` count as much as these do on average.
 fn whole_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates, most: usize) -> Result<i64, Unreadable> {
-    let (own, all) = (own_bytes(key, siblings, records)?, siblings.tally.records());
+    let own = own_bytes(key, siblings, records)?;
+    let all = siblings.tally.records();
     if all == 0 {
         return Ok(own);
     }

@@ -49,7 +49,8 @@ pub async fn keep_caches(node: NodeHandle) {
 async fn keep_syncing(node: &NodeHandle) {
     loop {
         let _ = timeout(SYNC_INTERVAL, node.views().sync_requests.notified()).await;
-        let (view, syncing) = (node.view(), node.clone());
+        let view = node.view();
+        let syncing = node.clone();
         // After a failure, the store's next check makes the node read-only.
         if view.synced.is_some() && matches!(spawn_blocking(move || syncing.disk().sync_log()).await, Ok(Ok(()))) {
             node.shared.inbox.feed(Input::Synced(view.after_sync()));
@@ -58,14 +59,16 @@ async fn keep_syncing(node: &NodeHandle) {
 }
 
 async fn keep_checking_disk(node: &NodeHandle) {
-    let (caches, mut next_shrink) = (node.caches(), Instant::now());
+    let caches = node.caches();
+    let mut next_shrink = Instant::now();
     loop {
         let asking = node.clone();
         let space = spawn_blocking(move || asking.shared.storage.disk_space()).await;
         let free = if let Ok(Ok(space)) = space { space.free } else { u64::MAX };
         let spare = free.saturating_sub(node.shared.disk_reserve.min_free());
         let headroom = UNDER_WAY_BYTES + node.disk().key_bytes().min(MAX_COMPACTION_BYTES);
-        let (is_near, is_within) = (spare < headroom + headroom / 4, spare < headroom);
+        let is_near = spare < headroom + headroom / 4;
+        let is_within = spare < headroom;
         if !is_near {
             caches.limit.store(caches.max_bytes(), Relaxed);
         } else if next_shrink <= Instant::now() {
@@ -91,11 +94,13 @@ async fn keep_checking_disk(node: &NodeHandle) {
 }
 
 async fn keep_counting(node: &NodeHandle) {
-    let (size, mut next_count) = (&node.caches().size, Instant::now());
+    let size = &node.caches().size;
+    let mut next_count = Instant::now();
     loop {
         let databases = node.view().caches;
         if databases != size.databases() || (size.is_in_doubt() && next_count <= Instant::now()) {
-            let (counting, began) = (node.clone(), Instant::now());
+            let counting = node.clone();
+            let began = Instant::now();
             let count = move || counting.caches().size.count(databases, &*counting.shared.storage);
             if !matches!(spawn_blocking(count).await, Ok(Ok(()))) {
                 size.doubt();
@@ -144,7 +149,8 @@ async fn keep_evicting(node: &NodeHandle) {
 
 /// Whether this node reaches no member with a lower id.
 fn evicts_first(node: &NodeHandle) -> bool {
-    let (view, own) = (node.views().latest(), node.members().own);
+    let view = node.views().latest();
+    let own = node.members().own;
     !view.links.iter().any(|link| link.away_since.is_none() && link.node.is_some_and(|peer| peer < own))
 }
 
@@ -178,7 +184,8 @@ async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<u64, Evict
     victims.sort_by_key(|victim| victim.has_expired);
     let key_bytes = victims.iter().map(|victim| victim.key.len()).sum();
     let decide = move |reader: &KeyReader<'_>| {
-        let (mut entries, mut freed) = (Vec::with_capacity(victims.len()), 0);
+        let mut entries = Vec::with_capacity(victims.len());
+        let mut freed = 0;
         for Victim { key, dots, bytes, has_expired } in victims {
             let siblings =
                 reader.with_records(|records| records.siblings_in_line(&key)).map_err(|_| EvictionFailure)?;

@@ -74,7 +74,8 @@ impl KeyspaceEvents {
         let mut walk: Option<JoinHandle<()>> = None;
         loop {
             // A commit may hold the lock while it reads from the disk.
-            let (events, may_walk) = (self.clone(), walk.as_ref().is_none_or(JoinHandle::is_finished));
+            let events = self.clone();
+            let may_walk = walk.as_ref().is_none_or(JoinHandle::is_finished);
             let step =
                 spawn_blocking(move || (events.announce_expired(), may_walk.then(|| events.begin_walk()).flatten()));
             let Ok((is_busy, snapshot)) = step.await else { return };
@@ -111,7 +112,9 @@ impl KeyspaceEvents {
         state.before_commit = None;
         outcome?;
         // Only now: a client that subscribes during the commit may still read the old state.
-        let (flags, trackers, now) = (self.wanted(), self.trackers(), || self.views.cluster_time());
+        let flags = self.wanted();
+        let trackers = self.trackers();
+        let now = || self.views.cluster_time();
         if !self.needs_schedule() {
             state.schedule.clear();
         }
@@ -140,7 +143,8 @@ impl KeyspaceEvents {
     fn send_ready(&self, state: &mut EventState, op: Option<Dot>) {
         let ready = state.queue.iter().take_while(|(awaited, ..)| awaited.is_none() || *awaited == op).count();
         let Some(sink) = self.outlet.sink().filter(|_| ready > 0) else { return };
-        let (flags, mut events) = (self.wanted(), state.queue.drain(..ready));
+        let flags = self.wanted();
+        let mut events = state.queue.drain(..ready);
         while events.len() > 0 {
             let batch = events.by_ref().take(BATCH_KEYS);
             sink.deliver(&Vec::from_iter(batch.flat_map(|(_, key, event)| messages(&key, event, flags))));
@@ -149,7 +153,8 @@ impl KeyspaceEvents {
 
     /// Announces a batch of the keys that have expired. Returns whether more may be due.
     fn announce_expired(&self) -> bool {
-        let (mut state, now) = (self.state.lock(), self.views.cluster_time());
+        let mut state = self.state.lock();
+        let now = self.views.cluster_time();
         if !self.needs_schedule() || now.0 + MAX_CLOCK_STEP_BACK_MS < state.schedule.time().0 {
             state.schedule = ExpirySchedule::new(now, MAX_BYTES);
             return false;
@@ -183,7 +188,8 @@ impl KeyspaceEvents {
         let mut deadlines = snapshot.walk("", None).map_while(|record| deadline(record).ok());
         loop {
             let batch = Vec::from_iter(deadlines.by_ref().take(BATCH_KEYS));
-            let (is_last, mut state) = (batch.len() < BATCH_KEYS, self.state.lock());
+            let is_last = batch.len() < BATCH_KEYS;
+            let mut state = self.state.lock();
             if !state.schedule.add_walked(batch) || is_last {
                 return state.schedule.end_walk();
             }
@@ -200,7 +206,8 @@ impl EventState {
         trackers: Option<&dyn MessageSink>,
         now: WallMs,
     ) -> Result<(), Unreadable> {
-        let ([before, after], now) = (states.map(Snapshot::records), now.max(self.schedule.time()));
+        let [before, after] = states.map(Snapshot::records);
+        let now = now.max(self.schedule.time());
         let mut commit = CommitEvents { before, after, now, schedule: &mut self.schedule, written: HashMap::new() };
         for Append { op, states, .. } in appends {
             let mut changed = Vec::new();
@@ -225,7 +232,9 @@ impl EventState {
 }
 
 fn messages(key: &str, event: KeyEvent, flags: EventFlags) -> impl Iterator<Item = Message> + use<> {
-    let (database, name, event) = (database_of(key), name_of(key), event.name.as_bytes());
+    let database = database_of(key);
+    let name = name_of(key);
+    let event = event.name.as_bytes();
     let message = |kind: &str, subject: &[u8], payload: &[u8]| Message {
         channel: [format!("__{kind}@{database}__:").as_bytes(), subject].concat().into(),
         payload: payload.into(),

@@ -99,7 +99,8 @@ impl ExpirySchedule {
     /// Takes at most `limit` keys that have ended, the earliest first.
     pub(super) fn take_ended(&mut self, now: WallMs, limit: usize) -> Vec<Key> {
         debug_assert!(self.taken <= self.complete && self.complete <= self.known);
-        let (bound, mut keys) = (bound_after(now).clamp(self.taken.clone(), self.complete.clone()), Vec::new());
+        let bound = bound_after(now).clamp(self.taken.clone(), self.complete.clone());
+        let mut keys = Vec::new();
         while let Some(first) = self.counts.first_entry().filter(|first| *first.key() < bound) {
             if keys.len() == limit {
                 self.taken = first.key().clone();
@@ -207,7 +208,8 @@ mod tests {
             room in 1..16_usize,
             steps in prop::collection::vec((0..20, 0..12_usize, 1..5_u64), 1..200),
         ) {
-            let (mut model, mut now) = (Model::new(room), WallMs(0));
+            let mut model = Model::new(room);
+            let mut now = WallMs(0);
             for (action, key, amount) in steps {
                 match action {
                     0..8 => model.write(key, WallMs(now.0 + amount)),
@@ -223,7 +225,8 @@ mod tests {
 
     #[test]
     fn walks_follow_the_number_of_expired_keys() {
-        let (mut model, end) = (Model::new(100), WallMs(10 * WALK_LEAD_MS));
+        let mut model = Model::new(100);
+        let end = WallMs(10 * WALK_LEAD_MS);
         (0..1_000).for_each(|key| model.write(key, end));
         for now in (0..end.0).step_by(1_000).map(WallMs) {
             model.step_walk(now, usize::MAX);

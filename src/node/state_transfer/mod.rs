@@ -40,7 +40,8 @@ impl NodeHandle {
         let shared = self.shared.clone();
         let step = tokio::task::spawn_blocking(move || {
             let view = shared.views.latest().clone();
-            let (own, storage) = (shared.members.own, &*shared.storage);
+            let own = shared.members.own;
+            let storage = &*shared.storage;
             if shared.transfer_receiver.declines(&chunk, space, &view, storage) {
                 // This answer ends the transfer. After a failure the peer would keep its snapshot, and the space of that.
                 return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with: own }));

@@ -204,7 +204,8 @@ impl TransferReceiver {
         view: &View,
         storage: &dyn Storage,
     ) -> Result<Option<ChunkOutcome>, StorageError> {
-        let (sender, boot) = (chunk.push.sender.node, chunk.push.sender.boot);
+        let sender = chunk.push.sender.node;
+        let boot = chunk.push.sender.boot;
         match open {
             Some(incoming) if incoming.transfer == chunk.transfer => return Ok(None),
             Some(incoming) if incoming.boot != boot && incoming.heard.elapsed() < SILENT => {
@@ -242,7 +243,8 @@ impl TransferReceiver {
             }
         }
         let lacked = (basis == MergeBase::State).then(|| vector.clone());
-        let (transfer, heard) = (chunk.transfer, Instant::now());
+        let transfer = chunk.transfer;
+        let heard = Instant::now();
         *open = Some(OpenTransfer { transfer, boot, builder, lacked, through: None, heard, progress });
         Ok(None)
     }
@@ -258,7 +260,8 @@ impl TransferReceiver {
     pub(crate) fn end_if_over(&self, view: &View) {
         let Some(mut open) = self.try_open() else { return };
         let Some(incoming) = &*open else { return };
-        let (peer, keys) = (incoming.progress.peer, incoming.progress.keys);
+        let peer = incoming.progress.peer;
+        let keys = incoming.progress.keys;
         if incoming.lacked.as_ref().is_some_and(|lacked| view.ancestry.includes(&view.vector, lacked)) {
             tracing::info!(%peer, keys, "a state transfer is not needed any more: its ops arrived in another way");
         } else if incoming.heard.elapsed() >= ABANDONED {

@@ -55,7 +55,8 @@ impl NodeCollector {
         }
         let present = self.node.health().state();
         for state in ServiceState::ALL {
-            let (labels, value) = ([("state", state.name())], (state == present).into());
+            let labels = [("state", state.name())];
+            let value = (state == present).into();
             scrape.gauge("causeway_service_state", "1 for the state that the node is in.", &labels, value);
         }
         // The group's incarnations have no limit.
@@ -80,7 +81,8 @@ impl NodeCollector {
         let status = self.node.ordering().status();
         let present = status.as_ref().map(|status| status.standing);
         for standing in Standing::ALL {
-            let (labels, value) = ([("standing", standing.name())], (Some(standing) == present).into());
+            let labels = [("standing", standing.name())];
+            let value = (Some(standing) == present).into();
             scrape.gauge("causeway_ordered_standing", "1 for this node's standing in its group.", &labels, value);
         }
         let status = status.unwrap_or_default();
@@ -170,7 +172,8 @@ impl NodeCollector {
     }
 
     fn add_peer(&self, view: &View, link: &LinkView, labels: &[(&str, &str)], scrape: &mut Scrape) {
-        let (lacks, now) = (view.lacks(link), wall_now());
+        let lacks = view.lacks(link);
+        let now = wall_now();
         let ops: u64 = lacks.iter().map(OpRange::count).sum();
         let silence = seconds_since(link.heard.unwrap_or(self.metrics.started), now);
         let mut gauge = |name, help, value| scrape.gauge(name, help, labels, value);

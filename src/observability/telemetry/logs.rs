@@ -66,8 +66,9 @@ fn is_own_span(metadata: &Metadata<'_>) -> bool {
 /// Parses a filter and describes its invalid parts. If there are any, `info` applies where no other part does.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
     // The library for Raft logs each lost call as an error. The node says what matters in its own words.
-    let (mut targets, mut default, mut warnings) =
-        (Targets::new().with_target("openraft", LevelFilter::OFF), None, Vec::new());
+    let mut targets = Targets::new().with_target("openraft", LevelFilter::OFF);
+    let mut default = None;
+    let mut warnings = Vec::new();
     for part in filter.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         if let Ok(level) = part.parse::<LevelFilter>() {
             default = Some(level);
@@ -112,7 +113,9 @@ where
         }
         let mut line = String::new();
         self.line.format_event(context, Writer::new(&mut line), event)?;
-        let (line, trace_id, span_id) = (line.trim_end(), span.trace_id(), span.span_id());
+        let line = line.trim_end();
+        let trace_id = span.trace_id();
+        let span_id = span.span_id();
         match (self.format, line.strip_suffix('}')) {
             (LogFormat::Json, Some(open)) => {
                 writeln!(writer, r#"{open},"trace_id":"{trace_id}","span_id":"{span_id}"}}"#)

@@ -295,7 +295,8 @@ async fn hung_collector_blocks_nothing() {
 #[test]
 fn failed_tries_are_exported_first_then_periodically() {
     let address: Arc<str> = "http://node1:7000".into();
-    let (mut attempts, mut shown) = (FailedAttempts::default(), Vec::new());
+    let mut attempts = FailedAttempts::default();
+    let mut shown = Vec::new();
     for ms in (0..600_000).step_by(400) {
         attempts.failed(at(ms), "connect", "refused", &address);
         shown.extend(attempts.should_export(at(ms)).then_some(at(ms)));

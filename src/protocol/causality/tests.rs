@@ -36,7 +36,8 @@ fn joined(left: &VersionVector, right: &VersionVector) -> VersionVector {
 /// The last op of `origin` that `vector` implies, found by a walk through all parents.
 fn walked(lives: &[(Origin, Parents)], vector: &VersionVector, origin: Origin) -> u64 {
     let mut open: Vec<Origin> = vector.entries().map(|last| last.origin).collect();
-    let (mut seen, mut highest) = (std::collections::BTreeSet::new(), vector.get(origin));
+    let mut seen = std::collections::BTreeSet::new();
+    let mut highest = vector.get(origin);
     while let Some(next) = open.pop() {
         for parent in lives.iter().filter(|(life, _)| *life == next).flat_map(|(_, parents)| parents) {
             if parent.origin == origin {
@@ -75,7 +76,8 @@ proptest! {
         entries in proptest::collection::vec((any::<proptest::sample::Index>(), 1u64..9), 1..4),
     ) {
         // Learn the first incarnations in causal order and the others in order of their names, and query in between.
-        let (asked_at, by_name) = (asked_at.index(lives.len()), order.index(lives.len()));
+        let asked_at = asked_at.index(lives.len());
+        let by_name = order.index(lives.len());
         let mut learned = lives.clone();
         learned[by_name..].sort();
         let of = |all: &[(Origin, Parents)], index: proptest::sample::Index| all[index.index(all.len())].0;
@@ -116,7 +118,8 @@ proptest! {
     ) {
         let keys: Vec<u32> = keys.into_iter().chain(2_000..2_000 + run).chain((2_500..2_500 + run).rev()).collect();
         let cloned_at = cloned_at.index(keys.len() + 1);
-        let (mut sorted, mut ordered) = (ChunkedMap::default(), std::collections::BTreeMap::new());
+        let mut sorted = ChunkedMap::default();
+        let mut ordered = std::collections::BTreeMap::new();
         let mut clone = None;
         for number in 0..=keys.len() {
             if number == cloned_at {
@@ -148,7 +151,8 @@ proptest! {
 
     #[test]
     fn a_join_includes_both_and_nothing_else(a in any_vector(), b in any_vector()) {
-        let (ancestry, both) = (restored(), joined(&a, &b));
+        let ancestry = restored();
+        let both = joined(&a, &b);
         prop_assert!(ancestry.includes(&both, &a) && ancestry.includes(&both, &b));
         for node in 0..2 {
             for life in 1..4 {

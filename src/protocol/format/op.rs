@@ -102,7 +102,8 @@ impl<'b, C> Decode<'b, C> for TraceContext {
 impl<C> Encode<C> for Entry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         let Entry { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation } = self;
-        let (key, replaces) = (&**key, List::Borrowed(replaces));
+        let key = &**key;
+        let replaces = List::Borrowed(replaces);
         let expiry = expiry.is_set().then_some(expiry);
         let cause = cause.map(|cause| cause as u8);
         if let Some(scope) = invalidation {
@@ -126,8 +127,10 @@ impl<'b, C> Decode<'b, C> for Entry {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         let EntryDto { key, value, replaces, expiry, touches, meta, elements, removals, cause, invalidation } =
             from.decode_with(context)?;
-        let (expiry, touches) = (expiry.unwrap_or(Expiry::UNSET), touches.unwrap_or_default());
-        let (meta, mut elements) = (meta.map(Into::into), elements.map(List::into_vec).unwrap_or_default());
+        let expiry = expiry.unwrap_or(Expiry::UNSET);
+        let touches = touches.unwrap_or_default();
+        let meta = meta.map(Into::into);
+        let mut elements = elements.map(List::into_vec).unwrap_or_default();
         // Most elements have the times of their head, and need no copy of them.
         for element in elements.iter_mut().filter(|element| element.meta == meta) {
             element.meta.clone_from(&meta);

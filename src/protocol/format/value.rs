@@ -246,7 +246,9 @@ fn encode_map(map: &Map) -> Vec<u8> {
 }
 
 fn decode_map(bytes: &[u8]) -> Result<Map, decode::Error> {
-    let (mut from, mut map, mut previous) = (Decoder::new(bytes), Map::default(), None);
+    let mut from = Decoder::new(bytes);
+    let mut map = Map::default();
+    let mut previous = None;
     while from.position() < bytes.len() {
         let (name, stamp, value): FieldDto<'_> = from.decode()?;
         if previous.replace(name) >= Some(name) {

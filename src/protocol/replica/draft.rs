@@ -63,7 +63,8 @@ impl<'a> EntryDraft<'a> {
     /// Begins a draft at the replica's [time](Replica::set_time). `stored` is what [`Replica::handle`] would get.
     pub fn new(replica: &'a mut Replica, stored: &'a dyn KeyStates, writer: &'a mut TermWriter) -> Self {
         writer.own.clock = replica.own.clock.clone();
-        let (log, keys) = (replica.log.fork(), StagedKeys::new(0, writer.seed));
+        let log = replica.log.fork();
+        let keys = StagedKeys::new(0, writer.seed);
         Self { replica, stored, writer, log, keys, ops: Vec::new() }
     }
 

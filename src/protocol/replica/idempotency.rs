@@ -328,7 +328,8 @@ mod tests {
 
     #[test]
     fn oversized_idempotency_key_is_not_cached() {
-        let (longest, longer) = ("k".repeat(MAX_IDEMPOTENCY_KEY_BYTES), "k".repeat(MAX_IDEMPOTENCY_KEY_BYTES + 1));
+        let longest = "k".repeat(MAX_IDEMPOTENCY_KEY_BYTES);
+        let longer = "k".repeat(MAX_IDEMPOTENCY_KEY_BYTES + 1);
         let mut idempotency = IdempotencyCache::new(KeyedOps::default());
         idempotency.note(START, 1, &op(&longer, 1, START.wall));
         idempotency.note(START, 2, &op(&longest, 2, START.wall));

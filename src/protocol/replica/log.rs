@@ -67,7 +67,8 @@ impl LogState {
     pub(super) fn new(checkpoint: Checkpoint, ancestry: Ancestry, floor: VersionVector) -> Self {
         let Checkpoint { vector, position, totals, suspects, .. } = checkpoint;
         let applied = LogPrefix { vector, position, totals };
-        let (pending, ancestry) = (VecDeque::new(), Arc::new(ancestry));
+        let pending = VecDeque::new();
+        let ancestry = Arc::new(ancestry);
         Self {
             staged: applied.clone(),
             applied,
@@ -180,7 +181,8 @@ impl LogState {
     }
 
     pub(super) fn stage(&mut self, append: &Append, source: OpSource, received: WallMs, kept_bytes: usize) {
-        let (position, op) = (append.position, append.op.clone());
+        let position = append.position;
+        let op = append.op.clone();
         debug_assert_eq!(position, self.staged.position + 1, "positions have no gaps");
         self.staged.position = position;
         if !op.parents.is_empty() {

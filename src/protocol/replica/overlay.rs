@@ -293,7 +293,8 @@ impl KeyStates for StagedRecords<'_> {
             Ok(Some(index)) => index,
             nothing => return Box::new(nothing.err().map(Err).into_iter()),
         };
-        let (records, mut rest) = (*self, range.clone());
+        let records = *self;
+        let mut rest = range.clone();
         let near = iter::from_fn(move || {
             let window = &staged.windows.borrow()[index];
             let (name, record) = rest.select(&window.records).next()?;
@@ -317,7 +318,9 @@ impl<'a> StagedRecords<'a> {
             return Ok(index);
         }
         let rest = index.map(|index| windows[index].through.clone()).into_iter().fold(range.clone(), NameRange::after);
-        let (mut records, mut through, mut bytes) = (BTreeMap::new(), None, 0);
+        let mut records = BTreeMap::new();
+        let mut through = None;
+        let mut bytes = 0;
         let is_hidden = |record: &Result<_, _>| matches!(record, Ok((name, record)) if range.hides(name, record));
         for record in self.joined(key, staged, &rest).filter(|record| !is_hidden(record)).take(EndWindow::MAX_RECORDS) {
             let (name, record) = record?;

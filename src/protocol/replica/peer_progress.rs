@@ -48,10 +48,12 @@ impl PeerProgress {
         if let Some(cached) = self.cached.as_ref().filter(is_of) {
             return cached.ranges.clone();
         }
-        let (theirs, unclear) = (&self.statement.vector, self.unclear(vector, ancestry));
+        let theirs = &self.statement.vector;
+        let unclear = self.unclear(vector, ancestry);
         let open = vector.above(theirs).filter(|last| !unclear.contains(&last.origin.node)).collect();
         let ranges: Arc<[OpRange]> = walk(theirs, &self.implied, open, ancestry).into();
-        let (vector, ancestry) = (vector.clone(), ancestry.clone());
+        let vector = vector.clone();
+        let ancestry = ancestry.clone();
         self.cached.insert(MissingOps { vector, ancestry, ranges }).ranges.clone()
     }
 }

@@ -137,7 +137,8 @@ impl Preparation<'_> {
             let SiblingDots { mut dots, summary } = self.dots(&key)?;
             let held = dots.len();
             dots.retain(|dot| writer.seen.covers(*dot));
-            let (siblings, limit) = (summary.values, self.sibling_limit(&change));
+            let siblings = summary.values;
+            let limit = self.sibling_limit(&change);
             if change != Change::Delete && dots.is_empty() && siblings >= limit {
                 return Err(WriteError::TooManySiblings { key, siblings, limit });
             }

@@ -181,7 +181,8 @@ impl Replica {
     pub(super) fn apply_through(&mut self, through: u64, effects: &mut Vec<Effect>) {
         // At most two effects for each op. Without this, the vector would be copied each time it grows.
         effects.reserve(2 * self.log.pending_ops());
-        let (mut origins, mut own_keys) = (BTreeSet::new(), 0);
+        let mut origins = BTreeSet::new();
+        let mut own_keys = 0;
         while let Some(StagedOp { op, source, received, .. }) = self.log.apply_next(through) {
             origins.insert(op.dot.origin);
             if op.dot.counter == 1 {

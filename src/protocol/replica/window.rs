@@ -132,8 +132,8 @@ impl SendWindow {
         if payload == PushPayload::Digest {
             self.sample_at = MonoMs(now.0 + SAMPLE_INTERVAL_MS);
         }
-        let (count, keys) =
-            (ops.iter().map(OpRange::count).fold(0, u64::saturating_add), mem::take(&mut self.new_keys));
+        let count = ops.iter().map(OpRange::count).fold(0, u64::saturating_add);
+        let keys = mem::take(&mut self.new_keys);
         let is_busy = payload == PushPayload::Ops && count > 1 && count.max(keys) >= BUSY_WRITES;
         self.held_until = is_busy.then(|| MonoMs((now.0 + 1).next_multiple_of(BEAT_MS)));
         self.in_flight.push_back(InFlight { sent: now, payload, failures, follows_gap: false, ops, is_sample });

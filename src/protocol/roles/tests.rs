@@ -17,7 +17,8 @@ fn networks(sizes: &[usize]) -> impl Iterator<Item = (Network, usize)> {
 #[test]
 fn nodes_that_start_together_make_one_claim() {
     for seed in 0..SEEDS {
-        let (mut network, mut claimants) = (Network::starting(3, seed), BTreeSet::new());
+        let mut network = Network::starting(3, seed);
+        let mut claimants = BTreeSet::new();
         let starts = [(); 3].map(|()| network.random.u8(..30));
         for step in 0..120 {
             network.fitness = starts.iter().map(|start| if step >= *start { Serving } else { Unfit }).collect();

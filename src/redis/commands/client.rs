@@ -17,7 +17,8 @@ use crate::tracking::TrackingMode;
 const MAX_NAME_BYTES: usize = 1_024;
 
 pub(super) fn client(call: &mut Call) -> Result<Reply> {
-    let (subcommand, id) = (call.bytes()?, call.session.id);
+    let subcommand = call.bytes()?;
+    let id = call.session.id;
     match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
         (b"id", 0) => Ok(id.cast_signed().into()),
         (b"getname", 0) => Ok(call.session.name.as_deref().into()),
@@ -151,7 +152,8 @@ pub(super) fn set_name(call: &mut Call) -> Result<()> {
 
 /// Refuses nothing, because libraries send this while they connect. A blank or a line break would forge fields of a list.
 fn set_library(call: &mut Call) -> Result<()> {
-    let (attribute, value) = (call.option(), shown(call.bytes()?).replace(|it: char| !it.is_ascii_graphic(), "_"));
+    let attribute = call.option();
+    let value = shown(call.bytes()?).replace(|it: char| !it.is_ascii_graphic(), "_");
     let library = Arc::make_mut(call.session.library.get_or_insert_default());
     match attribute.as_deref() {
         Some("lib-name") => library.name = value,
@@ -178,7 +180,8 @@ fn selected(call: &mut Call) -> Result<Vec<Arc<ClientEntry>>> {
 }
 
 fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item = Arc<ClientEntry>>) -> Result<Reply> {
-    let (sees_all, mut lines) = (call.session.has(Scope::Status), String::new());
+    let sees_all = call.session.has(Scope::Status);
+    let mut lines = String::new();
     for entry in entries {
         let mut activity = entry.activity().clone();
         if entry.id == call.session.id {
@@ -194,7 +197,8 @@ fn describe(call: &Call, command: &'static str, entries: impl IntoIterator<Item 
 }
 
 fn flags(activity: &ClientActivity) -> String {
-    let (session, tracking) = (&activity.session, activity.session.tracking.as_deref());
+    let session = &activity.session;
+    let tracking = activity.session.tracking.as_deref();
     let all = [
         ('O', session.is_monitor),
         ('P', session.is_subscribed()),

@@ -26,7 +26,8 @@ pub(super) fn count(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 }
 
 pub(super) fn contains(call: &mut Call, kind: CollectionType) -> Result<Reply> {
-    let (key, name) = (call.key()?, call.bytes()?);
+    let key = call.key()?;
+    let name = call.bytes()?;
     Ok(call.keys.element(&key, kind, name)?.is_some().into())
 }
 
@@ -49,7 +50,8 @@ pub(super) fn look_up(call: &mut Call, kind: CollectionType, reply: fn(Option<Ar
 }
 
 pub(super) fn remove(call: &mut Call, kind: CollectionType) -> Result<Reply> {
-    let (key, mut removed) = (call.key()?, 0_usize);
+    let key = call.key()?;
+    let mut removed = 0_usize;
     for name in call.args.clone() {
         removed += usize::from(call.keys.remove_element(&key, kind, name)?);
     }
@@ -58,7 +60,8 @@ pub(super) fn remove(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 
 /// `HSCAN`, `SSCAN` and `ZSCAN`. A pattern that begins with plain text reads only the elements with that prefix.
 pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
-    let (key, cursor) = (call.key()?, take_cursor(call)?);
+    let key = call.key()?;
+    let cursor = take_cursor(call)?;
     if call.keys.collection(&key, kind)?.is_none() {
         return Ok(Reply::array(["0".into(), Reply::Array(Vec::new())]));
     }
@@ -73,7 +76,10 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     }
     let limits = call.server.options.limits;
     let count = if is_small { MAX_SORTED_ELEMENTS } else { options.count.min(limits.entries) };
-    let (mut found, mut bytes, mut last, mut cursor) = (Vec::new(), 0, None::<Name>, 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
+    let mut last = None::<Name>;
+    let mut cursor = 0;
     for (visited, element) in call.keys.elements(&key, kind, &range)?.enumerate() {
         let element = element?;
         if let Some(last) = last.filter(|_| visited >= count || bytes > limits.part_bytes()) {

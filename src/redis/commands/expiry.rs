@@ -58,8 +58,11 @@ pub(super) fn ttl_until(end_ms: i64, now: WallMs) -> Option<Ttl> {
 }
 
 pub(super) fn set_end(call: &mut Call, form: TimeForm) -> Result<Reply> {
-    let (key, time, [nx, xx, gt, lt]) = (call.key()?, call.bytes()?, conditions(call)?);
-    let (end, now) = (form.end(call, time)?, call.keys.now());
+    let key = call.key()?;
+    let time = call.bytes()?;
+    let [nx, xx, gt, lt] = conditions(call)?;
+    let end = form.end(call, time)?;
+    let now = call.keys.now();
     let Some(Outline { expiry, .. }) = call.keys.outline(&key)? else { return Ok(false.into()) };
     let is_excluded = match expiry.end(now).map(|old| old.0.cast_signed()) {
         None => xx || gt,

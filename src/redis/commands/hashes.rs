@@ -10,7 +10,8 @@ use crate::numbers::{FloatOperand, integer};
 use crate::reply::Reply;
 
 fn field(call: &mut Call) -> Result<Option<Arc<[u8]>>> {
-    let (key, name) = (call.key()?, call.bytes()?);
+    let key = call.key()?;
+    let name = call.bytes()?;
     Ok(call.keys.element(&key, Hash, name)?)
 }
 
@@ -23,7 +24,8 @@ pub(super) fn hstrlen(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn hset(call: &mut Call) -> Result<Reply> {
-    let (key, mut added) = (call.key()?, 0_usize);
+    let key = call.key()?;
+    let mut added = 0_usize;
     for (name, value) in call.pairs()? {
         added += usize::from(call.keys.put_element(&key, Hash, name, value)?);
     }
@@ -31,13 +33,17 @@ pub(super) fn hset(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn hsetnx(call: &mut Call) -> Result<Reply> {
-    let (key, name, value) = (call.key()?, call.bytes()?, call.bytes()?);
+    let key = call.key()?;
+    let name = call.bytes()?;
+    let value = call.bytes()?;
     let is_missing = call.keys.element(&key, Hash, name)?.is_none();
     Ok((is_missing && call.keys.put_element(&key, Hash, name, value)?).into())
 }
 
 pub(super) fn hincrby(call: &mut Call) -> Result<Reply> {
-    let (key, name, amount) = (call.key()?, call.bytes()?, call.integer()?);
+    let key = call.key()?;
+    let name = call.bytes()?;
+    let amount = call.integer()?;
     let before = call.keys.element(&key, Hash, name)?.map_or(Some(0), |value| integer(&value));
     let sum = before.ok_or(error("hash value is not an integer"))?.checked_add(amount).ok_or(OVERFLOW)?;
     call.keys.add_to_field(&key, name, amount.into())?;
@@ -45,7 +51,9 @@ pub(super) fn hincrby(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn hincrbyfloat(call: &mut Call) -> Result<Reply> {
-    let (key, name, amount) = (call.key()?, call.bytes()?, FloatOperand::parse(call.bytes()?).ok_or(NOT_A_FLOAT)?);
+    let key = call.key()?;
+    let name = call.bytes()?;
+    let amount = FloatOperand::parse(call.bytes()?).ok_or(NOT_A_FLOAT)?;
     if !amount.is_finite() {
         return Err(error("value is NaN or Infinity"));
     }

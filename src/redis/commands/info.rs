@@ -78,8 +78,8 @@ fn for_people(bytes: u64) -> String {
 
 pub(super) fn info(call: &mut Call) -> Result<Reply> {
     let is_named = |name: &str| call.args.clone().any(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));
-    let (wants_all, wants_default) =
-        (is_named("all") || is_named("everything"), call.args.len() == 0 || is_named("default"));
+    let wants_all = is_named("all") || is_named("everything");
+    let wants_default = call.args.len() == 0 || is_named("default");
     let mut info = InfoText { text: String::new(), shows_status: call.session.has(Scope::Status) };
     let sections: &[Section] = if call.server.options.only_sentinel { &SENTINEL_SECTIONS } else { &SECTIONS };
     for &(title, add_fields) in sections {
@@ -167,7 +167,8 @@ fn persistence(Call { server, .. }: &Call, text: &mut InfoText) {
 }
 
 fn stats(Call { server, .. }: &Call, text: &mut InfoText) {
-    let (stats, metrics) = (&server.stats, &server.options.metrics);
+    let stats = &server.stats;
+    let metrics = &server.options.metrics;
     text.field("total_connections_received", server.clients.total());
     text.status("total_commands_processed", metrics.calls());
     text.status("total_net_input_bytes", stats.received_bytes.get());
@@ -197,7 +198,8 @@ fn cpu(_: &Call, text: &mut InfoText) {
 
 fn commands(Call { server, .. }: &Call, text: &mut InfoText) {
     for spec in COMMANDS.iter() {
-        let (calls, micros) = (server.options.metrics.calls_of(spec), server.stats.time_of(spec).as_micros());
+        let calls = server.options.metrics.calls_of(spec);
+        let micros = server.stats.time_of(spec).as_micros();
         if calls > 0 {
             let values = format_args!("calls={calls},usec={micros},usec_per_call={:.2}", micros as f64 / calls as f64);
             text.status(format_args!("cmdstat_{}", spec.name), values);

@@ -39,14 +39,17 @@ pub(super) fn renamenx(call: &mut Call) -> Result<Reply> {
 }
 
 fn rename_key(call: &mut Call, may_replace: bool) -> Result<bool> {
-    let (from, to) = (call.key()?, call.key()?);
+    let from = call.key()?;
+    let to = call.key()?;
     call.keys.outline(&from)?.ok_or(NO_SUCH_KEY)?;
     Ok(from != to && move_key(call, &from, &to, may_replace)?)
 }
 
 pub(super) fn copy(call: &mut Call) -> Result<Reply> {
-    let (from, name) = (call.key()?, call.bytes()?);
-    let (mut database, mut may_replace) = (call.session.database, false);
+    let from = call.key()?;
+    let name = call.bytes()?;
+    let mut database = call.session.database;
+    let mut may_replace = false;
     while let Some(option) = call.option() {
         match &option[..] {
             "db" => database = call.database()?,
@@ -59,8 +62,10 @@ pub(super) fn copy(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn move_to(call: &mut Call) -> Result<Reply> {
-    let (name, database) = (call.bytes()?, call.database()?);
-    let (from, to) = (call.key_in(call.session.database, name)?, call.key_in(database, name)?);
+    let name = call.bytes()?;
+    let database = call.database()?;
+    let from = call.key_in(call.session.database, name)?;
+    let to = call.key_in(database, name)?;
     move_key(call, &from, &to, false).map(Reply::from)
 }
 

@@ -43,7 +43,8 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
 
 /// `LMOVE` and `BLMOVE`; with fixed ends, `RPOPLPUSH` and `BRPOPLPUSH`.
 pub(super) fn move_one(call: &mut Call, ends: Option<[End; 2]>, waits: bool) -> Result<Reply> {
-    let (from, to) = (call.key()?, call.key()?);
+    let from = call.key()?;
+    let to = call.key()?;
     let [taken_at, put_at] = match ends {
         Some(ends) => ends,
         None => [take_end(call, List)?, take_end(call, List)?],
@@ -77,14 +78,16 @@ pub(super) fn lindex(call: &mut Call) -> Result<Reply> {
 pub(super) fn lset(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     call.keys.collection(&key, List)?.ok_or(NO_SUCH_KEY)?;
-    let (index, value) = (call.integer()?, call.bytes()?);
+    let index = call.integer()?;
+    let value = call.bytes()?;
     let element = at(call, &key, index)?.ok_or(error("index out of range"))?;
     call.keys.put_element(&key, List, &element.name, value)?;
     Ok(OK)
 }
 
 pub(super) fn lrange(call: &mut Call) -> Result<Reply> {
-    let (key, ranks) = (call.key()?, Ranks::take(call)?);
+    let key = call.key()?;
+    let ranks = Ranks::take(call)?;
     Ok(ranked::range(call, &key, List, ranks.within(call.keys.len(&key, List)?), Columns::Values)?
         .grouped(Grouping::Flat))
 }
@@ -96,7 +99,8 @@ pub(super) fn linsert(call: &mut Call) -> Result<Reply> {
         Some("after") => End::Last,
         _ => return Err(SYNTAX),
     };
-    let (wanted, value) = (call.bytes()?, call.bytes()?);
+    let wanted = call.bytes()?;
+    let value = call.bytes()?;
     if call.keys.collection(&key, List)?.is_none() {
         return Ok(Reply::Integer(0));
     }
@@ -108,8 +112,11 @@ pub(super) fn linsert(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
-    let (key, wanted) = (call.key()?, call.bytes()?);
-    let (mut rank, mut count, mut searched) = (1, None, 0);
+    let key = call.key()?;
+    let wanted = call.bytes()?;
+    let mut rank = 1;
+    let mut count = None;
+    let mut searched = 0;
     while let Some(option) = call.option() {
         match &option[..] {
             "rank" => {
@@ -121,7 +128,9 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
         }
     }
     let or_all = |count: u64| if count == 0 { usize::MAX } else { count as usize };
-    let (from, length, mut indexes) = (end_of_sign(rank), call.keys.len(&key, List)?, Vec::new());
+    let from = end_of_sign(rank);
+    let length = call.keys.len(&key, List)?;
+    let mut indexes = Vec::new();
     for (nth, found) in (1..).zip(call.keys.search(&key, from, wanted, or_all(searched) as u64)) {
         let (distance, _) = found?;
         call.turn.check_reply(indexes.len() * ELEMENT_BYTES)?;
@@ -135,14 +144,17 @@ pub(super) fn lpos(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn lrem(call: &mut Call) -> Result<Reply> {
-    let (key, count, value) = (call.key()?, call.integer()?, call.bytes()?);
+    let key = call.key()?;
+    let count = call.integer()?;
+    let value = call.bytes()?;
     let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
     let removal = RangeRemoval { kind: List, from: end_of_sign(count), most, value: Some(value), cause: None };
     Ok(removal.of_span(call, &key, Span::all(List))?.cast_signed().into())
 }
 
 pub(super) fn ltrim(call: &mut Call) -> Result<Reply> {
-    let (key, ranks) = (call.key()?, Ranks::take(call)?);
+    let key = call.key()?;
+    let ranks = Ranks::take(call)?;
     if call.session.unfinished.is_none() {
         let kept = ranks.within(call.keys.len(&key, List)?);
         if call.keys.trim_in_bulk(&key, List, kept)? {

@@ -90,7 +90,8 @@ pub(super) fn find(name: &[u8]) -> Option<&'static CommandSpec> {
 /// Finds the command of a request, and checks the number of its arguments.
 pub(super) fn look_up(mut words: Words<'_>) -> Result<&'static CommandSpec> {
     const QUOTED_BYTES: usize = 128;
-    let (count, name) = (words.len(), words.next().unwrap_or_default());
+    let count = words.len();
+    let name = words.next().unwrap_or_default();
     let Some(spec) = find(name) else {
         let mut quoted = String::new();
         while quoted.len() < QUOTED_BYTES

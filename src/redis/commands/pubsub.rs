@@ -67,13 +67,15 @@ pub(super) fn pubsub(call: &mut Call) -> Result<Reply> {
 }
 
 fn channels(call: &mut Call, topic: Topic) -> Result<Reply> {
-    let (pattern, registry) = (call.args.next().map_or(Ok(Glob::ALL), Glob::new)?, call.server.broker.registry());
+    let pattern = call.args.next().map_or(Ok(Glob::ALL), Glob::new)?;
+    let registry = call.server.broker.registry();
     Ok(Reply::array(registry.names(topic).filter(|name| call.covers(text_of(name)) && pattern.matches(name)).cloned()))
 }
 
 fn numbers(call: &mut Call, topic: Topic) -> Result<Reply> {
     call.check_key_count(call.args.len())?;
-    let (registry, mut parts) = (call.server.broker.registry(), Vec::new());
+    let registry = call.server.broker.registry();
+    let mut parts = Vec::new();
     for channel in call.args.clone() {
         call.check_covered(text_of(channel), "the channel")?;
         parts.extend([channel.into(), registry.subscribers_of(topic, channel).into()]);

@@ -60,7 +60,8 @@ pub(super) fn sample(
 }
 
 fn take_uniform(call: &Call, key: &str, kind: CollectionType, count: i64, columns: Columns) -> Result<ElementList> {
-    let (length, wanted) = (call.keys.len(key, kind)?, count.unsigned_abs());
+    let length = call.keys.len(key, kind)?;
+    let wanted = count.unsigned_abs();
     let repeated = 0..if count < 0 && length > 0 { wanted } else { 0 };
     let mut repeated: Vec<_> = repeated.map(|_| fastrand::u64(..length)).collect();
     repeated.sort_unstable();
@@ -80,7 +81,8 @@ fn take_uniform(call: &Call, key: &str, kind: CollectionType, count: i64, column
 
 /// The collection has more than `wanted` elements, so each run adds some.
 fn take_runs(call: &Call, key: &str, kind: CollectionType, wanted: usize, columns: Columns) -> Result<ElementList> {
-    let (mut taken, all) = (DistinctElements::new(columns), NameRange::of(kind));
+    let mut taken = DistinctElements::new(columns);
+    let all = NameRange::of(kind);
     while taken.list.len() < wanted
         && let Some(start) = choose(call, key, kind)?
     {
@@ -108,7 +110,8 @@ fn choose(call: &Call, key: &str, kind: CollectionType) -> Result<Option<Name>> 
         let first = read(&range, LEAF_ELEMENTS + 1)?;
         let last = if first.len() > LEAF_ELEMENTS { read(&range.clone().reversed(), 1)?.pop() } else { None };
         let Some(last) = last else { return Ok(fastrand::choice(first)) };
-        let (low, high) = (&first[0].as_bytes()[1..], &last.as_bytes()[1..]);
+        let low = &first[0].as_bytes()[1..];
+        let high = &last.as_bytes()[1..];
         // All names in the range share these bytes. The next one chooses the branch.
         let shared = low.iter().zip(high).take_while(|(one, other)| one == other).count();
         // Ranges can't tell apart what follows the start of long names.

@@ -96,7 +96,8 @@ pub(super) fn pop_or_wait(call: &mut Call, kind: CollectionType, end: End) -> Re
 pub(super) fn pop_many(call: &mut Call, kind: CollectionType, waits: bool) -> Result<Reply> {
     let timeout = waits.then(|| call.bytes()).transpose()?;
     let count = call.at_least(1, "numkeys should be greater than 0")?;
-    let (keys, end) = (call.next_keys(count)?, take_end(call, kind)?);
+    let keys = call.next_keys(count)?;
+    let end = take_end(call, kind)?;
     let count = match call.option().as_deref() {
         None => 1,
         Some("count") => call.at_least(1, "count should be greater than 0")?,
@@ -185,7 +186,9 @@ impl RangeRemoval<'_> {
         walks: impl Iterator<Item = Result<impl Iterator<Item = Result<Element, KeyspaceError>>, KeyspaceError>>,
         most: u64,
     ) -> Result<RemovalBatch> {
-        let (mut names, mut bytes, mut read_bytes) = (Vec::new(), 0, 0);
+        let mut names = Vec::new();
+        let mut bytes = 0;
+        let mut read_bytes = 0;
         let mut all_resets = 0;
         for element in walks.flatten_ok() {
             let Element { address, name, value, .. } = element??;

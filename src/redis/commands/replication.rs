@@ -40,7 +40,8 @@ pub(super) fn role(call: &mut Call) -> Result<Reply> {
         return Ok(Reply::Array(vec!["sentinel".into(), Reply::array(names)]));
     }
     let node = &call.server.node;
-    let (state, offset) = (node.health().state(), Reply::from(offset(node)));
+    let state = node.health().state();
+    let offset = Reply::from(offset(node));
     if is_master(node, state) {
         return Ok(Reply::Array(vec!["master".into(), offset, Reply::Array(Vec::new())]));
     }
@@ -54,10 +55,14 @@ pub(super) fn role_in_hello(node: &NodeHandle) -> &'static str {
 
 /// Returns the fields of Redis, and the node's own name for its state.
 pub(super) fn info_fields(node: &NodeHandle) -> Vec<(&'static str, String)> {
-    let (state, offset) = (node.health().state(), offset(node).to_string());
-    let (is_master, is_catching_up) = (is_master(node, state), state == ServiceState::CatchingUp);
+    let state = node.health().state();
+    let offset = offset(node).to_string();
+    let is_master = is_master(node, state);
+    let is_catching_up = state == ServiceState::CatchingUp;
     let flag = |is_set| if is_set { "1" } else { "0" };
-    let (port, id, no_id) = (NO_PORT.to_string(), format!("{:040x}", node.disk().log_id().0), "0".repeat(40));
+    let port = NO_PORT.to_string();
+    let id = format!("{:040x}", node.disk().log_id().0);
+    let no_id = "0".repeat(40);
     let mut fields = vec![("role", if is_master { "master" } else { "slave" })];
     if !is_master {
         fields.extend([

@@ -141,12 +141,15 @@ pub(super) fn take_cursor(call: &mut Call) -> Result<u64> {
 }
 
 pub(super) fn scan(call: &mut Call) -> Result<Reply> {
-    let (cursor, options) = (take_cursor(call)?, ScanOptions::take(call, true)?);
+    let cursor = take_cursor(call)?;
+    let options = ScanOptions::take(call, true)?;
     let find = || call.server.cursors.find(cursor).and_then(|key| std::str::from_utf8(&key).ok().map(Key::from));
     let mut last = if cursor == 0 { None } else { Some(find().ok_or(UNKNOWN_CURSOR)?) };
     let mut walk = KeyWalk::new(call, Some(call.session.database), options.pattern, last.as_deref())?;
-    let (limits, mut names, mut visited, mut bytes) =
-        (call.server.options.limits, ElementList::new(Columns::Names), 0, 0);
+    let limits = call.server.options.limits;
+    let mut names = ElementList::new(Columns::Names);
+    let mut visited = 0;
+    let mut bytes = 0;
     let cursor = loop {
         let Some((key, item)) = walk.next(call)? else { break 0 };
         let is_full = visited / EXPIRED_PER_KEY >= options.count.min(limits.entries) || bytes > limits.part_bytes();
@@ -176,7 +179,8 @@ pub(super) fn keys(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
-    let (database, now) = (call.session.database, call.keys.now());
+    let database = call.session.database;
+    let now = call.keys.now();
     call.check_covered(DATABASES[database], "all keys with the prefix")?;
     let counted =
         call.reader.counted.clone().map_or_else(|| call.server.node.disk().count_keys(now).map(Arc::new), Ok)?;

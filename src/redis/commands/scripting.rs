@@ -15,7 +15,8 @@ const NO_DEBUGGER: CommandError =
 pub(super) fn eval(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     require_keys(call)?;
     check_no_debugger(call)?;
-    let (source, keys) = (call.bytes()?, key_count(call)?);
+    let source = call.bytes()?;
+    let keys = key_count(call)?;
     let script = scripts::load(call, source)?;
     scripts::run(call, &script, keys, is_read_only)
 }
@@ -23,14 +24,16 @@ pub(super) fn eval(call: &mut Call, is_read_only: bool) -> Result<Reply> {
 pub(super) fn evalsha(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     require_keys(call)?;
     check_no_debugger(call)?;
-    let (sha, keys) = (call.bytes()?, key_count(call)?);
+    let sha = call.bytes()?;
+    let keys = key_count(call)?;
     let script = call.server.scripts.cache.find(sha).ok_or(NO_SCRIPT)?;
     scripts::run(call, &script, keys, is_read_only)
 }
 
 pub(super) fn script(call: &mut Call) -> Result<Reply> {
     require_keys(call)?;
-    let (cache, subcommand) = (&call.server.scripts.cache, call.bytes()?);
+    let cache = &call.server.scripts.cache;
+    let subcommand = call.bytes()?;
     match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
         (b"load", 1) => {
             let source = call.bytes()?;

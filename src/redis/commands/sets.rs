@@ -10,7 +10,8 @@ use crate::error::{Result, SYNTAX, error};
 use crate::reply::Reply;
 
 pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
-    let (key, mut added) = (call.key()?, 0_usize);
+    let key = call.key()?;
+    let mut added = 0_usize;
     for member in call.args.clone() {
         added += usize::from(call.keys.put_element(&key, Set, member, b"")?);
     }
@@ -18,7 +19,9 @@ pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn smove(call: &mut Call) -> Result<Reply> {
-    let (from, to, member) = (call.key()?, call.key()?, call.bytes()?);
+    let from = call.key()?;
+    let to = call.key()?;
+    let member = call.bytes()?;
     if call.keys.collection(&from, Set)?.is_none() {
         return Ok(false.into());
     }
@@ -71,7 +74,8 @@ pub(super) fn read_combined(call: &mut Call, operation: SetOperation) -> Result<
 }
 
 pub(super) fn store_combined(call: &mut Call, operation: SetOperation) -> Result<Reply> {
-    let (key, members) = (call.key()?, result(call, operation)?);
+    let key = call.key()?;
+    let members = result(call, operation)?;
     call.keys.check_room_for(members.len())?;
     call.keys.delete(&key)?;
     for member in members.names() {
@@ -85,7 +89,8 @@ pub(super) fn sintercard(call: &mut Call) -> Result<Reply> {
     if count > call.args.len() as u64 {
         return Err(error("Number of keys can't be greater than number of args"));
     }
-    let (keys, mut limit) = (call.next_keys(count)?, 0);
+    let keys = call.next_keys(count)?;
+    let mut limit = 0;
     while let Some(option) = call.option() {
         limit = if option == "limit" { call.at_least(0, "LIMIT can't be negative") } else { Err(SYNTAX) }?;
     }

@@ -72,7 +72,8 @@ impl AddFlags {
 
 /// `ZADD`; if it `increments`, `ZINCRBY`.
 pub(super) fn add(call: &mut Call, increments: bool) -> Result<Reply> {
-    let (key, flags) = (call.key()?, AddFlags::take(call, increments)?);
+    let key = call.key()?;
+    let flags = AddFlags::take(call, increments)?;
     let numbers = call.pairs()?.map(|(number, _)| double(number).ok_or(NOT_A_FLOAT)).collect::<Result<Vec<_>>>()?;
     let members = call.pairs()?.map(|(_, member)| member);
     put(call, &key, &flags, numbers.into_iter().zip(members))
@@ -105,7 +106,8 @@ pub(super) fn put<'m>(
 }
 
 pub(super) fn zscore(call: &mut Call) -> Result<Reply> {
-    let (key, member) = (call.key()?, call.bytes()?);
+    let key = call.key()?;
+    let member = call.bytes()?;
     Ok(call.keys.score(&key, member)?.into())
 }
 
@@ -114,7 +116,8 @@ pub(super) fn zmscore(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn rank(call: &mut Call, from: End) -> Result<Reply> {
-    let (key, member) = (call.key()?, call.bytes()?);
+    let key = call.key()?;
+    let member = call.bytes()?;
     let with_score = match (call.option().as_deref(), call.args.len()) {
         (_, 1..) => return Err(wrong_arity(call.spec.name)),
         (Some("withscore"), _) => true,
@@ -165,13 +168,15 @@ fn span(by: RangeBy, min: &[u8], max: &[u8]) -> Result<Span> {
         [b'(', name @ ..] => Ok(Bound::Excluded(name)),
         _ => Err(error("min or max not valid string range item")),
     });
-    let (start, end) = (start?, end?);
+    let start = start?;
+    let end = end?;
     Ok(Span::of_names(start, if min == b"+" || max == b"-" { Bound::Excluded(b"") } else { end }))
 }
 
 /// `ZCOUNT` and `ZLEXCOUNT`.
 pub(super) fn count(call: &mut Call, by: RangeBy) -> Result<Reply> {
-    let (key, span) = (call.key()?, span(by, call.bytes()?, call.bytes()?)?);
+    let key = call.key()?;
+    let span = span(by, call.bytes()?, call.bytes()?)?;
     Ok(call.keys.count(&key, &span)?.cast_signed().into())
 }
 
@@ -191,8 +196,13 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
 /// Takes the key, the bounds and the options of a range. Returns its members. `fixed` has
 /// the options that are part of the command's name.
 fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> Result<ElementList> {
-    let (key, start, stop) = (call.key()?, call.bytes()?, call.bytes()?);
-    let ((mut by, mut from), mut with_scores, mut offset, mut limit) = (fixed.unzip(), false, 0, -1);
+    let key = call.key()?;
+    let start = call.bytes()?;
+    let stop = call.bytes()?;
+    let (mut by, mut from) = fixed.unzip();
+    let mut with_scores = false;
+    let mut offset = 0;
+    let mut limit = -1;
     while let Some(option) = call.option() {
         match &option[..] {
             "withscores" if !stores => with_scores = true,
@@ -203,7 +213,8 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
             _ => return Err(SYNTAX),
         }
     }
-    let (by, from) = (by.unwrap_or(RangeBy::Rank), from.unwrap_or(End::First));
+    let by = by.unwrap_or(RangeBy::Rank);
+    let from = from.unwrap_or(End::First);
     let columns = Columns::of(SortedSet, with_scores || stores);
     let members = match by {
         RangeBy::Rank if limit != -1 => {
@@ -243,7 +254,8 @@ pub(super) fn range(call: &mut Call, fixed: Option<(RangeBy, End)>) -> Result<Re
 }
 
 pub(super) fn zrangestore(call: &mut Call) -> Result<Reply> {
-    let (key, members) = (call.key()?, take_range(call, None, true)?);
+    let key = call.key()?;
+    let members = take_range(call, None, true)?;
     store(call, &key, &members)
 }
 

@@ -67,12 +67,15 @@ impl<'a> StringOptions<'a> {
 }
 
 pub(super) fn set(call: &mut Call) -> Result<Reply> {
-    let (key, value, options) = (call.key()?, call.bytes()?, StringOptions::take(call, true)?);
+    let key = call.key()?;
+    let value = call.bytes()?;
+    let options = StringOptions::take(call, true)?;
     set_with(call, &key, value, options)
 }
 
 fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) -> Result<Reply> {
-    let (ttl, keeps_expiry) = (options.ttl(call)?, options.expiry == Some(ExpiryOption::Keep));
+    let ttl = options.ttl(call)?;
+    let keeps_expiry = options.expiry == Some(ExpiryOption::Keep);
     let old = if options.returns_old {
         call.require(Scope::Read)?;
         call.keys.string(key)?
@@ -92,13 +95,16 @@ fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) ->
 }
 
 pub(super) fn set_expiring(call: &mut Call, form: TimeForm) -> Result<Reply> {
-    let (key, time, value) = (call.key()?, call.bytes()?, call.bytes()?);
+    let key = call.key()?;
+    let time = call.bytes()?;
+    let value = call.bytes()?;
     let options = StringOptions { expiry: Some(ExpiryOption::End(form)), time, ..StringOptions::default() };
     set_with(call, &key, value, options)
 }
 
 pub(super) fn getset(call: &mut Call) -> Result<Reply> {
-    let (key, value) = (call.key()?, call.bytes()?);
+    let key = call.key()?;
+    let value = call.bytes()?;
     set_with(call, &key, value, StringOptions { returns_old: true, ..StringOptions::default() })
 }
 
@@ -110,7 +116,8 @@ pub(super) fn getdel(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn getex(call: &mut Call) -> Result<Reply> {
-    let (key, options) = (call.key()?, StringOptions::take(call, false)?);
+    let key = call.key()?;
+    let options = StringOptions::take(call, false)?;
     let Some(Item { value, expiry, .. }) = call.keys.string(&key)? else { return Ok(Reply::Null) };
     match options.ttl(call)? {
         Some(Ttl::Unlimited) if options.expiry.is_none() || expiry.end(call.keys.now()).is_none() => {}
@@ -121,7 +128,8 @@ pub(super) fn getex(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn mget(call: &mut Call) -> Result<Reply> {
-    let (mut values, mut bytes) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut bytes = 0;
     for key in call.all_keys()? {
         call.turn.check_reply(bytes)?;
         let item = call.keys.get(&key)?.filter(Item::is_string);
@@ -155,7 +163,8 @@ pub(super) fn bytes_of(item: Option<&Item>) -> std::borrow::Cow<'_, [u8]> {
 }
 
 pub(super) fn append(call: &mut Call) -> Result<Reply> {
-    let (key, suffix) = (call.key()?, call.bytes()?);
+    let key = call.key()?;
+    let suffix = call.bytes()?;
     let old = call.keys.string(&key)?;
     let bytes = [&bytes_of(old.as_ref()), suffix].concat();
     call.keys.update(&key, old.as_ref(), &bytes)?;
@@ -168,7 +177,9 @@ pub(super) fn strlen(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn getrange(call: &mut Call) -> Result<Reply> {
-    let (key, start, end) = (call.key()?, call.integer()?, call.integer()?);
+    let key = call.key()?;
+    let start = call.integer()?;
+    let end = call.integer()?;
     let Some(mut string) = call.keys.string_reader(&key)? else { return Ok("".into()) };
     if start < 0 && end < start {
         return Ok("".into());
@@ -178,7 +189,9 @@ pub(super) fn getrange(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn setrange(call: &mut Call) -> Result<Reply> {
-    let (key, offset, part) = (call.key()?, call.integer()?, call.bytes()?);
+    let key = call.key()?;
+    let offset = call.integer()?;
+    let part = call.bytes()?;
     let offset = usize::try_from(offset).map_err(|_| error("offset is out of range"))?;
     let old = call.keys.string(&key)?;
     let mut bytes = bytes_of(old.as_ref()).into_owned();
@@ -197,7 +210,8 @@ pub(super) fn decrby(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn add(call: &mut Call, take_amount: fn(&mut Call) -> Result<i64>) -> Result<Reply> {
-    let (key, amount) = (&call.key()?, take_amount(call)?);
+    let key = &call.key()?;
+    let amount = take_amount(call)?;
     let old = call.keys.string(key)?;
     let before = match old.as_ref().map(|old| &old.value) {
         None => Some(0),
@@ -213,7 +227,8 @@ pub(super) fn add(call: &mut Call, take_amount: fn(&mut Call) -> Result<i64>) ->
 }
 
 pub(super) fn incrbyfloat(call: &mut Call) -> Result<Reply> {
-    let (key, amount) = (call.key()?, call.bytes()?);
+    let key = call.key()?;
+    let amount = call.bytes()?;
     let old = call.keys.string(&key)?;
     let before = old.as_ref().map_or(Some(FloatOperand::ZERO), |old| FloatOperand::parse(&old.value.bytes()));
     let sum = before.ok_or(NOT_A_FLOAT)?.plus(FloatOperand::parse(amount).ok_or(NOT_A_FLOAT)?)?;

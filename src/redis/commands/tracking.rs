@@ -79,7 +79,8 @@ fn take_target(call: &mut Call) -> Result<Arc<ClientEntry>> {
 }
 
 pub(super) fn tracking(call: &mut Call) -> Result<Reply> {
-    let (switch, request) = (call.option(), TrackingRequest::take(call)?);
+    let switch = call.option();
+    let request = TrackingRequest::take(call)?;
     match switch.as_deref() {
         // The keys that the transaction reads afterwards would not be tracked.
         Some("on") if call.transaction.is_some() => Err(error("CLIENT TRACKING ON is not allowed in a transaction")),
@@ -108,7 +109,9 @@ fn turn_on(call: &mut Call, request: TrackingRequest) -> Result<()> {
         let earlier = prefixes.iter().map(|old| ("an existing", &old[..]));
         let later = request.prefixes[index + 1..].iter().map(|other| ("another provided", *other));
         if let Some((kind, other)) = earlier.chain(later).find(|(_, other)| overlap(new, other)) {
-            let (new, other, rule) = (shown(new), shown(other), "Prefixes for a single client must not overlap.");
+            let new = shown(new);
+            let other = shown(other);
+            let rule = "Prefixes for a single client must not overlap.";
             return Err(format!("Prefix '{new}' overlaps with {kind} prefix '{other}'. {rule}").into());
         }
     }

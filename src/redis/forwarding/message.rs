@@ -41,7 +41,8 @@ pub(super) async fn encode(
     session: &ClientSession,
     lacking: &[ByteVec],
 ) -> ForwardedBatch {
-    let (mut encoded, mut has_unknown_script) = (Vec::with_capacity(steps.len()), false);
+    let mut encoded = Vec::with_capacity(steps.len());
+    let mut has_unknown_script = false;
     let may_use_scripts = session.has(Scope::Read) || session.has(Scope::Write);
     let brings_script = |command| !matches!(script_of(command), None | Some(ScriptReference::Sha(_)));
     for step in steps {

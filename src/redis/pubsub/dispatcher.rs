@@ -128,7 +128,8 @@ impl Dispatcher {
     }
 
     fn change(&self, change: SubscriptionChange) -> Result<ChangeOutcome, SubscriptionLimit> {
-        let (SubscriptionChange { mailbox, topic, subscribes, names }, limit) = (change, self.unread.limit() / 2);
+        let SubscriptionChange { mailbox, topic, subscribes, names } = change;
+        let limit = self.unread.limit() / 2;
         self.change_registry(|registry| {
             let names = if names.is_empty() { registry.names_of(mailbox.id, topic) } else { names };
             if subscribes && registry.bytes + names.iter().map(|name| Registry::bytes_of(name)).sum::<usize>() > limit {

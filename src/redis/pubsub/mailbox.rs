@@ -82,7 +82,8 @@ impl Mailbox {
 
     /// Takes the next few KiB of the runs up to a number, encoded. Also returns whether they end inside a message.
     pub(super) fn take(&self, through: u64, resp: Resp) -> (Vec<u8>, bool) {
-        let (mut guard, mut output) = (self.content.lock(), ReplyBuffer::new());
+        let mut guard = self.content.lock();
+        let mut output = ReplyBuffer::new();
         let MailboxContent { deliveries, message, offset, .. } = &mut *guard;
         let has_room = |output: &ReplyBuffer| output.bytes.len() < ALLOWANCE_BYTES;
         while has_room(&output)
@@ -117,7 +118,8 @@ impl Mailbox {
 impl Delivery {
     /// Returns the bytes before each payload.
     fn head(&self, resp: Resp) -> Vec<u8> {
-        let (first, mut head) = (&self.run.messages[0], ReplyBuffer::new());
+        let first = &self.run.messages[0];
+        let mut head = ReplyBuffer::new();
         let topic = if self.pattern.is_some() { Topic::Pattern } else { Topic::of(first) };
         head.begin_push(3 + usize::from(self.pattern.is_some()), resp);
         head.string(b'$', [b"message".as_slice(), b"pmessage", b"smessage"][topic as usize]);

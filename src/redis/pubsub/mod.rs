@@ -56,7 +56,8 @@ struct BrokerState {
 impl Broker {
     /// `max_bytes` is the limit for subscriptions and unread messages. `dropped` counts subscribers by a reason.
     pub(super) fn start(max_bytes: usize, tracking: Arc<TrackingTable>, dropped: IntCounterVec) -> Arc<Self> {
-        let ((jobs, taken), shared) = (mpsc::channel(), Arc::<BrokerState>::default());
+        let (jobs, taken) = mpsc::channel();
+        let shared = Arc::<BrokerState>::default();
         let dispatcher = Dispatcher::new(shared.clone(), max_bytes, dropped);
         // The thread ends when the broker is dropped.
         let thread = thread::Builder::new().name("publish".to_owned()).spawn(move || {

@@ -172,7 +172,8 @@ pub(crate) fn load(call: &Call, source: &[u8]) -> Result<Arc<Script>> {
     if source.len() > MAX_SOURCE_BYTES {
         return Err(over_limit(MAX_SOURCE_BYTES, "bytes in a script", NO_SETTING));
     }
-    let (cache, sha) = (&call.server.scripts.cache, sha_of(source));
+    let cache = &call.server.scripts.cache;
+    let sha = sha_of(source);
     if let Some(script) = cache.find(&sha) {
         return Ok(script);
     }
@@ -196,7 +197,8 @@ pub(crate) async fn learn(server: &ServerState, source: &[u8], pins: bool) {
     if source.len() > MAX_SOURCE_BYTES {
         return;
     }
-    let (cache, sha) = (&server.scripts.cache, sha_of(source));
+    let cache = &server.scripts.cache;
+    let sha = sha_of(source);
     let mut script = cache.find(&sha);
     if script.is_none() {
         let mut permits = TurnPermits::default();

@@ -56,7 +56,8 @@ impl Interpreter {
         // Without line numbers, errors do not name places in the prelude.
         let compiler = libraries::compiler().set_debug_level(0);
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=library").set_compiler(compiler);
-        let (script_line, log) = (lua.create_function(script_line)?, lua.create_function(log)?);
+        let script_line = lua.create_function(script_line)?;
+        let log = lua.create_function(log)?;
         let driver = prelude.call((libraries::support(&lua)?, script_line, sha1hex, log, REDIS_VERSION))?;
         freeze(&lua.globals())?;
         lua.type_metatable::<LuaString>().as_ref().map_or(Ok(()), freeze)?;

@@ -28,7 +28,8 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     }
     let mut interpreter = Interpreter::take().map_err(failure)?;
     let loaded = interpreter.load(script).map_err(failure)?;
-    let (database, resp) = (call.session.database, call.session.resp);
+    let database = call.session.database;
+    let resp = call.session.resp;
     // The scripts of a transaction share their time.
     let began = call.transaction.unwrap_or_else(Instant::now);
     let deadline = began + call.turn.script_time();
@@ -40,7 +41,8 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     let growth = script.shebang.map(|shebang| if shebang.allows_oom { Growth::AfterRemoval } else { Growth::Any });
     let mut run = ScriptRun { counters, call, began, deadline, memory_bytes, may_write, growth, refusal: None };
     let result = run.evaluate(&interpreter, loaded, keys);
-    let (stop, refusal) = (limits::end(&interpreter.lua), run.refusal);
+    let stop = limits::end(&interpreter.lua);
+    let refusal = run.refusal;
     interpreter.put_back();
     if (call.session.database, call.session.resp) != (database, resp) {
         (call.session.database, call.session.resp) = (database, resp);
@@ -95,10 +97,12 @@ struct ScriptRun<'c, 'a, 'k> {
 
 impl ScriptRun<'_, '_, '_> {
     fn evaluate(&mut self, interpreter: &Interpreter, script: LoadedScript, keys: usize) -> mlua::Result<Reply> {
-        let (Interpreter { lua, driver, .. }, client) = (interpreter, self.call.session.resp);
+        let Interpreter { lua, driver, .. } = interpreter;
+        let client = self.call.session.resp;
         let memory_bytes = self.memory_bytes;
         limits::begin(lua, self.deadline, memory_bytes)?;
-        let (keys, arguments) = (self.take_arguments(lua, keys)?, self.take_arguments(lua, self.call.args.len())?);
+        let keys = self.take_arguments(lua, keys)?;
+        let arguments = self.take_arguments(lua, self.call.args.len())?;
         let (result, resp): (Value, u8) = lua.scope(|scope| {
             let commands = scope.create_function_mut(|lua, (resp, words)| {
                 self.call_from_lua(lua, Option::map(resp, resp_of), &words)
@@ -136,7 +140,8 @@ impl ScriptRun<'_, '_, '_> {
         if words.is_empty() {
             return Err(error("Please specify at least one argument for this redis lib call"));
         }
-        let (mut raw, max_bytes) = (RawCommand::with_usual_room(), self.call.server.options.limits.result_bytes);
+        let mut raw = RawCommand::with_usual_room();
+        let max_bytes = self.call.server.options.limits.result_bytes;
         for word in words {
             let push = |word: &[u8]| {
                 within(raw.size() + word.len(), max_bytes, "bytes in a command", RESULT_SETTING)

@@ -16,7 +16,8 @@ fn frame(words: impl IntoIterator<Item: Into<Vec<u8>>>) -> OwnedFrame {
 
 /// Parses bytes that arrive in chunks of a size. A skipped command is null, and an error is the last frame.
 fn parse(bytes: &[u8], chunk_bytes: usize) -> Vec<OwnedFrame> {
-    let (mut parser, mut frames) = (Parser::default(), Vec::new());
+    let mut parser = Parser::default();
+    let mut frames = Vec::new();
     for mut chunk in bytes.chunks(chunk_bytes) {
         while !chunk.is_empty() {
             match parser.parse(&mut chunk, SizeLimit { bytes: MAX_BYTES, skips: true }) {

@@ -23,7 +23,8 @@ proptest! {
     #[test]
     fn sums_of_cents_are_exact(one: i32, other: i32) {
         let text = |cents: f64| (cents / 100.0).to_string();
-        let (one, other) = (f64::from(one), f64::from(other));
+        let one = f64::from(one);
+        let other = f64::from(other);
         prop_assert_eq!(sum(&text(one), &text(other)), Some(text(one + other)));
     }
 }

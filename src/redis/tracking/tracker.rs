@@ -125,7 +125,9 @@ impl<'a> Tracking<'a> {
         if !has_other_token && present.as_ref().is_some_and(|present| Arc::ptr_eq(&present.tracker.options, options)) {
             return;
         }
-        let (client, options, budget) = (client.clone(), options.clone(), server.unread_notices.clone());
+        let client = client.clone();
+        let options = options.clone();
+        let budget = server.unread_notices.clone();
         let tracker = Arc::new(Tracker { client, options, grant: session.grant.clone(), budget, held: None.into() });
         server.tracking.insert(&tracker);
         if has_other_token {

@@ -50,7 +50,8 @@ impl IndexModel {
     fn append(&mut self, step: &Step) -> Append {
         self.checkpoint.position += 1;
         let position = self.checkpoint.position;
-        let (dot, hlc) = (OWN.dot(position), Hlc(position));
+        let dot = OWN.dot(position);
+        let hlc = Hlc(position);
         let mut states = Vec::new();
         let entries = step.keys.iter().map(|key| {
             let key = Key::from(KEYS[*key]);
@@ -110,7 +111,8 @@ fn check_listings(options: DiskOptions, cases: u32) {
     let mut runner = TestRunner::new(ProptestConfig::with_cases(cases));
     let result = runner.run(&steps(), |steps| {
         let mut store = TestStore::new(options);
-        let (mut model, mut group) = (IndexModel::default(), Vec::new());
+        let mut model = IndexModel::default();
+        let mut group = Vec::new();
         for step in steps {
             group.push(model.append(&step));
             if !step.ends_commit {

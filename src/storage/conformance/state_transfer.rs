@@ -43,7 +43,8 @@ impl Node {
     }
 
     fn write(&mut self, entries: &[(&str, Option<&str>)], replace: bool) -> Append {
-        let (vector, node) = (&self.checkpoint.vector, self.origin.node);
+        let vector = &self.checkpoint.vector;
+        let node = self.origin.node;
         let dot = self.origin.dot(vector.get(self.origin) + 1);
         let parents = if dot.counter == 1 { vector.entries_of(node).collect() } else { vec![] };
         let entries = entries.iter().map(|(key, value)| {
@@ -157,7 +158,9 @@ fn check_installations(options: DiskOptions, cases: u32) {
 }
 
 pub(super) fn transferred_siblings_arrive_after_local_ones(options: DiskOptions) {
-    let (subject, mut own, mut peer) = (OnDisk::with(options), Node::new(0), Node::new(1));
+    let subject = OnDisk::with(options);
+    let mut own = Node::new(0);
+    let mut peer = Node::new(1);
     let (store, _) = subject.open();
     for value in ["theirs 1", "theirs 2", "both"] {
         peer.write(&[("k", Some(value))], false);
@@ -180,7 +183,9 @@ pub(super) fn transferred_siblings_arrive_after_local_ones(options: DiskOptions)
 }
 
 pub(super) fn old_snapshots_stay_readable_after_installation(options: DiskOptions) {
-    let (subject, mut own, mut peer) = (OnDisk::with(options), Node::new(0), Node::new(1));
+    let subject = OnDisk::with(options);
+    let mut own = Node::new(0);
+    let mut peer = Node::new(1);
     let (store, _) = subject.open();
     own.write_to(&store, &[("k", Some("own")), ("mine", Some("1"))], false);
     peer.write(&[("k", Some("theirs")), ("yours", Some("1"))], false);
@@ -202,7 +207,9 @@ pub(super) fn old_snapshots_stay_readable_after_installation(options: DiskOption
 }
 
 pub(super) fn abandoned_state_transfer_leaves_nothing(options: DiskOptions) {
-    let (subject, mut own, mut peer) = (OnDisk::with(options), Node::new(0), Node::new(1));
+    let subject = OnDisk::with(options);
+    let mut own = Node::new(0);
+    let mut peer = Node::new(1);
     let (store, _) = subject.open();
     own.write_to(&store, &[("k", Some("own"))], false);
     peer.write(&[("k", Some("theirs")), ("yours", Some("1"))], false);
@@ -224,7 +231,8 @@ pub(super) fn abandoned_state_transfer_leaves_nothing(options: DiskOptions) {
 }
 
 pub(super) fn a_state_transfer_needs_all_keys_in_order(options: DiskOptions) {
-    let (subject, mut peer) = (OnDisk::with(options), Node::new(1));
+    let subject = OnDisk::with(options);
+    let mut peer = Node::new(1);
     let (store, _) = subject.open();
     peer.write(&[("a", Some("1")), ("b", Some("1")), ("c", Some("1"))], false);
     let keys = peer.keys();
@@ -246,7 +254,8 @@ pub(super) fn a_state_transfer_needs_all_keys_in_order(options: DiskOptions) {
 }
 
 pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
-    let (subject, mut peer) = (OnDisk::with(options), Node::new(1));
+    let subject = OnDisk::with(options);
+    let mut peer = Node::new(1);
     peer.write(&[("a", Some("1"))], false);
     peer.restart();
     peer.write(&[("b", Some("2"))], false);
@@ -272,7 +281,8 @@ pub(super) fn a_state_can_be_installed_by_an_empty_store(options: DiskOptions) {
 }
 
 pub(super) fn chunks_add_up_to_the_snapshot(options: DiskOptions) {
-    let (subject, mut own) = (OnDisk::with(options), Node::new(0));
+    let subject = OnDisk::with(options);
+    let mut own = Node::new(0);
     let (store, _) = subject.open();
     for key in KEYS {
         for value in ["a value", "and another", "x"].iter().take(1 + own.log.len() % 3) {

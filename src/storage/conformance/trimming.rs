@@ -107,9 +107,11 @@ pub(super) fn trimmed_log_keeps_later_ops(options: DiskOptions) {
 pub(super) fn held_log_is_not_trimmed(options: DiskOptions) {
     let mut written = StoreFixture::new(options);
     written.write(3);
-    let (hold, held) = (written.store.hold_log(), written.store.checkpoint.position);
+    let hold = written.store.hold_log();
+    let held = written.store.checkpoint.position;
     written.write(2);
-    let (later, later_held) = (written.store.hold_log(), written.store.checkpoint.position);
+    let later = written.store.hold_log();
+    let later_held = written.store.checkpoint.position;
     written.write(2);
     let check_trim = |held: u64| {
         let ends = written.store.log_sections().into_iter().map(|section| section.last);

@@ -45,7 +45,8 @@ impl CommitState {
         is_cut_off: bool,
     ) -> Result<(), StorageError> {
         let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, floor, .. } = self;
-        let (engine, appends) = (keys.engine(), &batch.appends);
+        let engine = keys.engine();
+        let appends = &batch.appends;
         engine.wait_for_room()?;
         let needed = appends.iter().map(Append::min_protocol).max().unwrap_or_default();
         engine.directory.allow(needed)?;
@@ -119,7 +120,8 @@ impl CommitState {
     ) -> Result<InstalledState, StorageError> {
         let (generation, installed, stored) = builder.finish(&self.checkpoint, &self.floor)?;
         let keys = Arc::new(KeyStore::new(generation, options));
-        let (ancestry, floor) = (installed.ancestry.clone(), installed.floor.clone());
+        let ancestry = installed.ancestry.clone();
+        let floor = installed.floor.clone();
         // From here on, a restart may find the new state.
         keys.generation.stays(true);
         if let Err(error) = self.rotate(stored.position, Base { leaped: true, ..base(&keys, &stored, &floor) }) {

@@ -157,7 +157,8 @@ impl DiskStorage {
             create(path, &claimed, options).map_err(|error| directory::unusable(path, error))?;
             tracing::info!("there was no data yet: this node begins with an empty store");
         }
-        let (remover, found) = (Arc::new(FileRemover::default()), DamageCount::default());
+        let remover = Arc::new(FileRemover::default());
+        let found = DamageCount::default();
         let generations = Generations { store: store.clone(), directory: claimed.clone(), options, remover, found };
         let open = || {
             files::check_writable(&store)?;
@@ -239,7 +240,8 @@ impl DiskStorage {
         let Some((through, with_last)) = self.shared.log.damaged_through() else { return Ok(commits.floor.clone()) };
         if with_last {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
-            let (position, base) = (checkpoint.position, base(keys, checkpoint, floor));
+            let position = checkpoint.position;
+            let base = base(keys, checkpoint, floor);
             commits.rotate(position, base)?;
             return Ok(commits.floor.clone());
         }

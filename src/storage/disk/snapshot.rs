@@ -38,7 +38,8 @@ impl DiskSnapshot {
     /// Takes a snapshot of the engine's present state, which is as of this checkpoint.
     pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint, last_synced: Option<Arc<VersionVector>>) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
-        let (tables_version, version) = (keys.engine().compactor.tables_version(), keys.engine().now().for_reads());
+        let tables_version = keys.engine().compactor.tables_version();
+        let version = keys.engine().now().for_reads();
         Self { version, position: *position, vector: vector.clone(), last_synced, tables_version, keys }
     }
 
@@ -149,7 +150,8 @@ impl DiskSnapshot {
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
         let listing = |wanted| {
             // The engine keeps what an iterator reads only while its read version is held.
-            let (keys, version) = (self.keys.clone(), self.version.clone());
+            let keys = self.keys.clone();
+            let version = self.version.clone();
             let read = move |range: Range<&[u8]>| keys.engine().range(&version, range);
             Listing::new(self.keys.empty_ranges.clone(), wanted, false, self.position, read)
         };
@@ -218,7 +220,8 @@ impl Snapshot for DiskSnapshot {
         limit: usize,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<Key>, StorageError> {
-        let (mut records, mut keys) = (self.listed(Some(record::removals_range(through))), Vec::new());
+        let mut records = self.listed(Some(record::removals_range(through)));
+        let mut keys = Vec::new();
         while keys.len() < limit
             && let Some((record, key)) = records.next().transpose()?
         {

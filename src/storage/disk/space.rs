@@ -98,7 +98,8 @@ impl DiskStorage {
             let CommitState { keys, checkpoint, floor, .. } = &*commits;
             keys.engine().wait_for_room()?;
             if keys.engine().seal_if_room(checkpoint) {
-                let (position, base) = (checkpoint.position, base(keys, checkpoint, floor));
+                let position = checkpoint.position;
+                let base = base(keys, checkpoint, floor);
                 commits.rotate(position, base)?;
             }
         }

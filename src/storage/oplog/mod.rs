@@ -167,7 +167,8 @@ impl OpLog {
     /// segments that have `max_bytes` together.
     pub(super) fn position_before(&self, recent: Hlc, max_bytes: u64) -> Result<u64, StorageError> {
         let committed = self.committed.read();
-        let (mut position, mut bytes) = (committed.next - 1, 0);
+        let mut position = committed.next - 1;
+        let mut bytes = 0;
         for (first, part) in committed.segments.iter().rev() {
             (position, bytes) = (first - 1, bytes + part.end);
             let began = match &part.segment.base {
@@ -273,9 +274,11 @@ impl Appender {
         if self.end >= self.segment_bytes && self.end > self.segment.start {
             self.begin_segment(self.next, Some(base()))?;
         }
-        let (salt, start) = (self.segment.salt, self.end);
+        let salt = self.segment.salt;
+        let start = self.end;
         // The ops are not copied: the buffer has only what stands between them.
-        let (mut buffer, mut heads) = (Vec::new(), Vec::with_capacity(ops.len()));
+        let mut buffer = Vec::new();
+        let mut heads = Vec::with_capacity(ops.len());
         for op in ops {
             let before = buffer.len();
             record::write_op_head(&mut buffer, salt, op);
@@ -286,7 +289,8 @@ impl Appender {
         let Checkpoint { position, hlc, totals, .. } = *checkpoint;
         let synced = self.syncs.unsynced_from().unwrap_or(start);
         record::write_commit(&mut buffer, salt, &CommitRecord { start, synced, position, hlc, totals });
-        let (mut rest, mut parts) = (&buffer[..], Vec::with_capacity(2 * ops.len() + 1));
+        let mut rest = &buffer[..];
+        let mut parts = Vec::with_capacity(2 * ops.len() + 1);
         for (op, head) in ops.iter().zip(&heads) {
             let (head, after) = rest.split_at((head.end - head.start) as usize);
             parts.extend([head, &op.bytes].map(IoSlice::new));

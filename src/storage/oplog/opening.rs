@@ -85,7 +85,8 @@ fn open_segments(directory: &Path) -> Result<Vec<Arc<Segment>>, StorageError> {
 
 /// Checks that a segment can come next, where `expected` is the next position.
 fn begin(segment: &Segment, expected: Option<u64>, index: &mut LogIndex) -> Result<(), StorageError> {
-    let (first, leaped) = (segment.first, segment.base.as_ref().filter(|base| base.leaped));
+    let first = segment.first;
+    let leaped = segment.base.as_ref().filter(|base| base.leaped);
     if let Some(base) = leaped {
         index.leap(first, base.vector.clone());
     }

@@ -63,15 +63,19 @@ fn decode(segment: &Segment, bytes: &[u8]) -> Option<SegmentSummary> {
     if numbers.next()? != u64::from(segment.salt) {
         return None;
     }
-    let (end, last) = (numbers.next()?, numbers.next()?);
+    let end = numbers.next()?;
+    let last = numbers.next()?;
     let mut index = LogIndex::default();
     while let Some(node) = numbers.next() {
         let origin = Origin::new(NodeId(u32::try_from(node).ok()?), Incarnation(numbers.next()?));
-        let (last, bytes) = (numbers.next()?, numbers.next()?);
+        let last = numbers.next()?;
+        let bytes = numbers.next()?;
         let mut anchors = Vec::new();
         for _ in 0..numbers.next()? {
-            let (counter, position) = (numbers.next()?, numbers.next()?);
-            let (offset, before) = (numbers.next()?, numbers.next()?);
+            let counter = numbers.next()?;
+            let position = numbers.next()?;
+            let offset = numbers.next()?;
+            let before = numbers.next()?;
             anchors.push(Anchor { counter, position, place: LogPlace { segment: segment.first, offset }, before });
         }
         index.origins.insert(origin, OriginIndex { anchors, last, bytes });

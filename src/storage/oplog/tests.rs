@@ -60,7 +60,9 @@ impl Subject {
             let counter = self.counters.entry(*origin).or_default();
             *counter += 1;
             let entry = Entry::new("k".into(), Some("v".repeat(*bytes).into()), vec![]);
-            let (dot, hlc, entries) = (origin.dot(*counter), self.checkpoint.hlc, vec![entry]);
+            let dot = origin.dot(*counter);
+            let hlc = self.checkpoint.hlc;
+            let entries = vec![entry];
             let op = Op::new(dot, hlc, entries);
             self.checkpoint.position += 1;
             let position = self.checkpoint.position;

@@ -45,13 +45,15 @@ impl Committed {
     /// The sections, each with its segments.
     pub(super) fn sections(&self) -> Vec<(LogSection, Vec<Arc<Segment>>)> {
         let mut sections = Vec::new();
-        let (mut bytes, mut segments) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut segments = Vec::new();
         let next = self.segments.values().skip(1);
         for (part, next) in self.segments.values().zip(next) {
             bytes += part.end;
             segments.push(part.segment.clone());
             if let Some(base) = &next.segment.base {
-                let (ended, vector) = (base.hlc, base.vector.clone());
+                let ended = base.hlc;
+                let vector = base.vector.clone();
                 let section = LogSection { last: part.last, bytes, ended, vector };
                 sections.push((section, std::mem::take(&mut segments)));
                 bytes = 0;

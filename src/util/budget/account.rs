@@ -74,7 +74,8 @@ impl Account {
 
     /// Returns budgets for two users that share a limit. Each leaves `reserve` bytes to the other, so neither can starve it.
     pub fn shared_budgets(self: &Arc<Self>, limit: usize, reserve: usize) -> [Arc<Budget>; 2] {
-        let (one, other) = (self.new_user(), self.new_user());
+        let one = self.new_user();
+        let other = self.new_user();
         [(one.clone(), other.clone()), (other, one)]
             .map(|(own, other)| Arc::new(Budget { account: self.clone(), limit, own, other, reserve }))
     }
@@ -207,7 +208,8 @@ mod tests {
     async fn claim_waits_for_buffers_and_buffers_wait_for_its_end() {
         let account = Account::new(500);
         let budget = account.budget(400);
-        let (held, mut overdraft) = (budget.try_lease(101), budget.lease(0));
+        let held = budget.try_lease(101);
+        let mut overdraft = budget.lease(0);
         assert!(overdraft.try_overdraw(1));
         let mut claiming = pin!(account.claim(400));
         assert!(claiming.as_mut().now_or_never().is_none());

@@ -172,7 +172,8 @@ impl Lease {
 
     /// Resizes the lease when there is room, or when it gets the overdraft. Can be cancelled.
     pub async fn take(&mut self, bytes: usize) {
-        let (user, counted) = (self.budget.own.clone(), bytes.saturating_sub(self.allowance));
+        let user = self.budget.own.clone();
+        let counted = bytes.saturating_sub(self.allowance);
         if self.try_take(bytes) {
             return;
         }
@@ -245,7 +246,8 @@ mod tests {
     fn two_users_share_a_limit_and_neither_starves() {
         let [one, other] = Account::unlimited().shared_budgets(100, 10);
         for (first, second) in [(&one, &other), (&other, &one)] {
-            let (mut flood, rest) = (fill(first), fill(second));
+            let mut flood = fill(first);
+            let rest = fill(second);
             assert_eq!((flood.len(), rest.len()), (90, 10));
             flood.truncate(30);
             assert_eq!((second.capacity(), fill(second).len()), (70, 60));
@@ -269,7 +271,8 @@ mod tests {
         let budget = Budget::new(100);
         let [first, overdraft] = [ask(&budget, 80).await.await.unwrap(), ask(&budget, 20).await.await.unwrap()];
         assert!(!first.is_overdraft() && overdraft.is_overdraft());
-        let (large, medium) = (ask(&budget, 70).await, ask(&budget, 40).await);
+        let large = ask(&budget, 70).await;
+        let medium = ask(&budget, 40).await;
         let small = ask(&budget, 16).await.await.unwrap();
         assert_eq!((budget.used(), budget.waiting_buffers()), (96, 2));
 
@@ -284,7 +287,8 @@ mod tests {
     #[tokio::test]
     async fn waiters_are_woken_by_the_other_user_and_by_a_waiter_that_gives_up() {
         let [budget, other] = Account::unlimited().shared_budgets(100, 10);
-        let (_overdraft, held) = (ask(&budget, 500).await.await.unwrap(), other.try_lease(90));
+        let _overdraft = ask(&budget, 500).await.await.unwrap();
+        let held = other.try_lease(90);
         let waiters = [ask(&budget, 20).await, ask(&budget, 20).await, ask(&budget, 20).await];
         let condition = budget.clone();
         let condition =
@@ -303,7 +307,8 @@ mod tests {
     #[test]
     fn only_a_lone_buffer_may_exceed_the_limit() {
         let budget = Budget::new(100);
-        let (mut large, mut small) = (budget.lease(0), budget.lease(10));
+        let mut large = budget.lease(0);
+        let mut small = budget.lease(10);
         large.resize(500);
         small.resize(10);
         assert!(large.fits() && small.fits() && budget.try_lease(1).is_none());

@@ -125,7 +125,8 @@ struct KeyEntries<'a> {
 
 impl<'a> KeyEntries<'a> {
     fn new(entry: &'a Entry, sum: Option<EntrySum>) -> Self {
-        let (key, mut replaces) = (&*entry.key, entry.replaces.clone());
+        let key = &*entry.key;
+        let mut replaces = entry.replaces.clone();
         let mut written = match &entry.value {
             // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
             _ if entry.is_add() => sum.map(|sum| EntryView::of_sum(key, sum)),

@@ -56,7 +56,8 @@ pub(super) struct CurrentCollection {
 
 impl<'a> CollectionReader<'a> {
     pub(super) fn new(snapshot: &'a dyn Snapshot, now: WallMs, limits: &HttpLimits, detail: CollectionDetail) -> Self {
-        let (max_bytes, max_event_bytes) = (limits.value_bytes, limits.answer_bytes);
+        let max_bytes = limits.value_bytes;
+        let max_event_bytes = limits.answer_bytes;
         let room = ValueBudget::new(max_event_bytes);
         Self { snapshot, now, detail, max_bytes, max_event_bytes, room, encoded: BTreeMap::new() }
     }
@@ -85,7 +86,8 @@ impl<'a> CollectionReader<'a> {
 
     /// Encodes a collection, or marks it as too large for the event.
     pub(super) fn encode(&mut self, key: &Key, collection: &Collection) -> Result<EncodedValue, Problem> {
-        let (too_large, id) = (EncodedValue::of_collection(None), (key.clone(), collection.kind));
+        let too_large = EncodedValue::of_collection(None);
+        let id = (key.clone(), collection.kind);
         if self.room.is_spent() {
             return Ok(too_large);
         }

@@ -167,7 +167,8 @@ mod tests {
 
     fn change(position: u64, bytes: usize) -> Arc<LoggedChange> {
         let dot = Origin::new(NodeId(0), Incarnation(7)).dot(position);
-        let (hlc, entries) = (Hlc(7), Vec::new());
+        let hlc = Hlc(7);
+        let entries = Vec::new();
         let op = Op::new(dot, hlc, entries);
         Arc::new(LoggedChange::new(LogId(7), position, op, Vec::new(), bytes))
     }

@@ -143,7 +143,8 @@ async fn client_certificate_is_checked_per_connection() {
         ask(&mut stream, "/fast").await;
         assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
     }
-    let (mut busy, mut idle) = (connect().await, connect().await);
+    let mut busy = connect().await;
+    let mut idle = connect().await;
     busy.write_all(b"GET /slow HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     listening.begun.notified().await;
     tls.replace(Arc::new(material()));

@@ -47,7 +47,8 @@ impl Secrets {
         let mut seen = BTreeSet::new();
         let mut bom_comment = None;
         for (index, written) in text.lines().map(str::trim).enumerate() {
-            let (line, characters) = (index + 1, written.chars().count());
+            let line = index + 1;
+            let characters = written.chars().count();
             let text = written.trim_start_matches(BOM).trim_start();
             if text.starts_with('#') && text != written && characters >= MIN_CHARACTERS {
                 bom_comment = Some(Some(written.to_owned()));

@@ -56,7 +56,9 @@ impl RequestSigner {
         body: Digest,
     ) -> Option<SignedCall> {
         let key = keys.signing.as_ref()?;
-        let (from, series, number) = (self.from, self.series, self.number.fetch_add(1, Ordering::Relaxed) + 1);
+        let from = self.from;
+        let series = self.series;
+        let number = self.number.fetch_add(1, Ordering::Relaxed) + 1;
         let (header, signature) =
             header::sign(key, &RequestClaims { method, path, from, challenge, series, number, body });
         Some(SignedCall { header, signature })

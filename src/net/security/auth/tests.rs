@@ -38,7 +38,9 @@ fn why(result: Result<VerifiedRequest, RejectedRequest>) -> Result<(), RejectRea
 
 #[test]
 fn signed_request_and_answer_are_verified() {
-    let (keys, gate, caller) = (keyring(&[SECRET], "c"), gate(&[OTHER, SECRET]), RequestSigner::new(2, 1));
+    let keys = keyring(&[SECRET], "c");
+    let gate = gate(&[OTHER, SECRET]);
+    let caller = RequestSigner::new(2, 1);
     let call = call(&caller, &keys, &gate, b"body");
     let VerifiedRequest::Signed(proven) = gate.admit("POST", PUSH, Some(call.header())).unwrap() else {
         panic!("it is signed")
@@ -66,7 +68,9 @@ fn signed_request_and_answer_are_verified() {
 
 #[test]
 fn request_is_accepted_once_by_one_process() {
-    let (keys, gate, caller) = (keyring(&[SECRET], "c"), gate(&[SECRET]), RequestSigner::new(2, 1));
+    let keys = keyring(&[SECRET], "c");
+    let gate = gate(&[SECRET]);
+    let caller = RequestSigner::new(2, 1);
     let call = call(&caller, &keys, &gate, b"body");
     assert_eq!(why(gate.admit("POST", PUSH, Some(call.header()))), Ok(()));
     assert_eq!(why(gate.admit("POST", PUSH, Some(call.header()))), Err(RejectReason::Replayed));
@@ -113,7 +117,8 @@ fn secrets_are_exchanged_step_by_step() {
         let keyring = |lines: &[&str]| if lines == ["none"] { Keyring::unsigned() } else { keyring(lines, "c") };
         for pair in steps.windows(2) {
             for (sender, receiver) in [(pair[0], pair[1]), (pair[1], pair[0])] {
-                let (keys, gate) = (keyring(sender), RequestVerifier::new(SharedKeyring::new(keyring(receiver)), BOOT));
+                let keys = keyring(sender);
+                let gate = RequestVerifier::new(SharedKeyring::new(keyring(receiver)), BOOT);
                 let caller = RequestSigner::new(2, 1);
                 let header = match keys.signing_id() {
                     Some(_) => call(&caller, &keys, &gate, b"").header().to_owned(),
@@ -144,7 +149,8 @@ fn nothing_shows_a_secret() {
 /// The bytes that all versions must agree on, computed by another program from docs/internals/protocol.md.
 #[test]
 fn golden() {
-    let (keys, gate) = (keyring(&[SECRET], "c"), gate(&[SECRET]));
+    let keys = keyring(&[SECRET], "c");
+    let gate = gate(&[SECRET]);
     let challenge = "0000000000000007.0".parse().unwrap();
     let call = RequestSigner::new(2, 0xabc).sign(&keys, "POST", PUSH, Some(challenge), digest(b"body")).unwrap();
     let request = "v1 2 915ccc68f95e0d83 0000000000000007.0 0000000000000abc 1 \
@@ -192,7 +198,9 @@ proptest! {
     /// A request is refused if any signed bit was changed.
     #[test]
     fn altered_request_is_refused(part in 0..3_usize, at in any::<prop::sample::Index>(), bit in 0..8_u8) {
-        let (keys, gate, caller) = (keyring(&[SECRET], "c"), gate(&[SECRET]), RequestSigner::new(2, 1));
+        let keys = keyring(&[SECRET], "c");
+        let gate = gate(&[SECRET]);
+        let caller = RequestSigner::new(2, 1);
         let call = call(&caller, &keys, &gate, b"body");
         let mut parts = [b"POST".to_vec(), PUSH.as_bytes().to_vec(), call.header().as_bytes().to_vec()];
         let index = at.index(parts[part].len());
@@ -213,7 +221,9 @@ proptest! {
 
     #[test]
     fn arbitrary_answer_is_refused_without_panic(header in ".*", body in vec(any::<u8>(), 0..40)) {
-        let (keys, gate, caller) = (keyring(&[SECRET], "c"), gate(&[SECRET]), RequestSigner::new(2, 1));
+        let keys = keyring(&[SECRET], "c");
+        let gate = gate(&[SECRET]);
+        let caller = RequestSigner::new(2, 1);
         let call = call(&caller, &keys, &gate, b"");
         prop_assert!(call.check(Some(&header), 200, b"type", &body).is_err());
         let _ = SignedCall::challenge(&body);
@@ -230,7 +240,9 @@ fn secret_is_independent_of_file_encoding() {
         format!("\u{feff}# The secret of the cluster in the shop\n{SECRET}"),
     ];
     for (caller_has, gate_has) in saved.iter().flat_map(|caller| saved.iter().map(move |gate| (caller, gate))) {
-        let (keys, gate, caller) = (keyring(&[caller_has], "c"), gate(&[gate_has]), RequestSigner::new(2, 1));
+        let keys = keyring(&[caller_has], "c");
+        let gate = gate(&[gate_has]);
+        let caller = RequestSigner::new(2, 1);
         let call = call(&caller, &keys, &gate, b"body");
         assert!(gate.admit("POST", PUSH, Some(call.header())).is_ok(), "{caller_has:?} at {gate_has:?}");
     }

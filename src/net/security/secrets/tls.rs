@@ -139,7 +139,8 @@ impl ExpiryMetrics {
 fn log_material(what: &str, material: &TlsMaterial) {
     let (expires, first_to_expire) =
         material.first_to_expire().map(|first| (first.validity.not_after, first.name)).unzip();
-    let (shows, trusts) = (material.identity.is_some(), material.authorities.is_some());
+    let shows = material.identity.is_some();
+    let trusts = material.authorities.is_some();
     tracing::info!(shows, trusts, expires, first_to_expire, "{what}");
     material.warnings(unix_time()).iter().for_each(|warning| tracing::warn!("{warning}"));
 }

@@ -133,7 +133,8 @@ impl TrustedAuthorities {
 
     /// Returns the usable authorities of this machine, or those that `SSL_CERT_FILE` names. There may be none.
     pub fn of_system() -> Self {
-        let (certificates, mut roots) = (rustls_native_certs::load_native_certs().certs, RootCertStore::empty());
+        let certificates = rustls_native_certs::load_native_certs().certs;
+        let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.clone());
         Self { certificates, roots: roots.into() }
     }

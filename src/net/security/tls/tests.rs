@@ -19,7 +19,8 @@ fn authority() -> CertifiedIssuer<'static, KeyPair> {
 }
 
 fn material(change: impl Fn(&mut CertificateParams), trusted: &str) -> TlsMaterial {
-    let (authority, key) = (authority(), KeyPair::generate().unwrap());
+    let authority = authority();
+    let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(["node0".to_owned()]).unwrap();
     change(&mut params);
     let certificate = params.signed_by(&key, &authority).unwrap().pem();
@@ -95,7 +96,8 @@ fn unusable_certificate_causes_warnings() {
 
 #[test]
 fn a_key_is_never_shown() {
-    let (authority, key) = (authority(), KeyPair::generate().unwrap());
+    let authority = authority();
+    let key = KeyPair::generate().unwrap();
     let certificate = CertificateParams::default().signed_by(&key, &authority).unwrap().pem();
     let pem = key.serialize_pem();
     let identity = CertifiedIdentity::parse(certificate.as_bytes(), pem.as_bytes()).unwrap();

@@ -77,7 +77,8 @@ fn first_record(bytes: &[u8]) -> Result<(JournalRecord, &[u8]), FormatError> {
 fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let header = u64::from_le_bytes(*header);
-    let (length, inverted) = (header as u32, (header >> 32) as u32);
+    let length = header as u32;
+    let inverted = (header >> 32) as u32;
     rest.split_at_checked(length as usize).filter(|_| inverted == !length)
 }
 

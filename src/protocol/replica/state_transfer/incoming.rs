@@ -118,7 +118,8 @@ impl IncomingState {
         if self.through == KeyProgress::All {
             return Err(InvalidState::AfterEnd);
         }
-        let (first, last) = (keys.first().map(|(address, _)| address), keys.last().map(|(address, _)| address));
+        let first = keys.first().map(|(address, _)| address);
+        let last = keys.last().map(|(address, _)| address);
         let is_in_order = keys.is_sorted_by(|(left, _), (right, _)| left < right)
             && (self.through().is_none() || first.is_none_or(|first| self.through() < Some(first)))
             && through.is_none_or(|through| last <= Some(through) && self.through() <= Some(through));
@@ -243,7 +244,8 @@ mod tests {
     #[test]
     fn op_received_during_transfer_keeps_its_position() {
         let dot = Origin::new(NodeId(1), Incarnation(7)).dot(1);
-        let (key, hlc): (Key, Hlc) = ("k".into(), Hlc(5));
+        let key: Key = "k".into();
+        let hlc: Hlc = Hlc(5);
         let theirs = VersionVector::from_iter([dot]);
         let peer = PeerState { vector: theirs.clone(), ancestry: Ancestry::new() };
         let mut incoming = IncomingState::new(&VersionVector::new(), 3, Ancestry::new(), peer);

@@ -31,7 +31,8 @@ impl StateMerge {
     pub fn new(own: &VersionVector, position: u64, theirs: &VersionVector, ancestry: &Ancestry) -> Self {
         let mut vector = own.clone();
         ancestry.join(&mut vector, theirs);
-        let (own, theirs) = (ancestry.coverage(own), ancestry.coverage(theirs));
+        let own = ancestry.coverage(own);
+        let theirs = ancestry.coverage(theirs);
         Self { own, theirs, vector, arrival: position + LEAP }
     }
 

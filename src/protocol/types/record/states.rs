@@ -101,7 +101,8 @@ pub(crate) fn join<K: Ord, A, B, E>(
     others: impl Iterator<Item = (K, B)>,
     is_reverse: bool,
 ) -> impl Iterator<Item = Result<Joined<K, A, B>, E>> {
-    let (mut stored, mut others) = (stored.peekable(), others.peekable());
+    let mut stored = stored.peekable();
+    let mut others = others.peekable();
     std::iter::from_fn(move || {
         let order = match (stored.peek(), others.peek()) {
             (Some(Ok((one, _))), Some((other, _))) if is_reverse => other.cmp(one),

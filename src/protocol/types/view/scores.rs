@@ -225,7 +225,8 @@ mod tests {
     proptest! {
         #[test]
         fn base_and_part_give_the_sum_of_one_node(base in number(), amounts in prop::collection::vec(number(), 1..200)) {
-            let (mut score, mut total) = (base, Number::ZERO);
+            let mut score = base;
+            let mut total = Number::ZERO;
             for amount in amounts {
                 let change = ScoreChange::default().plus(ScoreChange { high: score + amount, low: -score });
                 score += amount;

@@ -45,7 +45,9 @@ pub(super) fn geohash(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn geodist(call: &mut Call) -> Result<Reply> {
-    let (key, one, other) = (call.key()?, call.bytes()?, call.bytes()?);
+    let key = call.key()?;
+    let one = call.bytes()?;
+    let other = call.bytes()?;
     let unit = match call.args.len() {
         0 => 1.0,
         1 => take_unit(call)?,

@@ -63,7 +63,8 @@ impl<'a> StreamRead<'a> {
                 }
                 ("noack", _) => read.skips_acknowledgement = true,
                 ("streams", rest) if rest % 2 == 1 => {
-                    let (name, newest) = (call.spec.name, if call.spec.access.writes() { '>' } else { '$' });
+                    let name = call.spec.name;
+                    let newest = if call.spec.access.writes() { '>' } else { '$' };
                     let rule = format!("for each stream key an ID or '{newest}' must be specified.");
                     return Err(format!("Unbalanced '{name}' list of streams: {rule}").into());
                 }

@@ -48,7 +48,8 @@ pub fn new_lua() -> Result<Lua> {
     let private = StdLib::BIT | StdLib::BUFFER | StdLib::DEBUG | StdLib::UTF8;
     let lua = Lua::new_with(standard | private, LuaOptions::new())?;
     lua.globals().set_safeenv(true);
-    let (state, globals) = (lua.create_table()?, lua.create_table()?);
+    let state = lua.create_table()?;
+    let globals = lua.create_table()?;
     let support = lua.create_table_from([("state", Value::Table(state.clone())), ("null", Value::NULL)])?;
     support.raw_set("MAX_VALUES", MAX_VALUES)?;
     support.raw_set("check_caught", lua.create_function(limits::check_caught)?)?;

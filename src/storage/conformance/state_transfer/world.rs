@@ -135,7 +135,8 @@ impl World {
             content(delivered.keys().into_iter().map(|(it, siblings)| (it.key, siblings)))
         );
         assert!(ancestry.includes(&installed.floor, &floor), "{} lacks some of {floor}", installed.floor);
-        let (hlc, log) = (self.own.checkpoint.hlc, std::mem::take(&mut self.own.log));
+        let hlc = self.own.checkpoint.hlc;
+        let log = std::mem::take(&mut self.own.log);
         self.own.install(&installed, &self.store);
         (self.own.checkpoint.hlc, self.own.log) = (hlc, log);
         installed
@@ -163,7 +164,8 @@ impl World {
 
     /// Checks that all views of the store match the node, and that the log has the ops it should.
     pub(super) fn check(&self, installed: &InstalledState) {
-        let (store, own) = (&self.store, &self.own);
+        let store = &self.store;
+        let own = &self.own;
         let snapshot = store.snapshot().unwrap();
         assert_eq!(*snapshot.vector(), own.checkpoint.vector);
         let held: Vec<_> = own.keys().into_iter().map(|(key, siblings)| (key.key.to_string(), siblings)).collect();
@@ -179,7 +181,8 @@ impl World {
         let since = store.ops_after(0, ALL).unwrap();
         let positions = installed.checkpoint.position + 1..=own.checkpoint.position;
         assert!(since.iter().map(|op| op.position).eq(positions));
-        let (ops, ancestry) = (&own.log, &own.ancestry);
+        let ops = &own.log;
+        let ancestry = &own.ancestry;
         for op in ops.iter().filter(|op| !ancestry.covers(&installed.floor, op.dot)) {
             let found = store.ops(&[range(op.dot.origin, op.dot.counter, op.dot.counter)], ALL).unwrap();
             assert_eq!(found.len(), 1, "{} is gone", op.dot);

@@ -21,7 +21,8 @@ impl SmallCollection {
     pub(crate) fn read(
         records: impl Iterator<Item = Result<(Name, Siblings), StorageError>>,
     ) -> Result<Option<Self>, StorageError> {
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut bytes = 0;
         for record in records {
             let (name, siblings) = record?;
             bytes += siblings.memory_bytes();

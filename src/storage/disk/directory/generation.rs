@@ -118,7 +118,8 @@ impl Drop for Generation {
         if self.stays.load(Ordering::SeqCst) {
             return;
         }
-        let (engine, path) = (self.engine.take(), self.path.clone());
+        let engine = self.engine.take();
+        let path = self.path.clone();
         self.remover.begin(move || {
             drop(engine);
             if let Err(error) = files::remove_dir(&path) {

@@ -145,7 +145,8 @@ fn check(path: &Path, identity: &StoreIdentity) -> Result<Option<StoredIdentity>
 fn check_empty(path: &Path) -> Result<(), OpenError> {
     let entries = files::entries(path).map_err(|error| io_error(path, error))?;
     let names: BTreeSet<_> = entries.iter().map(|entry| entry.file_name()).collect();
-    let (path, has) = (path.to_owned(), |wanted: &str| names.iter().any(|name| name == wanted));
+    let path = path.to_owned();
+    let has = |wanted: &str| names.iter().any(|name| name == wanted);
     let restored: &[&str] = if has(RESTORING) { &[RESTORING, STORE] } else { &[] };
     let foreign = names.iter().find(|name| !restored.iter().chain(&IGNORED_NAMES).any(|known| name == known));
     match foreign {

@@ -42,7 +42,8 @@ impl Engine {
             let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
         } else {
-            let (reader, range) = (walk.clone(), names.clone());
+            let reader = walk.clone();
+            let range = names.clone();
             let read = move |part: Range<&[u8]>| reader.read(part, is_reverse, false);
             let is_hidden = move |_: &UserKey, (name, record): &(Name, Siblings)| range.hides(name, record);
             Box::new(walk.listing(self, names, read, is_hidden).map_ok(|(_, element)| element))
@@ -157,8 +158,10 @@ impl ElementWalk {
         I: Iterator<Item = Result<(UserKey, V)>>,
         H: Fn(&UserKey, &V) -> bool,
     {
-        let (gaps, keys) = (engine.element_gaps.clone(), self.prefix.values(names));
-        let (is_reverse, seqno) = (names.is_reverse, self.version.seqno);
+        let gaps = engine.element_gaps.clone();
+        let keys = self.prefix.values(names);
+        let is_reverse = names.is_reverse;
+        let seqno = self.version.seqno;
         let Some(life) = names.life else { return Either::Left(Listing::new(gaps, keys, is_reverse, seqno, read)) };
         let around_gaps = move |part: Range<&[u8]>| {
             Listing::new(gaps.clone(), part.start.into()..part.end.into(), is_reverse, seqno, read.clone())

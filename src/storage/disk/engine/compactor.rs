@@ -298,7 +298,8 @@ impl CompactorShared {
                 }
             });
             // The engine does not say whether it compacted anything.
-            let (version, is_tight) = (self.tree.current_version().id(), self.free_bytes() < TIGHT_BYTES);
+            let version = self.tree.current_version().id();
+            let is_tight = self.free_bytes() < TIGHT_BYTES;
             let mut state = self.state.lock();
             state.may_compact |= std::mem::replace(&mut state.tables_version, version) != version && !is_tight;
             self.changed.notify_all();

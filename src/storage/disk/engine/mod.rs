@@ -145,7 +145,8 @@ impl Engine {
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
-        let (files, pointed_bytes) = (ValueFiles::open(path)?, AtomicU64::new(0));
+        let files = ValueFiles::open(path)?;
+        let pointed_bytes = AtomicU64::new(0);
         let engine = Self {
             compactor,
             reader: TreeReader { tree, damage }.into(),

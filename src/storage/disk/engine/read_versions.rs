@@ -103,7 +103,8 @@ mod tests {
     fn the_watermark_stays_below_the_oldest_read_version() {
         let next = SequenceNumberCounter::new(5);
         let versions = ReadVersions::new(next.clone());
-        let (first, second) = (versions.now(), versions.now());
+        let first = versions.now();
+        let second = versions.now();
         next.set(9);
         let third = versions.now();
         next.set(12);

@@ -70,7 +70,8 @@ impl GarbageSurvey {
         let mut known = std::mem::take(&mut self.0);
         let new: HashSet<TableId> = runs.all().map(Table::id).filter(|id| !known.contains_key(id)).collect();
         for table in runs.all() {
-            let (id, usage) = (table.id(), TableUsage { all: table.metadata.file_size, ..TableUsage::default() });
+            let id = table.id();
+            let usage = TableUsage { all: table.metadata.file_size, ..TableUsage::default() };
             let mut surveyed = match known.remove(&id) {
                 Some(surveyed) => surveyed,
                 None => SurveyedTable { usage, live: samples(table)? },
@@ -130,7 +131,8 @@ fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
     let stretch = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / stretches).max(1);
     // Even distances could fall in step with a pattern of deletes.
     let offset = |number: u64| number * stretch + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % stretch;
-    let (mut offsets, mut end) = ((0..stretches).map(offset).peekable(), 0);
+    let mut offsets = (0..stretches).map(offset).peekable();
+    let mut end = 0;
     let samples = index().filter_map(|(part, block)| {
         end += u64::from(block.size);
         let hits = std::iter::from_fn(|| offsets.next_if(|offset| *offset < end)).count() as u64;

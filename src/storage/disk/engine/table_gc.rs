@@ -89,7 +89,8 @@ impl TableGc {
         let runs = TableRuns::of(tree);
         self.survey.update(&runs)?;
         self.usage = self.survey.usage(runs.all());
-        let (usage, buffered) = (self.usage, self.survey.replaced_by(buffers));
+        let usage = self.usage;
+        let buffered = self.survey.replaced_by(buffers);
         let threshold = if room.is_low { LOW_DISK } else { USUAL };
         if !room.is_low && !room.is_level_0_full && !threshold.is_reached(usage.garbage() + buffered, usage.all) {
             self.due_since = None;

@@ -24,7 +24,8 @@ const TRAILER: &[u8] = b"SFA!";
 
 /// Checks what the engine would not notice itself when it opens the directory.
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
-    let (current, tables) = (path.join("current"), path.join(TABLES));
+    let current = path.join("current");
+    let tables = path.join(TABLES);
     // The engine's own errors name no file.
     [path, &tables, &path.join(VALUE_FILES)].into_iter().try_for_each(files::check_writable)?;
     let found = match fs::read(&current) {
@@ -45,7 +46,8 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
 
 /// Adds a file to an error of the engine in a directory: a table that may not be opened, or else the folder of the tables.
 pub(super) fn name_file(keys: &Path, error: io::Error) -> io::Error {
-    let (tables, is_denied) = (keys.join(TABLES), |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied);
+    let tables = keys.join(TABLES);
+    let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
     let suspects = if is_denied(&error) { list(&tables).unwrap_or_default() } else { Vec::new() };
     let denied = suspects.into_iter().find(|table| File::open(table).is_err_and(|error| is_denied(&error)));
     files::named(&denied.unwrap_or(tables), error)

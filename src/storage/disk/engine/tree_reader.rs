@@ -41,7 +41,8 @@ impl TreeReader {
             Some((key, [_, ..])) => Bound::Excluded(key),
             _ => Bound::Included(range.start),
         };
-        let (damage, tree) = (self.damage.clone(), self.tree.clone());
+        let damage = self.damage.clone();
+        let tree = self.tree.clone();
         let stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
         let stored = stored
             .map(move |record| damage.track_damage(record.into_inner().map_err(|error| table_error(&tree, error))));

@@ -96,13 +96,15 @@ impl WriteBuffer {
 
     /// Adds a record, or a tombstone for `None`. Sequence numbers must not decrease.
     pub(crate) fn put(&self, key: &[u8], value: Option<&[u8]>, seqno: SeqNo) {
-        let (hash, is_tombstone, value) =
-            (self.hasher.hash_one(key) as u32, value.is_none(), value.unwrap_or_default());
+        let hash = self.hasher.hash_one(key) as u32;
+        let is_tombstone = value.is_none();
+        let value = value.unwrap_or_default();
         let key_bytes = key.len().try_into().expect("ops have no longer keys than the engine");
         let value_bytes = value.len().try_into().expect("a record is much smaller than 4 GiB");
         let mut content = self.content.write();
         let BufferContent { bytes, records, newest, tombstones } = &mut *content;
-        let (start, record) = (bytes.len(), records.len() as u32);
+        let start = bytes.len();
+        let record = records.len() as u32;
         let is_match = |slot: &HashSlot| slot.hash == hash && records[slot.record as usize].key(bytes) == key;
         let previous = match newest.entry(widen(hash), is_match, |slot| widen(slot.hash)) {
             Entry::Occupied(mut slot) => {
@@ -186,7 +188,8 @@ impl WriteBuffer {
 
     fn sort_new_keys(&self, group: KeyGroup) {
         let mut sorted = self.sorted[group.index()].lock();
-        let (count, mut new) = (self.record_count(), Vec::new());
+        let count = self.record_count();
+        let mut new = Vec::new();
         for first in (sorted.records..count).step_by(KEYS_PER_LOCK) {
             let BufferContent { bytes, records, .. } = &*self.content.read();
             for (index, record) in (first as u32..).zip(&records[first..count]).take(KEYS_PER_LOCK) {
@@ -212,7 +215,8 @@ impl WriteBuffer {
         let mut order: Vec<_> = newest.map(|index| (sort_prefix(key(index)), index)).collect();
         order.sort_unstable_by(|left, right| left.0.cmp(&right.0).then_with(|| key(left.1).cmp(key(right.1))));
         order.into_iter().map(move |(_, index)| {
-            let (record, bytes) = (&content.records[index], &content.bytes);
+            let record = &content.records[index];
+            let bytes = &content.bytes;
             let kind = if record.is_tombstone { ValueType::Tombstone } else { ValueType::Value };
             InternalValue::from_components(record.key(bytes), record.value(bytes), record.seqno, kind)
         })
@@ -239,7 +243,8 @@ impl WriteBuffer {
 
 /// Returns the start of a key as a number. It decides most comparisons without a cache miss.
 fn sort_prefix(key: &[u8]) -> u128 {
-    let (mut prefix, length) = ([0; 16], key.len().min(16));
+    let mut prefix = [0; 16];
+    let length = key.len().min(16);
     prefix[..length].copy_from_slice(&key[..length]);
     u128::from_be_bytes(prefix)
 }

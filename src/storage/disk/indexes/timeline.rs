@@ -131,7 +131,8 @@ mod tests {
     fn counted(keys: &[(usize, Option<u64>)], database: usize, now: u64) -> KeyCount {
         let live = keys.iter().filter(|(of, end)| *of == database && end.is_none_or(|end| now < end));
         let left: Vec<_> = live.clone().filter_map(|(_, end)| Some((*end)? - now)).collect();
-        let (keys, expiring) = (live.count() as u64, left.len() as u64);
+        let keys = live.count() as u64;
+        let expiring = left.len() as u64;
         KeyCount { keys, expiring, mean_ttl_ms: left.iter().sum::<u64>().checked_div(expiring).unwrap_or(0) }
     }
 
@@ -142,7 +143,9 @@ mod tests {
             steps in prop::collection::vec((0..2_usize, prop::option::weighted(0.9, 0..60_u64), 0..3, 0..60_u64), 1..80),
         ) {
             let span = |end: Option<u64>| ShownSpan::until(WallMs(end.unwrap_or(u64::MAX)));
-            let (mut timeline, mut keys, mut most) = (Timeline::new(WallMs(30 * SECOND), max_moments), Vec::new(), 0);
+            let mut timeline = Timeline::new(WallMs(30 * SECOND), max_moments);
+            let mut keys = Vec::new();
+            let mut most = 0;
             for (database, end, action, now) in steps {
                 if action == 0 && !keys.is_empty() {
                     let (database, end) = keys.swap_remove(now as usize % keys.len());

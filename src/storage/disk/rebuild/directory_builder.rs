@@ -35,17 +35,16 @@ impl DirectoryBuilder {
         let (store, _) = DiskStorage::open(&path.join(RESTORING), identity)?;
         let builder =
             store.begin_state_transfer(state, MergeBase::State).map_err(|error| directory::unusable(path, error))?;
-        let (path, identity) = (path.to_owned(), identity.clone());
+        let path = path.to_owned();
+        let identity = identity.clone();
         Ok(Self { path, identity, open_store: Some((store, builder)), keys: 0, _lock: lock })
     }
 
     /// Adds the next records, in order.
     pub(crate) fn put(&mut self, keys: Vec<(Address, Siblings)>) -> Result<(), OpenError> {
         let Some((last, _)) = keys.last() else { return Ok(()) };
-        let (last, count) = (
-            last.clone(),
-            keys.iter().filter(|(it, siblings)| it.element.is_none() && siblings.value_count() > 0).count(),
-        );
+        let last = last.clone();
+        let count = keys.iter().filter(|(it, siblings)| it.element.is_none() && siblings.value_count() > 0).count();
         let (_, builder) = self.open_store.as_mut().expect("it is there until this is finished");
         builder.put(keys, Some(&last)).map_err(|error| directory::unusable(&self.path, error))?;
         self.keys += count as u64;

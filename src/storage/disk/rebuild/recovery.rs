@@ -19,8 +19,11 @@ const RECENT_BYTES: u64 = 64 << 20;
 
 /// Brings the engine up to the end of the log.
 pub(crate) fn recover(engine: &Engine, log: &OpLog, appender: &Appender) -> Result<Recovered, StorageError> {
-    let (checkpoint, ancestry) = (engine.checkpoint(&engine.now())?, engine.ancestry(&engine.now())?);
-    let (start, last, after) = (log.start(), appender.last_position(), checkpoint.position);
+    let checkpoint = engine.checkpoint(&engine.now())?;
+    let ancestry = engine.ancestry(&engine.now())?;
+    let start = log.start();
+    let last = appender.last_position();
+    let after = checkpoint.position;
     if last < after || start > after {
         let first = start + 1;
         let problem = format!("its op log has positions {first} to {last}, its keys are as of position {after}");

@@ -17,7 +17,8 @@ const LAST_MS: u64 = 20;
 /// Returns the keys and the expiring keys of databases 0 and 1, as commands see them.
 fn shown(snapshot: &dyn Snapshot, now: WallMs) -> [(u64, u64); 2] {
     let limits = KeyspaceLimits { key_bytes: 0, value_bytes: 0, op_keys: 0, op_bytes: 0 };
-    let (keys, mut counts) = (Keyspace::new(snapshot.records(), limits, now), [(0, 0); 2]);
+    let keys = Keyspace::new(snapshot.records(), limits, now);
+    let mut counts = [(0, 0); 2];
     for (key, _) in snapshot.walk("", None).map(Result::unwrap) {
         if let Some(item) = keys.get(&key).unwrap() {
             let (all, expiring) = &mut counts[database_of(&key)];
@@ -58,7 +59,8 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
         entry.value = Some(Value::Tombstone);
     }
     if matches!(entry.value, Some(Value::Head(_))) {
-        let (name, value) = (Name::new(CollectionType::Hash, b"f"), [Value::Tombstone, "v".into()]);
+        let name = Name::new(CollectionType::Hash, b"f");
+        let value = [Value::Tombstone, "v".into()];
         entry.elements.push(ElementEntry {
             cause: None,
             name,
@@ -72,12 +74,14 @@ fn any_entry(key: &str, siblings: &Siblings, hlc: Hlc, random: &mut fastrand::Rn
 
 /// Commits a few ops, which may write the same key.
 fn commit_at_random(store: &mut TestStore, random: &mut fastrand::Rng) {
-    let (mut batch, mut elements) = (CommitBatch::default(), BTreeMap::new());
+    let mut batch = CommitBatch::default();
+    let mut elements = BTreeMap::new();
     for _ in 0..random.usize(1..5) {
         let key = random.choice(KEYS).unwrap();
         let Append { position, op, .. } = store.append(OWN, &[]);
         let mut siblings = store.states.remove(key).unwrap_or_default();
-        let (before, mut entry) = (siblings.summary(), any_entry(key, &siblings, op.hlc, random));
+        let before = siblings.summary();
+        let mut entry = any_entry(key, &siblings, op.hlc, random);
         // Each write of the field replaces the one before.
         let mut records = Vec::new();
         for element in &mut entry.elements {
@@ -140,7 +144,9 @@ fn an_installed_state_is_counted_anew() {
     let store = TestStore::on(written());
     let in_database_0 = || store.recent_key_counts(WallMs(0)).unwrap()[0].keys;
     store.count_keys(WallMs(0)).unwrap();
-    let (dot, mut ancestry, mut vector) = (origin(1, 1).dot(1), Ancestry::new(), VersionVector::new());
+    let dot = origin(1, 1).dot(1);
+    let mut ancestry = Ancestry::new();
+    let mut vector = VersionVector::new();
     ancestry.advance(&mut vector, dot);
     ancestry.insert(dot.origin, &[]);
     let mut builder = store.begin_state_transfer(PeerState { vector, ancestry }, MergeBase::State).unwrap();

@@ -7,7 +7,8 @@ use super::*;
 use crate::disk::directory::RESTORING;
 
 fn state() -> PeerState {
-    let (life, before) = (origin(0, 7), origin(0, 3));
+    let life = origin(0, 7);
+    let before = origin(0, 3);
     let mut ancestry = Ancestry::new();
     ancestry.insert(life, &[before.dot(9)]);
     PeerState { vector: [life.dot(2), origin(1, 5).dot(4)].into_iter().collect(), ancestry }
@@ -22,7 +23,8 @@ fn key(name: &str, written: &[(Origin, u64)]) -> (Address, Siblings) {
 }
 
 fn keys() -> Vec<(Address, Siblings)> {
-    let (own, other) = (origin(0, 7), origin(1, 5));
+    let own = origin(0, 7);
+    let other = origin(1, 5);
     vec![key("a", &[(own, 1)]), key("conflict", &[(other, 4), (own, 2)]), key("ü", &[(other, 3)])]
 }
 

@@ -58,10 +58,12 @@ fn elements_are_read_in_both_directions_through_more_restarts() {
 fn check_reads(steps: u64) {
     let mut random = fastrand::Rng::with_seed(31);
     let keys = ["s".to_owned(), "s\0".to_owned(), "l".repeat(300), "l".repeat(301)];
-    let (mut subject, mut model) = (single_node(), [(); 4].map(|()| BTreeSet::new()));
+    let mut subject = single_node();
+    let mut model = [(); 4].map(|()| BTreeSet::new());
     for step in 1..=steps {
         let index = random.usize(..keys.len());
-        let (key, members) = (&keys[index], &mut model[index]);
+        let key = &keys[index];
+        let members = &mut model[index];
         // The first two sets are small enough for the cache.
         let some_name = |random: &mut fastrand::Rng| [random.u8(..if index < 2 { 40 } else { u8::MAX })];
         subject.transact(|keys| {
@@ -75,8 +77,10 @@ fn check_reads(steps: u64) {
         if step % 100 == 0 {
             subject = subject.restarted(step);
         }
-        let (low, high) = (some_name(&mut random), some_name(&mut random));
-        let (start, end) = (Bound::Excluded(Name::new(Set, &low)), Bound::Included(Name::new(Set, &high)));
+        let low = some_name(&mut random);
+        let high = some_name(&mut random);
+        let start = Bound::Excluded(Name::new(Set, &low));
+        let end = Bound::Included(Name::new(Set, &high));
         let range = NameRange { is_reverse: random.bool(), ..NameRange::new(start, end) };
         let mut expected: Vec<_> =
             members.iter().filter(|it| low < **it && **it <= high).map(|it| Name::new(Set, it)).collect();

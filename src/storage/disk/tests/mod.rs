@@ -90,7 +90,8 @@ fn written() -> OnDisk {
 /// open.
 fn copy(from: &Path) -> OnDisk {
     for _ in 0..100 {
-        let (before, to) = (names(from), OnDisk::new());
+        let before = names(from);
+        let to = OnDisk::new();
         if copy_once(from, &path(&to)).is_ok() && names(from) == before {
             return to;
         }

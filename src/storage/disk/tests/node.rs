@@ -113,7 +113,8 @@ impl StoredNode {
     /// Returns the input that gives the other node the unsent ops.
     pub(super) fn push(&mut self) -> Input {
         let sender = Statement::new(self.options.node, 0, 1, self.replica.view().vector);
-        let (cluster, ops) = (self.options.cluster.clone(), std::mem::take(&mut self.unsent));
+        let cluster = self.options.cluster.clone();
+        let ops = std::mem::take(&mut self.unsent);
         Input::Push { request: RequestId(2), push: Push { cluster, to: None, sender, ops, echo: None } }
     }
 }

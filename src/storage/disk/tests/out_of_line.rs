@@ -18,7 +18,8 @@ fn adding_a_sibling_does_not_rewrite_the_others() {
     for _ in 0..64 {
         store.write_with(OWN, &[("k", Some(&value))], |_| false);
     }
-    let (buffered, sum) = (keys(&store).engine().buffer().memory_bytes(), 64 * value.len() as u64);
+    let buffered = keys(&store).engine().buffer().memory_bytes();
+    let sum = 64 * value.len() as u64;
     assert!((sum..sum + sum / 4).contains(&buffered), "{buffered} bytes for {sum}");
 }
 

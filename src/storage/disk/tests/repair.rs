@@ -152,7 +152,8 @@ fn any_bit_flip_is_detected_or_harmless() {
     store.write(OWN, &[("last", Some("last"))]);
     wait_for_flush(&store);
     let directory = store.closed();
-    let (mut opened, mut refused) = (0, 0);
+    let mut opened = 0;
+    let mut refused = 0;
     for (file, bytes) in contents(&path(&directory)) {
         let step = (bytes.len() / MAX_FLIPS_A_FILE).max(1);
         for at in (0..bytes.len()).step_by(step) {

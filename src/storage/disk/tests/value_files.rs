@@ -137,7 +137,8 @@ fn value_pointers_allow_downgrade_and_are_not_extended() {
 fn commit_at_random(store: &mut TestStore, model: &mut BTreeMap<String, Siblings>, random: &mut fastrand::Rng) {
     let mut batch = CommitBatch::default();
     for _ in 0..random.usize(1..4) {
-        let (dot, replaced) = (OWN.dot(store.checkpoint.position + 1), random.u64(..) | random.u64(..));
+        let dot = OWN.dot(store.checkpoint.position + 1);
+        let replaced = random.u64(..) | random.u64(..);
         let written = [random.u8(..3), random.u8(3..12)].map(|key| {
             let length = random.choice([0, 30, 600, Value::LARGE_BYTES, VALUE_BYTES]).unwrap();
             (key.to_string(), (length > 0).then(|| large(format!("{key} {dot}"))[..length].to_owned()))
@@ -159,8 +160,10 @@ fn commit_at_random(store: &mut TestStore, model: &mut BTreeMap<String, Siblings
 #[ignore = "takes long"]
 fn random_history_loses_no_value_and_leaks_no_file() {
     for seed in 0..3 {
-        let (mut subject, mut random) = (LargeStore::with_keys(0), fastrand::Rng::with_seed(seed));
-        let (mut model, mut older) = (BTreeMap::new(), None);
+        let mut subject = LargeStore::with_keys(0);
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut model = BTreeMap::new();
+        let mut older = None;
         for step in 0..200 {
             match random.u8(..20) {
                 0 => {

@@ -10,7 +10,8 @@ fn put(engine: &Engine, key: &[u8], value: Option<Vec<u8>>) {
 
 /// Keys that are prefixes of each other, differ only in zeros at their end, or only after many bytes.
 fn some_key(random: &mut fastrand::Rng) -> Vec<u8> {
-    let (elements, conflicts) = (RecordKey::Element("", b"").tag(), RecordKey::Conflict("").tag());
+    let elements = RecordKey::Element("", b"").tag();
+    let conflicts = RecordKey::Conflict("").tag();
     let mut key = random.choice([&b"k"[..], b"a prefix of more than 16 bytes", elements, conflicts]).unwrap().to_vec();
     key.extend((0..random.usize(..6)).map(|_| random.u8(..3)));
     key
@@ -20,12 +21,13 @@ fn some_key(random: &mut fastrand::Rng) -> Vec<u8> {
 fn read_versions_survive_flushes_and_compactions() {
     let directory = OnDisk::new();
     let keys = keys(&directory.open().0);
-    let (engine, mut random) = (keys.engine(), fastrand::Rng::with_seed(22));
+    let engine = keys.engine();
+    let mut random = fastrand::Rng::with_seed(22);
     let mut model = BTreeMap::new();
     let mut versions = vec![(engine.now(), model.clone()); 4];
     for step in 0..8_000_u32 {
-        let (key, value) =
-            (some_key(&mut random), (random.u8(..4) > 0).then(|| step.to_be_bytes()[random.usize(..5)..].to_vec()));
+        let key = some_key(&mut random);
+        let value = (random.u8(..4) > 0).then(|| step.to_be_bytes()[random.usize(..5)..].to_vec());
         put(engine, &key, value.clone());
         model.insert(key.clone(), value);
         let chosen = &mut versions[random.usize(..4)];
@@ -61,7 +63,8 @@ fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_parts() {
     const RECORDS: usize = 5_000;
     let directory = OnDisk::new();
     let keys = keys(&directory.open().0);
-    let (engine, mut random) = (keys.engine(), fastrand::Rng::with_seed(63));
+    let engine = keys.engine();
+    let mut random = fastrand::Rng::with_seed(63);
     let key = |number: usize| format!("{number:05}{}", "k".repeat(100)).into_bytes();
     (0..RECORDS).for_each(|number| put(engine, &key(2 * number), Some(vec![0; 1_000])));
     engine.seal_without_checkpoint();
@@ -69,7 +72,8 @@ fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_parts() {
     assert!(engine.pinned_index_bytes() < 2 * RECORDS);
     for _ in 0..1_000 {
         let first = random.usize(..2 * RECORDS);
-        let (end, is_reverse) = (first + random.usize(..400), random.bool());
+        let end = first + random.usize(..400);
+        let is_reverse = random.bool();
         let found = engine.reader.range(&engine.now(), &*key(first)..&*key(end), is_reverse);
         let mut found = Vec::from_iter(found.map(|record| record.unwrap().0.to_vec()));
         if is_reverse {
@@ -84,7 +88,8 @@ fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_parts() {
 fn old_snapshot_pins_only_its_own_write_buffer() {
     let mut store = TestStore::default();
     store.write(OWN, &[("k", Some("v"))]);
-    let (keys, _old) = (keys(&store), store.snapshot().unwrap());
+    let keys = keys(&store);
+    let _old = store.snapshot().unwrap();
     for round in 0..4 {
         let buffer = Arc::downgrade(&keys.engine().buffer());
         keys.engine().plant(b"k", vec![round]);
@@ -100,7 +105,8 @@ fn snapshot_after_a_flush_pins_no_full_buffer_and_no_empty_one() {
     let full = Arc::downgrade(&keys.engine().buffer());
     keys.engine().seal(&store.checkpoint);
     store.flush_full_buffers().unwrap();
-    let (snapshot, empty) = (store.snapshot().unwrap(), Arc::downgrade(&keys.engine().buffer()));
+    let snapshot = store.snapshot().unwrap();
+    let empty = Arc::downgrade(&keys.engine().buffer());
     keys.engine().plant(b"later", Vec::new());
     assert!(full.upgrade().is_none() && empty.upgrade().is_none());
     assert_eq!(snapshot.siblings("k").unwrap().len(), 1);

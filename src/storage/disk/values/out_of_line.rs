@@ -81,7 +81,8 @@ impl Engine {
         siblings: &Siblings,
         pointers: Vec<ValuePointer>,
     ) {
-        let (mut unused, mut digests): (Vec<_>, _) = (with_own_records(before).collect(), Vec::new());
+        let mut unused: Vec<_> = with_own_records(before).collect();
+        let mut digests = Vec::new();
         let is_conflict = siblings.value_count() > 1;
         let min_bytes = if is_conflict { MIN_BYTES } else { Value::LARGE_BYTES };
         let stored = siblings.iter().map(|sibling| {

@@ -31,7 +31,8 @@ impl ValueFileGc {
         if unused.iter().any(|(_, usage)| engine.buffer().has_write(usage.lowered)) {
             engine.seal_if_room(checkpoint);
         }
-        let (settled, mut paths) = (engine.settled(), Vec::new());
+        let settled = engine.settled();
+        let mut paths = Vec::new();
         for (file, _) in unused.into_iter().filter(|(_, usage)| usage.lowered <= settled) {
             // An open file would keep its disk space.
             self.current.take_if(|(current, _)| *current == file);

@@ -32,7 +32,8 @@ pub(crate) type NewPointers<'a> = HashMap<(Dot, &'a str), ValuePointer>;
 pub(crate) fn pointers<'a>(batch: &'a CommitBatch, commit: &DurableCommit) -> NewPointers<'a> {
     let pointers = batch.large_values.iter().map(|value| {
         let LargeValue { op, offset, length, checksum, .. } = *value;
-        let (dot, (file, _)) = (batch.ops[op].dot, commit.file());
+        let dot = batch.ops[op].dot;
+        let (file, _) = commit.file();
         ((dot, &*value.key), ValuePointer { dot, file, offset: commit.offset(op) + offset, length, checksum })
     });
     pointers.collect()
@@ -67,7 +68,8 @@ pub(crate) struct FileUsage {
 impl ValueFiles {
     /// Finds the files of the keys in `keys`. All count as unused until [`restore`](Self::restore).
     pub(crate) fn open(keys: &Path) -> io::Result<Self> {
-        let (directory, mut state) = (keys.join(DIRECTORY), ValueFileState::default());
+        let directory = keys.join(DIRECTORY);
+        let mut state = ValueFileState::default();
         for entry in files::entries(&directory)? {
             let file = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
             state.files.extend(file.map(|file| (file, FileUsage::default())));
@@ -157,7 +159,8 @@ impl ValueFiles {
     }
 
     pub(super) fn read(&self, key: &str, pointer: ValuePointer) -> Result<Vec<u8>, StorageError> {
-        let (path, mut bytes) = (self.path(pointer.file), vec![0; pointer.length as usize]);
+        let path = self.path(pointer.file);
+        let mut bytes = vec![0; pointer.length as usize];
         let problem = match self.handle(pointer.file).and_then(|file| file.read_exact_at(&mut bytes, pointer.offset)) {
             Ok(()) if crc32fast::hash(&bytes) == pointer.checksum => return Ok(bytes),
             Ok(()) => "does not match its checksum",

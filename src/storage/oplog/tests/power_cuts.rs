@@ -4,7 +4,8 @@ use super::*;
 
 /// Makes six commits without a sync between them, except after the first and after this one. Returns where each begins.
 fn with_unsynced_commits(sync_after: usize) -> (Subject, Vec<u64>) {
-    let (mut subject, mut starts) = (Subject::new(0), Vec::new());
+    let mut subject = Subject::new(0);
+    let mut starts = Vec::new();
     for number in 0..6 {
         starts.push(subject.appender.end);
         subject.commit_with(&[(origins()[0], 100)], number > 0);

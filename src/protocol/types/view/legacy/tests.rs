@@ -35,7 +35,8 @@ fn merged(one: &Map, other: &Map) -> Map {
 
 /// Returns a sibling that was written at time 0. A higher node's is newer.
 fn sibling(node: u32, value: Value, ttl: Ttl) -> Sibling {
-    let (dot, hlc) = (Origin { node: NodeId(node), incarnation: Incarnation(1) }.dot(1), Hlc(u64::from(node) + 1));
+    let dot = Origin { node: NodeId(node), incarnation: Incarnation(1) }.dot(1);
+    let hlc = Hlc(u64::from(node) + 1);
     Sibling { expiry: Expiry::new(hlc, WallMs(0), ttl), ..Sibling::new(dot, hlc, node.into(), value) }
 }
 

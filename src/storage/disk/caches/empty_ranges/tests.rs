@@ -30,7 +30,9 @@ impl Store {
     /// Lists the state of `ago` commits before the last, with one of the other commits before each key.
     fn list(&mut self, keys: Range<u16>, is_reverse: bool, ago: usize, meanwhile: &[(u16, bool)]) -> Option<u16> {
         let position = self.states.len().saturating_sub(1 + ago);
-        let (state, deleted, read_count) = (self.states[position].clone(), self.deleted.clone(), Cell::new(0));
+        let state = self.states[position].clone();
+        let deleted = self.deleted.clone();
+        let read_count = Cell::new(0);
         let within = |set: &BTreeSet<u16>, part: &Range<&[u8]>| {
             let mut found =
                 Vec::from_iter(set.iter().map(|key| key.to_be_bytes()).filter(|it| part.contains(&&it[..])));

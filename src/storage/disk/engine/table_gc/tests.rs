@@ -21,14 +21,16 @@ struct CheckedTree {
 
 impl CheckedTree {
     fn new() -> Self {
-        let (directory, seqno) = (TempDir::new().unwrap(), SequenceNumberCounter::new(1));
+        let directory = TempDir::new().unwrap();
+        let seqno = SequenceNumberCounter::new(1);
         let tree = Config::new(directory.path(), seqno.clone(), SequenceNumberCounter::default()).open().unwrap();
         Self { tree, seqno, expected: BTreeMap::new(), table_gc: TableGc::default(), _directory: directory }
     }
 
     /// Adds a table with values of these sizes; `None` deletes the key.
     fn flush(&mut self, records: impl IntoIterator<Item = (u32, Option<usize>)>) {
-        let (buffer, seqno) = (WriteBuffer::default(), self.seqno.next());
+        let buffer = WriteBuffer::default();
+        let seqno = self.seqno.next();
         for (number, bytes) in records {
             // Each key is the first one after the key before it, or after a gap.
             let key = [&(number / 2).to_be_bytes()[..], &[0][..number as usize % 2]].concat();
@@ -62,7 +64,8 @@ impl CheckedTree {
 #[test]
 fn rewrites_change_nothing_that_readers_see() {
     for seed in 0..8 {
-        let (mut random, mut subject) = (fastrand::Rng::with_seed(seed), CheckedTree::new());
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut subject = CheckedTree::new();
         for _ in 0..25 {
             let first = random.u32(..60);
             let keys = (first..first + random.u32(1..30)).step_by(random.usize(1..4));
