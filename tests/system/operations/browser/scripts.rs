@@ -13,13 +13,13 @@ const SHOWN: usize = 160;
 const TEXTS: [&str; 16] = [
     "<script>window.ran='script'</script>",
     "\"><img src=x onerror=\"window.ran='img'\"><svg/onload=window.ran='svg'>",
-    "</textarea></title></style><script src=//evil.example/x.js></script>",
+    "</textarea></title></style><script src=//evil.localhost/x.js></script>",
     "' onmouseover='window.ran=\"attribute\"' autofocus onfocus='window.ran=\"focus\"' x='",
     "<iframe srcdoc=\"<script>parent.ran='srcdoc'</script>\"></iframe><iframe src=javascript:parent.ran='frame'></iframe>",
     "javascript:window.ran='address'//",
     "data:text/html,<script>opener.ran='data'</script>",
-    "//evil.example/#<base href=//evil.example/><meta http-equiv=refresh content=\"0;url=//evil.example\">",
-    "<link rel=stylesheet href=//evil.example/x.css><style>@import '//evil.example/y.css';</style>",
+    "//evil.localhost/#<base href=//evil.localhost/><meta http-equiv=refresh content=\"0;url=//evil.localhost\">",
+    "<link rel=stylesheet href=//evil.localhost/x.css><style>@import '//evil.localhost/y.css';</style>",
     "{{constructor.constructor('window.ran=1')()}}${window.ran=2}<%= ran=3 %>#{ran=4}",
     "<template><script>alert(1)</script></template><details open ontoggle=alert(2)>",
     "__proto__",
@@ -277,9 +277,9 @@ async fn content_security_policy_blocks_injection() {
     for (number, attempt) in [
         "document.body.setAttribute('onclick', 'window.ran = 1'); document.body.click()",
         "document.body.insertAdjacentHTML('beforeend', '<b>')",
-        "document.body.append(Object.assign(new Image(), { src: 'http://evil.example/x' }))",
-        "fetch('http://evil.example/').catch(() => {})",
-        "document.body.append(Object.assign(document.createElement('iframe'), { src: 'http://evil.example/' }))",
+        "document.body.append(Object.assign(new Image(), { src: 'http://evil.localhost/x' }))",
+        "fetch('http://evil.localhost/').catch(() => {})",
+        "document.body.append(Object.assign(document.createElement('iframe'), { src: 'http://evil.localhost/' }))",
     ]
     .iter()
     .enumerate()
@@ -293,5 +293,5 @@ async fn content_security_policy_blocks_injection() {
                  try { element.src = '/read?key=script' } catch { done('refused') } document.head.append(element)";
     browser.run_until_done(value).await;
     assert_eq!(browser.run("return window.ran ?? null", &[]).await, Value::Null);
-    assert!(browser.requested().await.iter().any(|url| url.contains("evil.example")), "a try is noticed too");
+    assert!(browser.requested().await.iter().any(|url| url.contains("evil.localhost")), "a try is noticed too");
 }
