@@ -10,25 +10,16 @@ use tempfile::TempDir;
 
 pub(super) const APPLICATION: &str = include_str!("../../../docs/redis/application.md");
 const INSTALL: &str = include_str!("../../../docs/operating/install.md");
+const MEMBERS: &str = include_str!("../../../docs/operating/members.md");
 pub(super) const SITES: &str = include_str!("../../../docs/operating/sites.md");
 pub(super) const BACKUP: &str = include_str!("../../../docs/operating/backup.md");
 
 /// The script finds the commands of each section in a file that has the name of its heading.
-const TYPED_SECTIONS: [(&str, &[&str]); 4] = [
+const TYPED_SECTIONS: [(&str, &[&str]); 5] = [
     (APPLICATION, &["## Install the shop", "## Run it at three sites"]),
     (INSTALL, &["## The binary", "## A node with systemd", "## Start and stop"]),
-    (
-        SITES,
-        &[
-            "## Start",
-            "## Clients",
-            "## Change a setting",
-            "## Add a host",
-            "## Replace a dead host",
-            "## Remove a host",
-            "## Renew the certificates",
-        ],
-    ),
+    (SITES, &["## Start", "## Clients", "## Change a setting", "## Renew the certificates"]),
+    (MEMBERS, &["## Add a host", "## Replace a dead host", "## Remove a host"]),
     (BACKUP, &["## Take a backup", "## Open a backup", "## Bring a prefix back", "### One node"]),
 ];
 

@@ -83,6 +83,8 @@ type_here 'Bring a prefix back'
 type_here 'One node'
 all_give_ids a c d e
 type_here 'Remove a host'
+# The page names the first three hosts, but the members have changed.
+sed -i 's/{a,b,c}/{a,c,e}/' 'typed/Renew the certificates'
 type_here 'Renew the certificates'
 for host in {a,c,e}.example.com; do eventually shows_renewed_certificate "$host"; done
 all_give_ids a c e
