@@ -1,4 +1,4 @@
-"""The commands of docs/redis/recipes.md, and what the page says about partitions."""
+"""The recipes of docs/redis/programs.md, and what the page says about partitions."""
 
 import re
 import shlex
@@ -9,15 +9,15 @@ import pytest
 from nodes import ROOT, Cluster, Node, until
 from support import ask, double_pops, flush, output_of
 
-PAGE = (ROOT / "docs/redis/recipes.md").read_text()
-SECTIONS = dict(section.split("\n", 1) for section in PAGE.split("\n## ")[1:])
+RECIPES = (ROOT / "docs/redis/programs.md").read_text().split("\n## Recipes")[1].split("\n## ")[0]
+SECTIONS = dict(section.split("\n", 1) for section in RECIPES.split("\n### ")[1:])
 
 
 @pytest.fixture(autouse=True)
 def fresh_start(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Empties the nodes, and changes to a directory with the page's script."""
     flush(cluster)
-    (script,) = re.findall(r"```lua\n(.*?)```", PAGE, re.DOTALL)
+    (script,) = re.findall(r"```lua\n(.*?)```", RECIPES, re.DOTALL)
     (tmp_path / "limit.lua").write_text(script)
     monkeypatch.chdir(tmp_path)
 
