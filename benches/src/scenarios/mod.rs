@@ -1,4 +1,4 @@
-//! The scenarios. Each answers a question of `docs/operating/performance.md`.
+//! The scenarios. `docs/internals/benchmarks.md` says what each measures.
 
 mod cloud_disk;
 mod commands;
