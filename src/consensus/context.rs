@@ -23,12 +23,12 @@ use crate::view::{GroupView, WriteRoute};
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node waits for the ops that a call needs. Then it answers, and the caller tries again.
 pub(crate) const HOLD: Duration = Duration::from_secs(1);
-/// A contact, an acknowledgement or an applied entry proves something for so long.
+/// A contact, an acknowledgement or an applied entry counts as recent for this long.
 pub(crate) const FRESH: Duration = Duration::from_secs(1);
 
 /// The slowest disk that does not count as hung.
 const DISK_BYTES_PER_SECOND: f64 = (2 << 20) as f64;
-/// More bytes are not encoded or decoded on the group's thread, which must send heartbeats.
+/// Larger messages are encoded and decoded on another thread, because the group's thread must send heartbeats.
 const MAX_INLINE_BYTES: usize = 256 << 10;
 
 pub(crate) struct GroupContext {
@@ -121,7 +121,7 @@ impl GroupContext {
         self.peers.lock().link_to(node).map_or(fallback, |link| &self.options.peers[link.0].1)
     }
 
-    /// Sends a request that has about so many bytes.
+    /// Sends a request. `bytes` is its approximate size, which decides the thread that encodes it.
     pub(crate) async fn call(
         &self,
         url: &str,
@@ -147,7 +147,7 @@ pub(crate) async fn encode(request: GroupRequest, bytes: usize) -> Bytes {
     compute(bytes, move || calls::encode_request(&request)).await.into()
 }
 
-/// Does work on so many bytes, on another thread if they are many.
+/// Runs `work`. If it handles more than [`MAX_INLINE_BYTES`], it runs on a blocking thread.
 pub(crate) async fn compute<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
     if bytes <= MAX_INLINE_BYTES {
         return work();

@@ -16,9 +16,9 @@ use crate::context::{GroupContext, HOLD};
 use crate::host::{CallFailure, RunMode};
 use crate::view::WriteRoute;
 
-/// Each call has a connection.
+/// The most calls under way at a time. Each takes a connection.
 const MAX_CALLS: usize = 48;
-/// A flush can take minutes. The reports tell much sooner that a node is gone.
+/// A batch with `FLUSHDB` can take minutes. If the writer is gone, the route changes and ends the call much sooner.
 const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// A call that is under way when the route changes has so long to end.
 const GRACE: Duration = Duration::from_secs(2);
@@ -41,12 +41,13 @@ impl DirectWrites {
         Self { running: AtomicUsize::new(0), calls: Semaphore::new(MAX_CALLS) }
     }
 
-    /// If this holds after the route has changed, no batch runs any more by the old route, here or at a peer.
+    /// Whether no batch is running. If that is true after a change of the route, all batches of the old route have ended, also
+    /// those that this node sent to a peer.
     pub(crate) fn is_idle(&self) -> bool {
         self.running.load(Ordering::SeqCst) == 0
     }
 
-    /// Call this before a look at the route.
+    /// Counts a batch as running. Call this before reading the route, or [`Self::is_idle`] could miss the batch.
     fn begin(&self) -> RunningBatch<'_> {
         self.running.fetch_add(1, Ordering::SeqCst);
         RunningBatch(&self.running)
@@ -81,7 +82,7 @@ impl DirectWrites {
         Some(GroupAnswer::Outcome(context.durable().vector.clone(), outcome))
     }
 
-    /// If `unwanted` is ready before the batch is sent, it counts as declined.
+    /// Runs a batch at the writer `to`. If `unwanted` resolves before the batch is sent, the outcome is `Declined`.
     pub(crate) async fn run_at(
         &self,
         context: &GroupContext,

@@ -38,7 +38,7 @@ impl ConsensusGroup {
         };
         let mut last_tick = Instant::now();
         loop {
-            // A longer time between two ticks was a freeze.
+            // A longer gap between two ticks means that the process was frozen. The rules must not count that time.
             let awake = std::mem::replace(&mut last_tick, Instant::now()).elapsed().min(2 * TICK);
             driver.tick(awake).await;
             let _ = timeout(TICK, self.context.wake.notified()).await;
@@ -144,9 +144,10 @@ impl GroupDriver<'_> {
         }
     }
 
-    /// Call this after the route is published.
+    /// Publishes this node's report for its peers. Publish the route first, so that no write begins by the old route afterwards.
     fn publish_report(&self, reports: &mut VoterReports<'_>) {
-        // Writes apart go on until a primary is there, and merge later. All others must be in the ops with which a group begins.
+        // A new group begins with the reported ops, so a node reports them only when its direct writes have ended. Writes apart
+        // are the exception: they go on until there is a primary, and merge later.
         let has_all = match reports.own.standing {
             Standing::Apart => true,
             Standing::Searching | Standing::CutOff => self.group.direct.is_idle(),

@@ -15,7 +15,7 @@ use crate::view::LeaderId;
 pub(crate) struct FollowerProgress {
     /// The oldest call whose commit this node has not applied yet.
     awaited: Option<PrimaryContact>,
-    /// The newest call whose commit it has applied.
+    /// The newest call whose commit this node has applied.
     reached: Option<PrimaryContact>,
     applied: LastChange<Option<GroupEntryId>>,
     received_ops: LastChange<u64>,
@@ -28,9 +28,9 @@ struct LastChange<T>(Option<(T, Instant)>);
 /// The primary that calls a follower.
 pub(crate) struct CallingPrimary {
     pub(crate) leader: LeaderId,
-    /// Whether it has a majority and answers this node, and something arrives that this node can apply.
+    /// Whether the primary has a majority and answers this node, and this node keeps up or makes progress.
     pub(crate) is_usable: bool,
-    /// Whether this node keeps up with it.
+    /// Whether this node keeps up with the primary.
     pub(crate) is_followed: bool,
 }
 
@@ -53,7 +53,7 @@ impl FollowerProgress {
             || state.is_applying.load(Ordering::Relaxed);
         // A commit proves a majority sooner than a report does.
         let is_leading = reports.report_of(voter).is_some_and(|report| report.standing == Standing::Led || has_applied);
-        // This node does not ask a primary that it does not list.
+        // This node gets no reports from a primary that it does not list, and assumes that such a primary has a majority.
         let is_usable = (is_leading || !reports.lists(voter.node)) && (is_followed || is_advancing);
         Some(CallingPrimary { leader: LeaderId { term, voter }, is_usable, is_followed })
     }

@@ -35,7 +35,7 @@ pub struct ConsensusGroup {
     pub(crate) invitation: Mutex<Option<JournalRecord>>,
     pub(crate) direct: DirectWrites,
     pub(crate) is_stopping: AtomicBool,
-    /// The last tick at which this node took all writes.
+    /// The last tick at which this node was [serving](crate::HostCondition::is_serving).
     pub(crate) last_served: Mutex<Option<Instant>>,
     /// The content of the journal, until the driver takes it.
     pub(crate) stored: Mutex<Option<JournalRecord>>,
@@ -98,7 +98,7 @@ impl ConsensusGroup {
     }
 
     /// Runs a client's batch by a route, and waits until the client may have the replies.
-    /// If `unwanted` is ready before the batch has left this node, it counts as declined.
+    /// If `unwanted` resolves before the batch has left this node, the outcome is `Declined`.
     pub async fn submit(
         &self,
         route: WriteRoute,
@@ -166,7 +166,8 @@ impl ConsensusGroup {
             return self.direct.answer(context, vector, *batch).await;
         }
         let member = match self.member() {
-            // The others may have formed a new group, because they count that voter as dead.
+            // The caller's node now has another voter id, or none. The other nodes count the caller as dead, and may have formed
+            // a new group.
             Some(_) if context.peers.lock().is_replaced(from) => return None,
             Some(member) => member,
             None => self.join(joining(group?, to, from)).await?,
@@ -177,7 +178,7 @@ impl ConsensusGroup {
         inbound::answer(&member, call).await
     }
 
-    /// Returns the member that this node is afterwards, which may be in another group.
+    /// Asks the driver to join a group, and waits until this node is a member. The driver may have joined another group.
     async fn join(&self, joining: JournalRecord) -> Option<Arc<RaftMember>> {
         if self.context.options.peers.is_empty() {
             return None;

@@ -13,10 +13,10 @@ use tokio::sync::watch;
 
 use crate::proposal::Proposal;
 
-/// Gets the replica and its store.
+/// A function that the host calls with the replica and its store.
 pub type ReplicaTask = Box<dyn FnOnce(&mut Replica, &dyn KeyStates) + Send>;
 
-/// No method may block.
+/// The node on which the group runs: its replica, its store and its journal file. No method may block.
 pub trait GroupHost: Send + Sync + 'static {
     /// Returns the views of the replica. They show only durable ops, apart from [writes to caches](View::synced).
     fn views(&self) -> watch::Receiver<Arc<View>>;
@@ -27,7 +27,7 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Returns the ops that a client may have read. The store shows a commit a moment before the view does.
     fn readable(&self) -> VersionVector;
 
-    /// Sets the replica's time and calls `task`, between two inputs. Drops it if the node stops.
+    /// Sets the replica's time and calls `task`, between two inputs. Drops the task if the node stops.
     fn with_replica(&self, task: ReplicaTask);
 
     /// Feeds committed ops to the replica. Returns `false` if the disk can't take them at present.
@@ -41,7 +41,8 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Runs a batch. Unless the mode is [`RunMode::Proposed`], it returns when all that the batch has read or written is durable.
     fn run(&self, batch: ForwardedBatch, mode: RunMode) -> BoxFuture<'static, BatchOutcome>;
 
-    /// Returns when the write is durable. There is one at a time. The first one, and the one after a failure, replace the file.
+    /// Writes to the journal, and resolves when the write is durable. The group makes one write at a time. Its first write, and
+    /// the one after a failure, replace the file.
     fn write_journal(&self, write: JournalWrite) -> BoxFuture<'static, io::Result<()>>;
 }
 

@@ -29,7 +29,7 @@ pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<Group
         GroupCall::Ping => Some(GroupAnswer::Accepted),
         GroupCall::Propose(bundle) => Some(member.leadership(bundle.term)?.take(bundle).await),
         GroupCall::RunApart(..) => None,
-        // The calls would pile up in the library.
+        // While the disk hangs, the calls of Raft would pile up in the library.
         _ if member.state.journal.is_hung() => None,
         _ if timeout(HOLD, member.state.journal.until_rewritten()).await.is_err() => None,
         GroupCall::Append(call) => append(member, call).await,
@@ -106,6 +106,8 @@ async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
     }
 }
 
+/// Whether the entry has the id of a different entry that this node got earlier.
+///
 /// A primary whose directory was replaced by an older copy can win its term again, and give new entries the ids of old ones. Raft
 /// ignores these entries, so the open batches would wait for their outcomes for ever.
 fn reuses_an_id(member: &MemberState, entry: &GroupEntry) -> bool {
@@ -132,7 +134,8 @@ fn ready_entries(entries: &[GroupEntry], log: &GroupLog, view: &View) -> usize {
     entries.len()
 }
 
-/// `before` is the last entry with writes that precedes `writes` in the log. This node has taken it by the same rule.
+/// Whether each op that `writes` could read is on this node's disk, or earlier in its log. `before` is the last earlier entry
+/// with writes, which has passed the same check.
 fn has_dependencies(writes: &EntryWrites, before: Option<&EntryWrites>, view: &View) -> bool {
     let in_log = before.map(EntryWrites::vector_after).unwrap_or_default();
     writes.vector.above(&in_log).all(|dot| view.ancestry.covers(view.synced_vector(), dot))

@@ -45,7 +45,7 @@ pub(crate) struct Journal {
 
 #[derive(Default)]
 struct JournalWriterState {
-    /// They wait for the next write.
+    /// The callbacks to run after the next write.
     waiting: Vec<WrittenCallback>,
     /// When the write that is under way counts as hung.
     deadline: Option<Instant>,
@@ -74,7 +74,7 @@ impl Journal {
         self.has_work.notify_one();
     }
 
-    /// Fails if the journal is closed first.
+    /// Waits until all changes so far are durable. Fails if the journal is closed first.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         let (written, outcome) = oneshot::channel();
         self.when_written(move || _ = written.send(()));
@@ -177,7 +177,7 @@ impl RaftLogReader<RaftTypes> for RaftLog {
     }
 }
 
-/// A truncation or a purge need not wait: it is written with the next change that does.
+/// A truncation or a purge does not wait for the disk. The next write of the journal includes it.
 impl RaftLogStorage<RaftTypes> for RaftLog {
     type LogReader = Self;
 

@@ -23,20 +23,20 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 
 pub(crate) struct Leadership {
     pub(crate) term: u64,
-    /// Whether a majority answers, and the primary does not give way. A batch that comes otherwise could only end in doubt.
+    /// Whether the primary takes batches: a majority answers, and no handover has begun. Otherwise a batch could only end in doubt.
     pub(crate) is_open: AtomicBool,
     context: Arc<GroupContext>,
     jobs: mpsc::UnboundedSender<DraftJob>,
-    /// By sender.
+    /// The bundles that the primary has taken in this term, by sender.
     taken: Mutex<BTreeMap<u64, TakenBundles>>,
     running_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Default)]
 struct TakenBundles {
-    /// The sender does not wait for earlier bundles any more, so they need not run.
+    /// The sender no longer waits for batches with lower numbers, so they need not run.
     settled_before: u64,
-    /// The first number of each later one.
+    /// The number of the first batch of each taken bundle, from `settled_before` on.
     numbers: BTreeSet<u64>,
 }
 
@@ -88,7 +88,8 @@ impl Leadership {
     }
 }
 
-/// They outlast their term, because the client's node may ask after a handover, and the first request, because its answer may be lost.
+/// Replies that are too large for the log, until the client's node has fetched them. They stay after the term, because that node
+/// may ask after a handover. They also stay after a fetch, because its answer may be lost.
 #[derive(Default)]
 pub(crate) struct KeptReplies(Mutex<BTreeMap<BatchId, (Instant, BatchOutcome)>>);
 

@@ -4,6 +4,9 @@
 //! [`GroupNetwork`], with tokio's clock. So the simulation runs the same code as a node. The library `openraft` has the
 //! elections and the log; [`raft`] adapts its types.
 //!
+//! A *batch* holds commands of one client. A *bundle* carries several batches to the primary. A *draft* holds the ops of the next
+//! entry, which no reader sees yet. A batch is *declined* if nothing of it has run, and *in doubt* if its node can't tell.
+//!
 //! # The way of a write
 //!
 //! ```text

@@ -118,8 +118,9 @@ impl<'a> MemberLifecycle<'a> {
         }
     }
 
-    /// A founder makes a voter of each node, before that has joined. A restart then must not look like a lost disk.
-    /// The write comes only when a group can form, because a node that starts with a journal never writes unordered.
+    /// Stores this node's voter id. A founder makes each node a voter before that node has joined, and a restart in between must
+    /// not look like a lost disk. The node stores the id only when a group can form, because a node that starts with a journal
+    /// never writes unordered.
     async fn store_identity(&mut self, reports: &VoterReports<'_>) {
         let lacks_primary = matches!(reports.own.standing, Standing::Searching | Standing::CutOff | Standing::Apart);
         if lacks_primary && reports.is_complete() && !self.has_identity && self.tasks.is_none() {
@@ -134,7 +135,8 @@ impl<'a> MemberLifecycle<'a> {
         }
     }
 
-    /// The others count a removed voter as dead, and may have formed a new group. The old one must not return if they list it again.
+    /// Drops this node's vote and log, because it was removed. The other nodes count its voter as dead, and may have formed a new
+    /// group. The old group must not return if they list this node again.
     pub(crate) async fn leave_as_removed(&mut self) {
         if self.tasks.is_some() {
             self.leave(false).await;
@@ -157,7 +159,8 @@ impl<'a> MemberLifecycle<'a> {
                 machine::apply_rest(context, rest).await;
             }
         }
-        // The others take the old voter for dead when they hear of the new one. So no restart may bring it back then.
+        // The peers count the old voter as dead when they hear of the new one. So the node stores the new id before it reports
+        // it, or a restart could bring the old voter back.
         let voter = VoterId { node: context.options.node, identity: context.random() };
         while journal::write_identity(&*context.host, voter).await.is_err() {
             sleep(journal::RETRY_PAUSE).await;

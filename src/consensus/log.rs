@@ -26,11 +26,11 @@ pub(crate) struct GroupLog {
     pub(crate) inviter: VoterId,
     pub(crate) ballot: Option<Ballot>,
     pub(crate) applied: GroupSnapshot,
-    /// What a follower gets if it lacks purged entries.
+    /// The snapshot that a follower gets if it lacks purged entries.
     pub(crate) snapshot: GroupSnapshot,
     pub(crate) purged: Option<GroupEntryId>,
     entries: VecDeque<GroupEntry>,
-    /// For each entry, the sum of the sizes of those before it, from any base.
+    /// For each entry, the total size of the entries before it. Only the differences between offsets have a meaning.
     offsets: VecDeque<usize>,
     /// The bytes of the entries that were appended since the last snapshot.
     pub(crate) new_bytes: usize,
@@ -38,7 +38,8 @@ pub(crate) struct GroupLog {
     written_before: u64,
 }
 
-/// Raft never asks for what fails with this error, as long as all voters keep their promises.
+/// Returns the error for a change that would leave a gap in the log, or undo an applied entry. Raft asks for such a change only
+/// if a voter has lost durable state.
 pub(crate) fn contradiction() -> io::Error {
     io::Error::other("the log contradicts the applied entries: was a data directory replaced by an older copy?")
 }

@@ -23,13 +23,14 @@ use crate::log::{contradiction, next_index};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
 use crate::state::MemberState;
 
-/// The replica may drop ops, or lack room for them. After so long, it gets them again.
+/// The replica may drop ops, or lack room for them. It gets them again if it has not applied them within this time.
 const REDELIVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 
-/// Returns when the replica has applied the entries. `note_taken` learns whether it takes their ops.
+/// Hands the ops of the entries to the replica, and waits until it has applied them. After each attempt, `note_taken` gets
+/// whether the host has accepted the ops.
 async fn deliver(context: &GroupContext, entries: &[GroupEntry], note_taken: impl Fn(bool)) -> Result<(), FormatError> {
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
     let mut lacking = Vec::new();

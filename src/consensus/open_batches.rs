@@ -16,7 +16,7 @@ use causeway_protocol::format::group::{BatchId, LoggedOutcome};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
-/// Gets the last word of the log on a batch. If it is dropped, the batch is in doubt.
+/// Sends the final outcome of a batch to the waiting client. If the sender is dropped, the batch is in doubt.
 pub(crate) type OutcomeSender = oneshot::Sender<(BatchId, LoggedOutcome)>;
 
 pub(crate) struct OpenBatches {
@@ -28,7 +28,7 @@ pub(crate) struct OpenBatches {
 
 #[derive(Default)]
 struct BatchTable {
-    /// That of the last applied entry. All open batches name it.
+    /// The term of the last applied entry. All open batches were sent for this term.
     term: u64,
     next_number: u64,
     open: BTreeMap<u64, OpenBatch>,
@@ -72,7 +72,7 @@ impl OpenBatches {
         table.open.first_key_value().map_or(table.next_number, |(number, _)| *number)
     }
 
-    /// Gives an outcome that does not come from the log to those of these batches that are still open.
+    /// Ends the open batches among `numbers` with an outcome that does not come from the log. A half-done batch ends in doubt.
     pub(crate) fn settle(&self, numbers: Range<u64>, outcome: &BatchOutcome) {
         self.settle_in(&mut self.table.lock(), numbers, outcome);
     }

@@ -17,7 +17,7 @@ pub struct GroupOptions {
     pub removed: BTreeSet<NodeId>,
     /// Whether a node that is cut off refuses writes.
     pub needs_majority: bool,
-    /// The log keeps the entries of one to two such periods, or of this many bytes each.
+    /// A period ends after this time, or after `log_bytes` of new entries. The log keeps the entries of one to two periods.
     pub log_period: Duration,
     pub log_bytes: usize,
     /// Committed ops claim their memory here.

@@ -63,7 +63,7 @@ impl RaftLink {
         context.call(url, self.member.request(self.target, call), bytes, timeout).await.ok()
     }
 
-    /// Also returns whether the follower has taken all entries.
+    /// Sends an append. Returns its result, and whether the follower has taken all entries.
     async fn append(
         &self,
         request: AppendEntriesRequest<RaftTypes>,
@@ -76,7 +76,7 @@ impl RaftLink {
         let previous = request.prev_log_id.map(raft::entry_id);
         let last = entries.last().map(|entry| entry.id).or(previous);
         let bytes = entries.iter().map(GroupEntry::size).sum();
-        // No other heartbeat leaves while one is under way.
+        // A heartbeat has a short timeout, because the library sends no other while one is under way.
         let timeout = if entries.is_empty() && !may_overtake { FRESH } else { disk_timeout(bytes) };
         let ballot = raft::ballot(request.vote);
         let committed = request.leader_commit.map(raft::entry_id);
@@ -106,7 +106,8 @@ impl RaftLink {
             padding: VOTE_PADDING,
         };
         match self.call(kind(call), 0, CALL_TIMEOUT).await {
-            // If the library heard of a longer log, it would leave two seconds to that voter, which may be unable to win.
+            // The response omits the voter's last entry. If the library heard of a longer log, it would wait two seconds for that
+            // voter to campaign, although the voter may be unable to win.
             Some(GroupAnswer::Vote { ballot, is_granted, .. }) => {
                 Ok(VoteResponse::new(raft::vote(ballot), None, is_granted))
             }

@@ -8,7 +8,7 @@ use causeway_protocol::format::group::BatchId;
 use causeway_protocol::replica::EntryDraft;
 use tokio::sync::{mpsc, oneshot};
 
-/// Tells the task that has asked for a step.
+/// A callback that passes the result of a step to the caller of [`Proposal::draft`].
 pub(crate) type StepCompletion = Box<dyn FnOnce() + Send>;
 type DraftStep = Box<dyn FnOnce(&mut EntryDraft<'_>) -> (Option<BatchOutcome>, StepCompletion) + Send>;
 
@@ -31,7 +31,7 @@ impl Proposal {
         Self { batch, jobs, has_outcome: Arc::default() }
     }
 
-    /// Runs `step` on the draft of the next entry, and waits until that is applied. Returns `None` if the term ends first.
+    /// Runs `step` on the draft of the next entry, and waits until the entry is applied. Returns `None` if the term ends first.
     ///
     /// A step that ends the batch also returns its outcome, which then commits together with the ops. The outcome that
     /// [`GroupHost::run`](crate::GroupHost::run) returns counts only if no step has had one.

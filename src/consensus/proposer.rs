@@ -25,7 +25,7 @@ use crate::state::MemberState;
 /// An entry takes no further batch after so many bytes, or so much time. Other writes of the node wait for its draft.
 const FULL_BYTES: usize = 1 << 20;
 const DRAFT_TIME: Duration = Duration::from_millis(10);
-/// Larger replies don't go to all members.
+/// Larger replies stay out of the log. The primary keeps them, and the client's node fetches them.
 const MAX_LOGGED_REPLY_BYTES: usize = 64 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -61,7 +61,8 @@ pub(crate) async fn keep_proposing(
     }
 }
 
-/// Runs the first jobs. Also returns the completions that wait for the entry; without any, there is no entry.
+/// Runs jobs from the front of the queue until the entry is full. Returns the entry's writes, and the callbacks to run once it is
+/// applied. If there are no callbacks, the entry is empty and needs no commit.
 fn draft_entry(
     draft: &mut EntryDraft<'_>,
     jobs: &mut VecDeque<DraftJob>,

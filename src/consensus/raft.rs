@@ -33,8 +33,9 @@ openraft::declare_raft_types!(
 pub(crate) type RaftMembers = Membership<VoterId, String>;
 pub(crate) type RaftSnapshot = SnapshotOf<RaftTypes, VersionVector>;
 
-/// A follower campaigns when it has heard nothing for the longer of these, and then for a random time between both.
+/// A follower campaigns when it has heard nothing for the longer timeout, plus a random time between the two.
 /// The range must be much wider than an election takes between distant sites, or the votes split.
+/// The group has a new primary about 2 s after a crash. If the old primary's link delays its packets, that delay adds to this time.
 const ELECTION_TIMEOUT_MS: [u64; 2] = [400, 1_000];
 
 pub(crate) fn config() -> Config {
@@ -52,7 +53,8 @@ pub(crate) fn config() -> Config {
         // A directory that was replaced by an older copy must not end the primary with a panic.
         allow_log_reversion: Some(true),
         backoff: Some("50ms 100ms ...250ms".to_owned()),
-        // Each entry can be a command of its own, and a full channel would stop the whole library. Its memory grows with its use.
+        // The library may send each entry through this channel separately, and stops while the channel is full. The channel
+        // allocates memory only as it fills.
         state_machine_channel_size: Some((MAX_UNAPPLIED_BYTES / size_of::<GroupEntry>()) as u64),
         // `compaction` makes snapshots and drops entries.
         snapshot_policy: SnapshotPolicy::Never,

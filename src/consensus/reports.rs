@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::options::GroupOptions;
 
-/// An older answer does not count. After a freeze of this node, all are older.
+/// A peer's answer counts for this long after the request. So answers from before a long freeze of this node don't count.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(2);
 
 /// The timeouts of elections and heartbeats hold up to this round trip.
@@ -24,7 +24,7 @@ const SLOW_ANSWERS: u32 = 10;
 #[derive(Clone, Debug)]
 pub enum PeerNews {
     Voter(Arc<VoterReport>),
-    /// It has no ordered databases.
+    /// The peer has no ordered databases.
     Outsider(NodeId),
 }
 
@@ -44,7 +44,7 @@ struct HeardPeer {
     slow_answers: u32,
 }
 
-/// In the configured order.
+/// The last answer of each peer, in the configured order.
 pub(crate) struct HeardPeers(Vec<HeardPeer>);
 
 impl HeardPeers {
@@ -82,13 +82,13 @@ impl HeardPeers {
         self.0.iter().filter_map(|peer| peer.answer()?.report())
     }
 
-    /// A peer that is away counts with its last report.
+    /// Returns the lowest of the peers' limits for the weight of a write. A peer that is away counts with its last report.
     pub(crate) fn largest_write(&self) -> usize {
         let reports = self.0.iter().filter_map(|peer| peer.last.as_ref()?.report());
         reports.map(|report| report.largest_write).min().unwrap_or(usize::MAX)
     }
 
-    /// `own` is this node's last report. The result has it with the present list and peers.
+    /// Returns the reports that count now. `own` is this node's last report; the result updates its `list` and `reached`.
     pub(crate) fn reports<'a>(&self, options: &'a GroupOptions, mut own: VoterReport) -> VoterReports<'a> {
         let mut peers = Vec::new();
         let mut outsiders = Vec::new();
@@ -156,6 +156,7 @@ impl VoterReports<'_> {
     }
 
     /// Whether a peer has a confirmed time that this node has not adopted yet.
+    /// A node adopts that time before it runs ordered writes. So it can be the primary, whatever its own clock says.
     pub(crate) fn lacks_confirmed_time(&self) -> bool {
         !self.own.has_confirmed_time && self.peers().any(|peer| peer.has_confirmed_time)
     }

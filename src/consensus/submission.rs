@@ -36,7 +36,7 @@ const SPACING: Duration = Duration::from_millis(2);
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Runs a batch at the primary. If `unwanted` is ready while the batch still waits for a bundle, it counts as declined.
+/// Runs a batch at the primary. If `unwanted` resolves while the batch still waits for a bundle, the outcome is `Declined`.
 pub(crate) async fn submit(
     member: &RaftMember,
     leader: LeaderId,
@@ -172,7 +172,7 @@ async fn send_bundle(
     }
 }
 
-/// The error is the outcome of all batches in the bundle.
+/// Sends a bundle until the primary accepts it. If the node gives up, the error is the outcome of all batches in the bundle.
 async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Bytes) -> Result<(), BatchOutcome> {
     let context = &member.state.context;
     let url = member.url_of(leader.voter);

@@ -40,7 +40,7 @@ pub(crate) struct MemberStatus {
     /// A primary that has just left a bundle of this node without an answer.
     pub(crate) unanswered: Option<LeaderId>,
     pub(crate) forgotten_voters: Vec<NodeId>,
-    /// Has the primary, the term and the members.
+    /// Only the primary, the term and the members are set. The driver adds the other fields.
     pub(crate) group: GroupStatus,
 }
 
@@ -49,12 +49,13 @@ pub(crate) struct MemberTasks {
     journal_writer: JoinHandle<()>,
     bundle_sender: JoinHandle<()>,
     led: Option<LedTerm>,
-    /// When this node last handed the role to a majority of others. The library would campaign at once if that fails, and win.
+    /// When this node last began a handover while the other voters had a majority without it. The node then does not campaign for
+    /// a while. Otherwise it would win the role back at once if the handover fails.
     stepped_down: Option<Instant>,
     follower: FollowerProgress,
     compaction: LogCompaction,
     began: Instant,
-    /// As they were last logged.
+    /// The voters that the last log message named.
     voters: Vec<VoterId>,
 }
 
@@ -153,7 +154,7 @@ impl MemberTasks {
         }
     }
 
-    /// Returns the status without the primary.
+    /// Returns the member's status. The caller sets the fields about the primary.
     fn describe(&self, membership: &Membership<'_>, metrics: &RaftMetrics<RaftTypes>) -> MemberStatus {
         let state = &self.member.state;
         let log = state.journal.log.lock();

@@ -19,10 +19,11 @@ use crate::rules::transfer::{self, TransferReason};
 /// needs no such wait, because its sender has waited already.
 pub(crate) const UNREACHED_FOR: Duration = Duration::from_millis(1_500);
 
-/// A successor has so long to get the last entries. Further calls would keep the others from electing another one.
+/// How long a successor has to get the last entries. The old primary then falls silent, because its calls would keep the voters
+/// from electing another node.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
 
-/// Dropping it ends the leadership, and its tasks.
+/// A term in which this node is the leader. Dropping the value ends the leadership and its tasks.
 pub(crate) struct LedTerm {
     member: Arc<RaftMember>,
     pub(crate) term: u64,
@@ -79,7 +80,7 @@ impl LedTerm {
         is_open
     }
 
-    /// Hands the role over if that is due, and returns whether it was. The term ends even if the successor does not take it.
+    /// Begins a handover if one is due, and returns whether it began. The term ends even if the successor does not take the role.
     pub(crate) async fn transfer(&mut self, membership: &Membership<'_>, sickness: Option<&'static str>) -> bool {
         let wanted = transfer::successor(membership, self.term, sickness).filter(|_| self.transfer_began.is_none());
         let is_unreached = matches!(wanted, Some((_, TransferReason::Unreached)));

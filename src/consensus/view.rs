@@ -28,7 +28,7 @@ pub enum WriteRoute {
     Wait,
     Refuse,
     Primary(LeaderId),
-    /// At this node, or at a peer.
+    /// The write runs without a majority at this voter, which is this node or a peer.
     Apart(VoterId),
     Local,
 }

@@ -7,6 +7,7 @@ use std::time::Instant;
 use causeway_protocol::causality::Origin;
 use causeway_protocol::replica::OpRange;
 
+/// If more commits wait for a peer, groups merge. The latency of the oldest ops is then measured as longer than it was.
 const MAX_GROUPS: usize = 16_384;
 
 /// When the ops of this node's current origin were accepted.

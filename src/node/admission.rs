@@ -24,7 +24,8 @@ const GRACE: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug)]
 pub struct AdmissionLimit {
     pub requests: usize,
-    /// Bytes of their keys and values. A request counts at most three quarters of them, so a huge one never keeps all others out.
+    /// Bytes of the waiting keys and values. One request counts as at most three quarters of this limit, so a huge one never
+    /// keeps all others out.
     pub bytes: usize,
     /// An answer that takes longer than this is late.
     pub wait: Duration,
@@ -88,7 +89,7 @@ impl Admission {
             let fits = requests == 1 || (requests <= self.may_wait() && all_bytes <= self.limit.bytes);
             if fits { Ok(()) } else { Err(Overloaded { requests, bytes: all_bytes, own_bytes: bytes }) }
         };
-        // A dropped permit wakes the first waiter, which must not wake itself again and again.
+        // Check before a permit exists. A dropped permit wakes the first waiter, which would otherwise wake itself in a loop.
         check(self.requests() + 1, self.bytes() + self.counted(bytes))?;
         let requests = self.requests.fetch_add(1, SeqCst) + 1;
         // If another thread was quicker, dropping the permit undoes both additions.

@@ -14,7 +14,7 @@ pub(super) struct ApartCounter {
 }
 
 impl ApartCounter {
-    /// Returns whether the op counts.
+    /// Counts the op if this node wrote it apart, and returns whether it did.
     pub(super) fn note(&self, visible: &Visible) -> bool {
         if !visible.op.is_ordered || visible.from.is_some() {
             return false;

@@ -3,6 +3,9 @@
 //! A staged record takes about a kilobyte until its commit, however short it is. So admission, which counts bytes, does not bound
 //! this memory. The owner stages nothing more while the backlog has many records or a large op. Other writes lose little by that:
 //! their commit would have come after this one anyway.
+//!
+//! The committer flushes the write buffers before and after a large op. While a state transfer replays an op of more than 2 MiB,
+//! the owner stages nothing either, so all writes on this node wait.
 
 use std::collections::VecDeque;
 

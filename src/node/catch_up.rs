@@ -9,6 +9,7 @@
 //! A node is *new* until it has caught up once, in any start on its data directory. It may lack all data, so two rules are
 //! stricter. It does not serve while it is [stalled](CatchUp::Stalled). And empty peers, which may be new themselves, prove
 //! nothing as long as another peer has not answered.
+//! A new node is *joining* while it catches up.
 
 #[cfg(test)]
 mod tests;

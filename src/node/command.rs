@@ -49,7 +49,7 @@ impl Command {
         matches!(self, Self::Write(..) | Self::Transaction(..))
     }
 
-    /// Whether its effect depends on the keys, or it takes the place of a write.
+    /// Whether the command reads or writes keys, or must wait for its turn like a write.
     pub(super) fn uses_keys(&self) -> bool {
         self.is_write()
             || matches!(
@@ -77,7 +77,7 @@ impl Command {
 }
 
 pub(super) struct CommitEnd {
-    /// The log position of its last op.
+    /// The log position of the commit's last op.
     pub(super) through: u64,
     pub(super) is_synced: bool,
 }

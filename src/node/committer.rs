@@ -34,7 +34,7 @@ pub(super) enum Work {
     CheckDirectory,
 }
 
-/// Each replaces the earlier one of its kind.
+/// A change of the identity file. It replaces an earlier change of the same kind.
 #[derive(Clone)]
 pub(super) enum IdentityChange {
     /// The versions that the peers last spoke.
@@ -78,7 +78,7 @@ impl Committer {
             Work::CheckDirectory => WorkOutcome::DirectoryCheck(self.check_directory()),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
             Work::Install { builder } => {
-                // It may replay a large op.
+                // The installation may replay a large op, which needs the memory of the write buffers.
                 self.free_write_buffers();
                 WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))
             }
@@ -111,7 +111,7 @@ impl Committer {
         Ok(())
     }
 
-    /// A failure shows at the next commit.
+    /// Flushes the store's write buffers. Ignores a failure, because the next commit reports it.
     fn free_write_buffers(&self) {
         let _ = attempt(|| self.storage.disk().free_write_buffers());
     }

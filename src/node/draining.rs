@@ -1,8 +1,9 @@
 //! Draining: a node that is to be stopped for good takes no more client writes, so that the other nodes can get all it
 //! has. Reads and replication go on. Draining is not stored: a restart ends it.
 //!
-//! Only the writer of a stale value in a cache is sure to clean it up. So a node with caches then waits for all that its peers had
-//! when they had got its writes. That includes each delete that did not know of them. The drain ends when the peers have the clean-ups.
+//! Only the node that wrote a stale value to a cache is sure to clean it up. So a node with caches drains in three stages. First
+//! the peers get its writes. Then it gets all ops that the peers have by then, which include each delete that is concurrent with
+//! its writes, and it cleans up. The drain ends when the peers have the clean-ups.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,7 +24,7 @@ pub struct Draining;
 #[derive(Clone, Debug)]
 pub struct DrainProgress {
     pub since: WallMs,
-    /// Writes that were accepted before that and are not answered yet. The clean-up of the caches counts as one.
+    /// Writes that were accepted before the drain and are not answered yet. The clean-up of the caches counts as one.
     pub writes_under_way: usize,
     /// The configured peers that lack some of what this node had then, or don't answer.
     pub behind: Vec<PeerBehind>,
@@ -62,7 +63,7 @@ struct DrainStart {
 
 #[derive(Debug)]
 enum DrainStage {
-    /// The writes from before are not answered yet.
+    /// The writes from before the drain are not all answered yet.
     Writing,
     /// The peers must get these ops, and a clean-up follows.
     Sending(VersionVector),

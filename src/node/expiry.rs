@@ -23,7 +23,7 @@ const MAX_BYTES: usize = 256 << 10;
 /// The most bytes of values that the owner reads for one op.
 const MAX_READ_BYTES: usize = 16 << 20;
 
-/// Keys that are due. Their garbage may take several ops.
+/// A search through keys that have expired values to remove. The removal may take several ops.
 ///
 /// Each op is found in a new snapshot. One snapshot for the whole search would keep every table that compaction replaces
 /// meanwhile, and writes would wait while the store deletes them all at the end.

@@ -108,7 +108,7 @@ pub enum SubmitError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum PushError {
-    /// Its ops would use the disk reserve.
+    /// The ops of the push would use the disk reserve.
     #[error(transparent)]
     DiskFull(#[from] DiskReserveReached),
     #[error(transparent)]
@@ -258,7 +258,7 @@ impl NodeHandle {
         self.shared.inbox.feed(Input::SendFailed { link, rejection });
     }
 
-    /// Begins or ends the draining of this node. Beginning again extends it to what the node has now.
+    /// Begins or ends the draining of this node. If a drain begins again, the peers must also get the ops that arrived meanwhile.
     pub fn set_draining(&self, draining: bool) {
         self.shared.gate.set_closed(draining);
         self.roles().choose(|_| {});

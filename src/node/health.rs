@@ -103,7 +103,7 @@ impl NodeHealth {
         self.disk_reserve.take(0, Spender::ClientWrite)
     }
 
-    /// Fails if the ops of a write could not come back from another node.
+    /// Fails if the disk is too full to take ops from peers. The ops of a forwarded write could then not come back to this node.
     pub(super) fn check_takes_ops(&self) -> Result<(), SubmitError> {
         if self.disk_reserve.refuses_peers() { Ok(self.has_room()?) } else { Ok(()) }
     }

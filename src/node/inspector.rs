@@ -34,7 +34,7 @@ pub struct NodeStatus {
     pub may_wait: usize,
     /// Requests refused because too many were waiting.
     pub refused_requests: u64,
-    /// Transactions that had to wait for that reason.
+    /// Transactions that had to wait for a permit.
     pub delayed_requests: u64,
     /// State transfers to peers, in the configured order.
     pub sending: Vec<Option<TransferProgress>>,

@@ -13,7 +13,7 @@ use causeway_protocol::types::key_name::{database_of, name_of};
 
 use super::{FindingKind, Incidents};
 
-/// The limit for double pops and for lost updates since the start, and for ordered writes in one [`PERIOD`].
+/// The most keys that the log names: for double pops and for lost updates since the start, and for ordered writes in one [`PERIOD`].
 const MAX_KEYS: usize = 100;
 const PERIOD: Duration = Duration::from_secs(60);
 /// The end of the year 9999. RFC 3339 has no later times.

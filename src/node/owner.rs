@@ -68,7 +68,7 @@ pub(super) struct OwnerState {
     stopping: bool,
     /// Staged ops that the committer does not have yet.
     staged: CommitBatch,
-    /// This node's own ops among them, and when the first was staged.
+    /// This node's own ops in `staged`, and when the first was staged.
     staged_own: Option<(OpRange, Instant)>,
     committing: bool,
     /// A peer's state, to be installed as soon as nothing is staged and the committer is idle.
@@ -108,7 +108,7 @@ impl Owner {
         self.next_work()
     }
 
-    /// During an installation, the effect of writes and pushes depends on the installed state.
+    /// Whether the owner may stage ops. During an installation it may not, because their effect depends on the installed state.
     fn may_stage(&self) -> bool {
         self.state.installation.is_none() && !self.state.backlog.is_full()
     }

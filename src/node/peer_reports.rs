@@ -35,7 +35,7 @@ impl PendingReport {
         !self.reply.is_closed()
     }
 
-    /// Passes on the answer. If there is none, drop the request.
+    /// Passes the peer's report to the requester. If the peer does not answer, drop the request instead.
     pub fn answer(self, content: NodeReport) {
         // The requester may have stopped waiting.
         let _ = self.reply.send(content);
@@ -52,7 +52,7 @@ pub struct PeerReport {
 struct PeerSlot {
     requests: mpsc::Sender<PendingReport>,
     report: Mutex<Option<PeerReport>>,
-    /// When the peer was last asked. It is locked until the answer, so that concurrent callers wait for that answer.
+    /// When the peer was last asked. The asker holds the lock until the answer, so concurrent callers wait for that answer.
     asked: tokio::sync::Mutex<Option<Instant>>,
 }
 
@@ -77,7 +77,7 @@ impl PeerReports {
 }
 
 impl PeerSlot {
-    /// A request about a write is always sent; others are not if the last one is recent.
+    /// Asks the peer. Returns `None` if it does not answer, or was asked within [`FRESH`]. A request about a write is always sent.
     async fn ask(&self, request: ReportRequest) -> Option<PeerReport> {
         if request.about.is_some() {
             return self.send(request).await;

@@ -11,7 +11,7 @@ use causeway_protocol::replica::{AgreedRemovals, LinkId};
 pub struct NodeRemoved;
 
 pub(super) struct RemovedNodes {
-    /// Those of the peers, by link. The file names peers by address, because their order can change.
+    /// The addresses of the peers, by link. The identity file names peers by address, because their order can change.
     addresses: Arc<[String]>,
     pub(super) stored: AgreedRemovals,
 }

@@ -2,7 +2,8 @@
 //!
 //! A node with a [`ClientAddress`] or ordered databases asks each peer for its [`RoleReport`] several times a second;
 //! `replication` makes the calls. [`causeway_protocol::roles`] has the rule. Its results are the [`Directory`], from which the Redis port
-//! answers. The reports also carry those of the [consensus group](super::ordering), which then names the primary. Nothing is stored.
+//! answers. A role report also carries the voter report for the [consensus group](super::ordering). If there is a group, it names
+//! the primary. Nothing is stored.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -29,7 +30,7 @@ pub struct Roles {
     has_resigned: AtomicBool,
 }
 
-/// What a node with ordered databases has.
+/// The settings and the consensus group of a node with ordered databases.
 pub(super) struct OrderedRole {
     pub(super) settings: OrderedSettings,
     pub(super) group: Arc<ConsensusGroup>,

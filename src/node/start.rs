@@ -219,7 +219,7 @@ fn channel_per_peer<T>(options: &ReplicaOptions, capacity: usize) -> (Vec<mpsc::
     options.peers.iter().map(|_| mpsc::channel(capacity)).unzip()
 }
 
-/// Also returns the zero of the replica's monotonic time.
+/// Returns the new replica, and the instant at which its monotonic time is zero.
 fn start_replica(options: ReplicaOptions, seed: Seed, recovered: Recovered) -> (Replica, Instant) {
     let own = options.node;
     let mut replica = Replica::new(options, seed, recovered);

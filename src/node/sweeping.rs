@@ -11,7 +11,7 @@ use super::NodeHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// With at most so many sweeps, the task pauses after each step for as long as that took. With more, it must catch up.
+/// With at most this many pending sweeps, the task pauses after each step for as long as the step took. With more, it does not pause.
 const FEW_SWEEPS: usize = 4;
 /// While ops are written, the pauses are so many times as long.
 const BUSY_FACTOR: u32 = 4;
@@ -38,7 +38,7 @@ pub async fn keep_sweeping(node: NodeHandle) {
     }
 }
 
-/// Returns whether it took a step.
+/// Does one step of the work. Returns whether the store has advanced a sweep.
 fn sweep(node: &NodeHandle) -> Result<bool, StorageError> {
     let storage = node.disk();
     if node.versions().may_hold_elements() {

@@ -36,7 +36,7 @@ pub(super) struct TombstoneQueue(Mutex<QueuedTombstones>);
 
 #[derive(Default)]
 struct QueuedTombstones {
-    /// With the op that wrote each, in the order of the log.
+    /// The address of each tombstone with the op that wrote it, in the order of the log.
     addresses: VecDeque<(Dot, Address)>,
     bytes: usize,
     /// The last op with tombstones that are not in the queue.
@@ -48,7 +48,7 @@ fn bytes_of(Address { key, element }: &Address) -> usize {
 }
 
 impl TombstoneQueue {
-    /// Queues the tombstones of an op, if it is the turn of the node `own` to remove them.
+    /// Queues the tombstones of an op that the node `own` has written, by itself or as the primary.
     pub(super) fn note(&self, Visible { op, from, .. }: &Visible, own: NodeId) {
         if from.is_some_and(|from| from != own) {
             return;
@@ -153,7 +153,7 @@ async fn remove_all_spent(node: &NodeHandle, stable: &StableOps) -> Result<(), S
     }
 }
 
-/// Returns the next spent tombstones, and the last record that it has passed, unless no more follow.
+/// Returns the next spent tombstones, and the record after which the next call goes on; `None` at the end of the store.
 fn walk(
     node: &NodeHandle,
     stable: &StableOps,
@@ -192,7 +192,7 @@ fn walk(
     Ok((batch.addresses, None))
 }
 
-/// In an ordered database, only the primary removes.
+/// Removes the spent tombstones at these addresses. Skips those of ordered databases, unless this node is the primary.
 async fn remove_spent(node: &NodeHandle, mut addresses: Vec<Address>) -> Result<(), SubmitError> {
     addresses.sort_unstable();
     addresses.dedup();

@@ -31,7 +31,7 @@ pub struct OlderPeer {
     pub address: String,
 }
 
-/// Tells which forms this node may write.
+/// Checks that the peers can read the op that a write would make.
 pub(super) struct VersionCheck {
     storage: Arc<dyn Storage>,
     views: Arc<Views>,
@@ -94,7 +94,7 @@ fn check(needed: u32, stored: StoredVersions, addresses: &[String], links: &[Lin
     }
 }
 
-/// Returns what the directory tells about the peers, without those that were too old. These return only after an upgrade.
+/// Returns the stored versions of the peers. Leaves out peers that were too old, because they can return only after an upgrade.
 fn known_at_start(stored: StoredVersions) -> KnownVersions {
     stored.peers.into_iter().filter(|(_, newest)| *newest >= Protocol::OWN.oldest).collect()
 }
@@ -135,8 +135,8 @@ impl PeerVersions {
         }
     }
 
-    /// Returns the newest version whose forms this node may choose by itself, where older ones would do. A peer that was never heard
-    /// may be of the release before. `held` is that of [`StoredVersions`].
+    /// Returns the newest version of the protocol that this node may use for a write that an older version could express, too. A
+    /// peer that was never heard may run the release before. `held` returns [`StoredVersions::held`].
     pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
         let spoken = |address| self.known.get(address).copied().unwrap_or(Protocol::OWN.oldest);
         match self.addresses.iter().map(spoken).min() {

@@ -67,7 +67,7 @@ impl Views {
         Self { own, published, inbox, epoch, hurried_beat: u64::MAX.into(), sync_requests: Arc::default() }
     }
 
-    /// The owner can't publish while the result exists.
+    /// Borrows the latest view. The owner can't publish until the borrow is dropped.
     pub(super) fn latest(&self) -> watch::Ref<'_, Arc<View>> {
         self.published.borrow()
     }

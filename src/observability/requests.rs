@@ -14,7 +14,7 @@ pub const SECONDS: [f64; 15] =
 
 pub(crate) const WAITS_HELP: &str = "Commands of the Redis protocol that had to wait for room, by limit.";
 
-/// Cheap to clone.
+/// The metrics that both ports share. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RequestMetrics {
     pub writes: Histogram,

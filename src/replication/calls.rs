@@ -29,8 +29,8 @@ pub(super) struct PeerCalls {
     own: NodeId,
     /// The peer's challenge, if it is known.
     challenge: Mutex<Option<Challenge>>,
-    /// Each request that is under way has a signer of its own. The peer would take one that many of its series have
-    /// overtaken for a replay.
+    /// The signers that no request is using. Each request under way has its own signer. With a shared one, the peer would refuse
+    /// a request as a replay if many later requests had overtaken it.
     idle_signers: Mutex<Vec<RequestSigner>>,
 }
 
@@ -64,7 +64,8 @@ impl PeerCalls {
                 None => self.hello(wire, &keys).await?,
             };
             if tried.contains(&challenge) {
-                // The refusal was not the peer's, so the peer may have taken the request.
+                // The peer still has the refused challenge, so the refusal came from another process. The peer may have taken the
+                // request.
                 return Err(PushFailure::NotAdmitted(explained(RejectReason::OtherChallenge).to_owned()));
             }
             match self.signed(wire, &keys, path, Some(challenge), body.clone(), digest).await? {

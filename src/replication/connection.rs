@@ -24,7 +24,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// The largest answer. Answers contain version vectors, with tens of bytes per entry.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
-/// The answer to commands has their replies, for which the sender has named its room. No setting allows more than this.
+/// The largest answer to a call of the group, which may carry the replies to commands. No setting allows larger replies.
 const MAX_REPLIES_BYTES: usize = 2 << 30;
 
 /// How much of an unexpected answer's body is shown.
@@ -121,7 +121,7 @@ impl PeerReply {
     }
 }
 
-/// The body in chunks, so that it shows whether the connection takes them.
+/// Returns a body that notes progress each time the connection takes a chunk.
 fn in_chunks(CallBody(parts): CallBody, progress: Arc<LastProgress>) -> Body {
     if let [only] = &parts[..]
         && only.len() <= CHUNK_BYTES

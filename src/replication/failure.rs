@@ -104,7 +104,8 @@ impl PushFailure {
         }
     }
 
-    /// A proxy may answer with any status after it has passed a request on. So only the node's refusal of a connection counts.
+    /// Whether the peer has certainly not got the request. A proxy may answer with any status after it has passed a request on.
+    /// So the only answer that counts is the node's own refusal of a connection.
     pub(super) fn has_not_arrived(&self) -> bool {
         match self {
             Self::Lookup(_) | Self::Connect(_) | Self::ConnectTimeout(_) => true,

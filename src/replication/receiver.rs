@@ -64,7 +64,7 @@ struct Endpoint {
 pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router {
     let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
     let max_body_bytes = max_push_bytes.max(COMMON_BODY_BYTES);
-    // The calls of the group wait for pushes, so they must not take their room.
+    // The calls of the group have a budget of their own, because they wait for pushes and must not keep these out.
     let [room, room_of_group] = [(); 2].map(|()| node.account().budget(node.account().size() / 4));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
@@ -108,7 +108,8 @@ async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Res
     .await
 }
 
-/// Goes on with a body of this length even if its sender gives up. The node has its content until then, so that must keep its room.
+/// Runs `work`. For a long body, the work goes on even if the sender gives up: the node still holds the content, so its memory
+/// must stay counted.
 async fn to_its_end(
     length: usize,
     work: impl Future<Output = Result<Response, CallRefusal>> + Send + 'static,
@@ -125,7 +126,7 @@ async fn group_call(State(endpoint): State<Endpoint>, request: Request) -> Resul
     Ok(respond(group.answer(read(request.into_body(), length).await?).await?))
 }
 
-/// Reads a body to its end, because the sender takes a request that breaks off for one that may have run.
+/// Reads and discards a body. If the request broke off instead, the sender would have to assume that it may have run.
 async fn skip(body: Body) {
     let mut chunks = body.into_data_stream();
     while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
@@ -137,7 +138,7 @@ impl Endpoint {
         (lease.try_take(length) || lease.try_overdraw(length)).then_some(lease)
     }
 
-    /// Reads a body, and waits for the room to decode it. A sender takes a body that nobody reads for a cut, so the read comes first.
+    /// Reads a body, and then waits for the memory to decode it. In the other order, the sender would take the wait for a network cut.
     async fn receive(&self, body: Body, length: usize) -> Result<(Vec<u8>, Lease), CallRefusal> {
         let mut lease = self.room.lease(COPIES * SHORT_BYTES);
         let busy = |_| CallRefusal::Busy("other pushes use all the memory for pushes".to_owned());

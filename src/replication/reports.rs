@@ -108,7 +108,7 @@ pub(super) async fn read_request(node: &NodeHandle, request: Request) -> Result<
         return refused(StatusCode::FORBIDDEN, Rejection::WrongCluster { actual: cluster });
     }
     if request.from.is_some_and(|from| node.members().removed.contains(&NodeId(from))) {
-        // The answer to a push tells whether that is agreed.
+        // Only the answer to a push tells the sender whether most nodes agree on its removal.
         return refused(StatusCode::FORBIDDEN, Rejection::Removed { by: own, is_agreed: false });
     }
     if request.to.is_some_and(|to| NodeId(to) != own) {

@@ -34,12 +34,11 @@ const MAX_COPIED_BYTES: usize = 1 << 20;
 pub(super) struct Sender {
     link: LinkId,
     transport: Arc<Transport>,
-    /// The oldest is first.
+    /// The pushes under way, the oldest first.
     under_way: VecDeque<OpenPush>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,
-    /// Lower than the configured one after a push stalled: if its size was the reason, one of the same size would stall
-    /// again, for ever.
+    /// The present batch limit. It falls after a push has stalled: if the size was the reason, each push of that size would stall.
     limit: BatchLimit,
     /// The state transfer to the peer, if any.
     transfer: Option<TransferSender>,
@@ -121,7 +120,7 @@ impl Sender {
                 if let PushFailure::Unexpected(StatusCode::PAYLOAD_TOO_LARGE, _) = failure {
                     self.oversized = push.carried.first().map(|range| range.origin.dot(range.last));
                 }
-                // These are taken first, because the replica's next attempt must not be among them.
+                // Drop the queued orders before reporting the failure, or the replica's next attempt could be among them.
                 let not_begun = std::iter::from_fn(|| orders.try_recv().ok()).count();
                 for push in std::iter::once(push).chain(std::mem::take(&mut self.under_way)) {
                     // A failed attempt without ops is reported with the ops that wait for the peer.
@@ -334,7 +333,7 @@ impl Sender {
     ) {
         let contacts = self.handle.contacts();
         contacts.tried(self.link, outcome.err().map(PushFailure::to_string));
-        // The peer may be away already, for another reason.
+        // This needs its own warning: if the peer is away already for another reason, no other line of the log names the cause.
         if let Err(failure @ PushFailure::Incompatible) = outcome
             && contacts.note_incompatible(self.link)
         {

@@ -20,7 +20,7 @@ use crate::reports::VoterReports;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FormingStep {
     Leave,
-    /// Like [`Found`](Self::Found), only with all ops of the others.
+    /// Step 2. As for [`Found`](Self::Found), the node first waits until it has all ops of the others.
     ApplyRestAndLeave,
     Found,
 }
@@ -64,9 +64,9 @@ pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, grou
     has_lost_group || is_unlisted || reports.is_dead(inviter, group)
 }
 
-/// The ops that a node awaits before step 2 or 3. Later reports don't move it: under load, the newest is always ahead.
+/// The ops that a node awaits before step 2 or 3. Later reports don't add to them, or a node under load would wait for ever.
 pub(crate) struct AwaitedOps {
-    /// A node that has become another voter may have lost its ops.
+    /// The voters that reported these ops. If they change, the wait begins anew: a node with a new voter id may have lost its ops.
     voters: Vec<VoterId>,
     pub(crate) vector: VersionVector,
 }

@@ -107,7 +107,7 @@ impl Membership<'_> {
     }
 
     /// Whether so many voters are dead that the group can't have a majority again.
-    /// A member whose log goes beyond this node's `last` entry may know other voters, so its word counts, too.
+    /// A member whose log goes beyond this node's `last` entry may know other voters. If it reports the group as doomed, that counts.
     pub(crate) fn is_doomed(&self, last: Option<GroupEntryId>) -> bool {
         let lacks_majority =
             |voters: &Vec<VoterId>| !holds_for_majority(voters, |voter| !self.reports.is_dead(voter, self.group));
@@ -191,7 +191,7 @@ impl Membership<'_> {
     }
 }
 
-/// A node that does not list the member can't tell whether it reaches it.
+/// Whether the reporting node may reach `member`. A node that does not list the member can't tell, and counts as reaching it.
 fn may_reach(report: &VoterReport, member: VoterId) -> bool {
     report.voter == member
         || report.reached.contains(&member.node)

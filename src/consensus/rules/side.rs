@@ -1,9 +1,14 @@
 //! Which node runs the writes of a side that writes apart: its *writer*.
 //!
+//! A *side* is a set of nodes without a primary that reach each other. It *writes apart* if it runs ordered writes as a node's own ops.
+//!
 //! Each node that is cut off reports the ops that it had at that moment. A node that has these ops of all its peers *claims* the role,
 //! and writes run once all nodes of the side support the same claim. A node supports the claim under which writes have run, or else that
 //! of the lowest node. When it stops supporting a claim, it lets its writes end, and then reports the ops that it has by then. So the
-//! next writer has the last write, and nobody chases the writes to other databases.
+//! next writer has the last ordered write, and need not catch up with the ongoing writes to other databases.
+//!
+//! A node refuses writes if it has found no writer with which it has caught up, five seconds after it was cut off. That includes
+//! a node whose peers follow a writer that it can't reach.
 //!
 //! ```text
 //! node 0 lacks ops of node 1      1 claims, 0 supports it, and 1 writes. The writes of node 0's clients wait until it has caught up
@@ -138,7 +143,7 @@ fn apart_peers<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a Vo
     linked_peers(reports).filter(|peer| peer.standing == Standing::Apart)
 }
 
-/// Also has those of peers that refuse their writes.
+/// Iterates over the side reports of the linked peers, including the peers that refuse writes.
 fn side_reports<'a>(reports: &'a VoterReports<'_>) -> impl Iterator<Item = &'a SideReport> {
     linked_peers(reports).filter_map(|peer| peer.side.as_ref())
 }

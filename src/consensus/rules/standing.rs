@@ -11,6 +11,7 @@
 //! | otherwise | `Apart` | run at the writer of its [side](super::side) |
 //!
 //! Only the time in which the node runs counts. After a freeze, the group may be well.
+//! Without the majority setting, time in which the node's disk hangs does not count either.
 
 use std::time::Duration;
 

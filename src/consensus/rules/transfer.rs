@@ -8,8 +8,11 @@
 //! | is not reached by a majority | also is reached |
 //! | has a list that [does not suit](Membership::has_suitable_list) | also has one that suits |
 //!
-//! A voter that stops is never a successor. A report from before the term may not say so yet, as that of the last primary. So only a
-//! sick primary, which can't wait, goes by such a report.
+//! A node is *fit* if it has caught up, has room on its disk, and is not being drained or stopped. It also must not rest after a
+//! sickness, or lack a peer's confirmed time. If all disks are full, the primary stays, and writes get `OOM` after a second.
+//!
+//! A voter that stops is never a successor. A report from before this term, such as that of the last primary, may not show the
+//! stop yet. So only a sick primary, which can't wait, relies on such a report.
 
 use std::cmp::Reverse;
 

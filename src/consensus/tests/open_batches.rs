@@ -12,7 +12,7 @@ const OUTCOME: BatchOutcome = BatchOutcome::NeedsReplyRoom(1);
 
 #[derive(Debug)]
 enum Event {
-    /// Has the outcome of the first batch of this sender.
+    /// An entry with the outcome of this sender's first batch.
     Outcome(u64),
     HalfDone,
     LaterTerm,

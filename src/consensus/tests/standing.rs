@@ -7,7 +7,7 @@ use causeway_protocol::format::group::reports::Standing::{self, Alone, Apart, Cu
 use super::{Row, Scene};
 use crate::rules::standing::{OwnCondition, StandingRule};
 
-/// Returns the standing just before five seconds have passed, and then.
+/// Returns the standings after 4,999 ms and after 5,000 ms.
 fn standings(rule: &mut StandingRule, scene: &Scene, condition: OwnCondition) -> [Standing; 2] {
     [4_999, 1].map(|ms| scene.judge(|reports| rule.update(Duration::from_millis(ms), condition, reports)))
 }

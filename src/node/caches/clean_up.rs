@@ -23,7 +23,7 @@ const MAX_RECORDS: u64 = 256;
 #[derive(Default)]
 struct SearchStep {
     found: Vec<Key>,
-    /// The last key that it has passed; `None` at the end of the database.
+    /// The last key that the walk has passed; `None` at the end of the database.
     after: Option<Key>,
 }
 
@@ -48,7 +48,7 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
             let searching = node.clone();
             let view = view.clone();
             let step = spawn_blocking(move || step(&searching, &view, database, after)).await.ok()?;
-            // The store notes a damaged record. The state that repairs it begins another search.
+            // The store notes a damaged record. The state transfer that repairs the record begins another search.
             let SearchStep { found, after: passed } = step.unwrap_or_default();
             if !found.is_empty() {
                 let (reply, staged) = oneshot::channel();

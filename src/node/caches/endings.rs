@@ -1,6 +1,6 @@
 //! About how many bytes of the caches belong to keys that have expired. Such keys stay in the store for a grace period.
 //!
-//! The keys are counted in groups by their end. The bytes of a collection's elements are unknown when its end changes, so a group
+//! Keys are grouped by their *end*, the time of expiry. The bytes of a collection's elements are unknown when its end changes, so a group
 //! counts their records instead.
 
 use std::collections::BTreeMap;
@@ -9,13 +9,13 @@ use std::ops::AddAssign;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::Siblings;
 
-/// An end is rounded up by about this part of its time to live, so that there are few groups.
+/// An end is rounded up to a step of about the time to live divided by this number, so that there are few groups.
 const STEPS_PER_TTL: u64 = 32;
 const MIN_STEP_MS: u64 = 32;
 
 #[derive(Clone, Copy, Default, PartialEq)]
 struct KeySizes {
-    /// Without those of elements.
+    /// The bytes of the keys and their values, without elements.
     own_bytes: i64,
     records: i64,
 }
@@ -30,12 +30,12 @@ impl AddAssign for KeySizes {
 #[derive(Default)]
 pub(super) struct Endings {
     all: KeySizes,
-    /// Only keys with an end are among these.
+    /// The sizes of the keys that expire, by their rounded end.
     by_end: BTreeMap<WallMs, KeySizes>,
 }
 
 impl Endings {
-    /// Counts a key that has so many bytes without its elements (`sign` 1), or takes it back (-1).
+    /// Adds a key (`sign` 1), or subtracts it (-1). `own_bytes` is its size without elements.
     pub(super) fn count(&mut self, siblings: &Siblings, own_bytes: i64, sign: i64) {
         // A key without a value has no bytes.
         let Some(expiry) = siblings.last_expiry().filter(|_| own_bytes > 0) else { return };

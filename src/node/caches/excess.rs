@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use crate::{FindingKind, NodeHandle};
 
-/// The least time between two warnings of an excess. Each write of a very large value makes one.
+/// The least time between two warnings. Each write of a very large value can take the caches far over their limit.
 const EXCESS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Logs when the caches are far over their limit, as when a database has become a cache, and what that has cost.
+/// Logs when the caches are far over their limit, as when a database has become a cache, and later how many keys were evicted.
 #[derive(Default)]
 pub(super) struct ExcessLog {
     warned: Option<Instant>,

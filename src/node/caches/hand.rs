@@ -24,9 +24,9 @@ const MAX_KEY_BYTES: usize = 256 << 10;
 #[derive(Default)]
 pub(super) struct Hand {
     database: usize,
-    /// The last key that it has passed in that database.
+    /// The last key that the hand has passed in `database`.
     after: Option<Key>,
-    /// A key whose last use is not later is a victim. In the first lap, only expired keys are.
+    /// A key whose last use is at or before this position is a victim. In the first lap, only expired keys are victims.
     threshold: u64,
     sample: Vec<u64>,
     spared: usize,
@@ -36,7 +36,7 @@ pub(super) struct Hand {
 
 pub(super) struct Victim {
     pub(super) key: Key,
-    /// The siblings that the hand has met. A key that is written afterwards stays.
+    /// The dots of the siblings that the hand saw. If the key is written afterwards, it is not evicted.
     pub(super) dots: Vec<Dot>,
     pub(super) bytes: u64,
     pub(super) has_expired: bool,
@@ -58,7 +58,7 @@ impl CacheKeys<'_> {
 }
 
 impl Hand {
-    /// Moves on until it has victims of so many bytes, or the round is full, or the database ends.
+    /// Moves the hand and returns its victims. Stops at `wanted_bytes`, at a limit of the round, or at the end of the database.
     pub(super) fn round(&mut self, keys: &CacheKeys<'_>, wanted_bytes: u64) -> Result<Vec<Victim>, Unreadable> {
         let mut victims = Vec::new();
         let mut bytes = 0;

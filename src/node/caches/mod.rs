@@ -11,7 +11,12 @@
 //! | above 1,080 | writes that add wait. Each round of evictions lets them add half of what it has freed |
 //!
 //! Deleted keys give their disk space back only later, and a compaction takes space first. So caches keep a *headroom* free above the
-//! disk reserve. Near it, the limit falls. Within it, writes to caches wait, here and at the peers.
+//! disk reserve. When the free space nears the headroom, the limit falls. Within the headroom, writes to caches wait, here and at
+//! the peers. The 4.5 GiB that the manual adds to a cache's disk are for the log, compactions, the disk reserve and the headroom.
+//!
+//! An eviction is an ordinary delete, so a concurrent write survives it. During a partition, each side evicts for itself.
+//!
+//! `INFO` and `CONFIG GET` give the eviction policy of the selected database, because Sidekiq and BullMQ expect `noeviction` in theirs.
 
 mod clean_up;
 mod endings;
@@ -40,7 +45,7 @@ use super::views::Views;
 
 /// How long a client's write waits for room.
 const WRITE_PATIENCE: Duration = Duration::from_secs(10);
-/// How long a peer's push does. Its ops exist already, and others may depend on them.
+/// How long a peer's push waits for room. The wait is short, because its ops exist already and other ops may depend on them.
 const PUSH_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A write has waited too long for room in the caches. Nothing changed.
@@ -64,7 +69,7 @@ pub struct Caches {
     /// Writes wait while the caches have more bytes.
     ceiling: AtomicU64,
     is_near_headroom: AtomicBool,
-    /// On this node's disk.
+    /// The room for caches on this node's disk.
     room: Mutex<CacheRoom>,
     /// Whether a write has waited in vain, and there was no room since. Further writes then fail at once.
     has_waited_in_vain: AtomicBool,
@@ -203,7 +208,7 @@ impl Caches {
         self.is_near_headroom.load(Relaxed)
     }
 
-    /// Whether the store should do much to free a little space.
+    /// Whether the caches hold data while the disk is nearly full. The store then frees space even at a high cost.
     pub(super) fn is_short_of_disk(&self) -> bool {
         self.is_limited_by_disk() && self.size.bytes() > 0
     }

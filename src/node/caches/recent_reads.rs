@@ -10,9 +10,9 @@ type Bucket = [AtomicU64; 8];
 
 /// The table has a bucket for so many bytes of the caches' limit.
 const BYTES_PER_BUCKET: u64 = 2_048;
-/// They take 8 MiB.
+/// Limits the table to 8 MiB.
 const MAX_BUCKETS: u64 = 1 << 17;
-/// The low bits of a slot hold the position. They suffice for 40,000 state transfers. The others are those of the key's hash.
+/// The low 48 bits of a slot hold the position, which suffices for 40,000 state transfers. The high bits come from the key's hash.
 const POSITION_MASK: u64 = (1 << 48) - 1;
 
 pub(super) struct RecentReads {
@@ -26,7 +26,7 @@ impl RecentReads {
         Self { buckets: (0..buckets).map(|_| Bucket::default()).collect(), hasher: RandomState::new() }
     }
 
-    /// Also returns the bits by which a slot names the key.
+    /// Returns the key's bucket, and the bits of its hash that identify the key in a slot.
     fn bucket(&self, key: &str) -> (&Bucket, u64) {
         let hash = self.hasher.hash_one(key);
         (&self.buckets[(hash & POSITION_MASK) as usize % self.buckets.len()], hash & !POSITION_MASK)

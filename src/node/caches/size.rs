@@ -23,7 +23,7 @@ const SAMPLED_ELEMENTS: usize = 256;
 
 #[derive(Default)]
 pub(super) struct CacheSize {
-    /// Those that are counted.
+    /// The databases that the size covers, one bit each.
     databases: AtomicU16,
     bytes: AtomicI64,
     is_in_doubt: AtomicBool,
@@ -112,7 +112,7 @@ impl CacheSize {
         let before = storage.disk().snapshot()?;
         commit()?;
         let after = storage.disk().snapshot()?;
-        // The store reports the damage.
+        // A damaged record leaves the size unchanged. The store reports the damage.
         let growth = self.growth(appends, before.records(), after.records()).unwrap_or_default();
         if let Some(since_count) = &mut *growth_since_count {
             since_count.add(&growth);
@@ -175,7 +175,7 @@ pub(super) fn estimated_bytes(key: &str, siblings: &Siblings, records: &dyn KeyS
     whole_bytes(key, siblings, records, SAMPLED_ELEMENTS)
 }
 
-/// The elements after the first `most` count as much as these do on average.
+/// Returns the bytes of a key with its elements. Reads only the first `most` elements, and estimates the rest by their average.
 fn whole_bytes(key: &str, siblings: &Siblings, records: &dyn KeyStates, most: usize) -> Result<i64, Unreadable> {
     let own = own_bytes(key, siblings, records)?;
     let all = siblings.tally.records();

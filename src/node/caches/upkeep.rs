@@ -20,13 +20,14 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// After a count, the next one waits so many times as long as it took.
 const COUNT_PAUSE_FACTOR: u32 = 10;
-/// While expired keys take this part of the limit, no other keys are evicted. With fewer, the hand would take long to find them.
+/// While expired keys take more than the limit divided by this number, the hand evicts no other keys. With fewer expired keys, it
+/// would take long to find them.
 const EXPIRED_PART: u64 = 32;
 
 /// The headroom has the bytes that a compaction may take, and some more for the writes that are under way.
 const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
 const UNDER_WAY_BYTES: u64 = 64 << 20;
-/// Near the headroom, the limit falls by an eighth after each such time. The store needs it to give space back.
+/// Near the headroom, the limit falls by an eighth in each such interval. The store needs that time to give space back.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Never returns.
@@ -180,7 +181,7 @@ fn find_victims(
 
 /// Deletes the victims that were not written meanwhile. Returns their bytes.
 async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<u64, EvictionFailure> {
-    // An op has its evictions first. The removal of an expired key is none.
+    // Evictions must come first in an op. The removal of an expired key does not count as an eviction.
     victims.sort_by_key(|victim| victim.has_expired);
     let key_bytes = victims.iter().map(|victim| victim.key.len()).sum();
     let decide = move |reader: &KeyReader<'_>| {
@@ -202,7 +203,7 @@ async fn evict(node: &NodeHandle, mut victims: Vec<Victim>) -> Result<u64, Evict
     node.transact(key_bytes, None, decide).await.map(|(freed, _)| freed)
 }
 
-/// The node reports the cause elsewhere.
+/// An eviction has failed. The error has no details, because the node reports the cause elsewhere.
 struct EvictionFailure;
 
 impl From<SubmitError> for EvictionFailure {

@@ -14,7 +14,7 @@ use causeway_storage::{Snapshot, StoredKeys};
 use super::{Finding, FindingKind, add_key};
 use crate::NodeHandle;
 
-/// The keys that one walk reads.
+/// The most keys that one walk reads.
 const MAX_STEPS: usize = 1_000;
 
 /// A walk over the keys with a prefix whose conflicts need a choice.
@@ -42,7 +42,7 @@ impl<'a> ConflictWalk<'a> {
         }
     }
 
-    /// Returns `None` at the end, and when the walk has [stopped](Self::stopped_at).
+    /// Returns the next key that needs a choice; `None` at the end, and when the walk has [stopped](Self::stopped_at).
     pub fn next_conflict(&mut self) -> Result<Option<(Key, Siblings)>, Unreadable> {
         while self.steps < MAX_STEPS
             && let Some((key, stored)) = self.stored.next().transpose()?
@@ -81,7 +81,8 @@ pub(super) struct ConflictCounter {
 }
 
 impl ConflictCounter {
-    /// Counts a further part of the index. With a larger index than one walk reads, the result can be a lap old.
+    /// Counts the next part of the index, and returns a finding for each database with conflicts. If the index is larger than one
+    /// walk reads, the result can be a lap old.
     pub(super) fn findings(&mut self, node: &NodeHandle) -> Vec<Finding> {
         if node.view().totals.conflicts == 0 {
             *self = Self::default();

@@ -14,7 +14,7 @@ use crate::wall_now;
 pub struct Incidents {
     own: NodeId,
     lifetime: Duration,
-    /// Each kind has one incident for each database and text. No text comes from a client, so their number is bounded.
+    /// Each kind has one incident for each database and text. No text comes from a client, so the number of incidents is bounded.
     by_kind: Mutex<BTreeMap<FindingKind, Vec<Incident>>>,
 }
 

@@ -28,7 +28,7 @@ use super::{Inspector, wall_now};
 
 /// An older report says nothing about the present. A node asks its peers every 15 s.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(20);
-/// A finding names at most so many keys, and no longer one.
+/// A finding names at most this many keys, and leaves out keys that are longer than [`MAX_KEY_BYTES`].
 const MAX_KEYS: usize = 5;
 const MAX_KEY_BYTES: usize = 512;
 
@@ -39,7 +39,7 @@ pub struct Finding {
     /// Where the fault is.
     pub nodes: Vec<u32>,
     pub database: Option<u32>,
-    /// Whole sentences. They name no key, because the reader's token may not cover it.
+    /// Describes the fault in whole sentences. It names no key, because the reader's token may not cover that key.
     pub message: String,
     pub keys: Vec<String>,
     pub count: Option<u64>,

@@ -51,7 +51,8 @@ fn disk(node: &NodeHandle, data_bytes: u64) -> Option<Symptom> {
         .then(|| FindingKind::DiskLow.at(own, format!("the disk has only {} MiB left for writes", room.free >> 20)))
 }
 
-/// A tenth of a large disk is plenty for a node with little data.
+/// Whether the room is below a tenth of the disk, and also below the size of the data plus 1 GiB. A tenth of a large disk is
+/// plenty for a node with little data.
 fn is_low(room: DiskSpace, data_bytes: u64) -> bool {
     room.free < room.size / 10 && room.free < data_bytes + (1 << 30)
 }

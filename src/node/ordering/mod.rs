@@ -29,8 +29,8 @@ use super::{NodeHandle, NodeHealth, Roles, StalledJoin, SubmitError, Views};
 
 /// The pause before a node asks a peer again that has declined.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How long a node that stops takes at most to pass its role on, and in all, with its clients' last writes. The whole stop
-/// then stays under Docker's ten seconds.
+/// A node that stops has `RESIGN_TIMEOUT` to hand its role over, and `STOP_TIMEOUT` for that and its clients' last writes
+/// together. The whole stop then stays under Docker's ten seconds.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -71,13 +71,13 @@ pub struct OrderedWrites {
     health: Arc<NodeHealth>,
     roles: Arc<Roles>,
     runner: Arc<RunnerSlot>,
-    /// The owner counts them.
+    /// The writes that this node has run apart. The owner updates the count.
     pub(super) apart: Arc<Mutex<Option<ApartWrites>>>,
-    /// Each write of this node's clients shares it. A node that stops takes it for good.
+    /// Each write of this node's clients holds a read lock. A node that stops takes the write lock, and never releases it.
     gate: RwLock<()>,
 }
 
-/// A write of a client that has found its way.
+/// A client's write for which the node has chosen a route.
 pub struct OrderedWrite<'a> {
     group: &'a ConsensusGroup,
     route: WriteRoute,
@@ -106,7 +106,8 @@ impl NodeHandle {
         Ok(())
     }
 
-    /// Call this at a start without ordered databases. The node's peers will take its voter for dead, so that must never return.
+    /// Removes the journal. Call this at a start without ordered databases: the peers then count this node's voter as dead, so
+    /// that voter must never return.
     pub fn disable_ordering(&self) -> io::Result<()> {
         if self.disk().journal().remove()? {
             tracing::info!("this node has no ordered databases any more, and has left their group");
@@ -138,7 +139,7 @@ impl OrderedWrites {
         self.apart.lock().clone()
     }
 
-    /// Whether writes need more than the order that one node gives them by itself.
+    /// Whether ordered writes must go through [`Self::open`], because this node has peers or is in a group.
     pub fn is_shared(&self) -> bool {
         self.group().is_some_and(|group| !self.views.latest().links.is_empty() || group.report().group.is_some())
     }
@@ -169,9 +170,9 @@ impl OrderedWrites {
         tokio::join!(group.run(network), announcing);
     }
 
-    /// Waits until there is a way for a client's write. The node must have ordered databases.
+    /// Waits until there is a route for a client's write. The node must have ordered databases.
     pub async fn open(&self) -> Result<OrderedWrite<'_>, OrderRefusal> {
-        /// Not each reason for a refusal changes the route.
+        /// How often a waiting write checks the node's health, which can change while the route stays the same.
         const CHECK_INTERVAL: Duration = Duration::from_millis(250);
         let OrderedRole { group, settings } = self.roles.ordered().expect("only an ordered database forwards");
         let mut changes = None;
@@ -250,7 +251,7 @@ impl OrderedWrite<'_> {
     }
 
     /// Runs a batch at the primary, and waits until the client may have the replies.
-    /// If `unwanted` is ready while the batch still waits for a bundle, it counts as declined.
+    /// If `unwanted` resolves while the batch still waits for a bundle, the outcome is `Declined`.
     pub async fn run(self, batch: ForwardedBatch, unwanted: impl Future<Output = ()>) -> BatchOutcome {
         let Self { group, route, _gate: gate, .. } = self;
         let outcome = group.submit(route, batch, unwanted).await;

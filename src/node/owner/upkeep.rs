@@ -1,4 +1,7 @@
 //! The owner's work between commits: it trims the log, and reacts to damage and to a full disk.
+//!
+//! On a full disk, the owner first drops the ops that all peers have. It then drops more, until the log is no larger than the
+//! keys. A peer that lacks the dropped ops gets a state transfer.
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{DiskShortage, Input};

@@ -28,14 +28,15 @@ impl FindingLog {
     }
 }
 
-/// The faults of a node that does not report are unknown, and not over.
+/// Whether a logged finding has ended. While one of its nodes does not report, the finding counts as lasting.
 fn is_over(logged: &Finding, findings: &[Finding]) -> bool {
     let silent =
         findings.iter().filter(|finding| matches!(finding.kind, FindingKind::Unreachable | FindingKind::NoReport));
     !is_among(logged, findings) && !silent.flat_map(|finding| &finding.nodes).any(|node| logged.nodes.contains(node))
 }
 
-/// Messages are not compared, because they have figures that change. A fault that spreads to further nodes stays the same fault.
+/// Whether `others` has the same fault: the same kind and database, at a common node. So a fault that spreads stays the same
+/// fault. Messages are not compared, because they have figures that change.
 fn is_among(finding: &Finding, others: &[Finding]) -> bool {
     let shares_node =
         |other: &Finding| other.nodes == finding.nodes || other.nodes.iter().any(|node| finding.nodes.contains(node));

@@ -11,7 +11,7 @@ use causeway_protocol::format::report::Symptom;
 use prometheus::proto::{Metric, MetricFamily};
 
 const CERTIFICATE_NOTICE_SECONDS: f64 = 7.0 * 24.0 * 3600.0;
-/// A busy voter may lag for a moment.
+/// How long a voter must lag before that is a symptom. A busy voter may lag for a moment.
 const VOTER_PATIENCE: Duration = Duration::from_secs(10);
 /// Lost spans harm no client, so their finding goes sooner than an incident.
 const LOST_SPANS_LIFETIME: Duration = Duration::from_secs(30);
@@ -63,7 +63,7 @@ impl SymptomRules {
             incidents.note(FindingKind::LimitRefusals, &text, None, events);
         }
         for (reason, events) in self.increases(metrics, "causeway_peer_refusals_total") {
-            // Each peer meets this refusal once after this node's start.
+            // Each peer gets `other-challenge` once after this node's start, which is no fault.
             if reason != "other-challenge" {
                 let text = format!("requests to the port for peers had no valid signature ({reason})");
                 incidents.note(FindingKind::PeersRefused, &text, None, events);
@@ -88,7 +88,7 @@ impl SymptomRules {
         increases
     }
 
-    /// Only the primary knows which voters keep up.
+    /// Returns a symptom for each voter that has lagged for [`VOTER_PATIENCE`]. Only the primary reports lagging voters.
     fn lagging_voters(&mut self, node: &NodeHandle) -> Vec<Symptom> {
         let group = node.ordering().status().unwrap_or_default();
         let is_primary = group.standing == Standing::Led && group.primary == Some(node.members().own);

@@ -48,7 +48,7 @@ enum ClockChange {
 impl ClockWatch {
     fn check(&mut self, newest: WallMs, now: WallMs) -> Option<ClockChange> {
         let behind = newest.0.saturating_sub(now.0);
-        // A peer's clock never takes this node's writes further ahead than this.
+        // A peer's fast clock can move this node's timestamps ahead by up to `MAX_REMOTE_AHEAD_MS`, which is no setback.
         let is_behind = if self.is_behind { behind > 0 } else { behind > MAX_REMOTE_AHEAD_MS + NOISE_MS };
         if is_behind == std::mem::replace(&mut self.is_behind, is_behind) {
             return None;

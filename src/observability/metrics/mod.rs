@@ -47,9 +47,9 @@ pub struct NodeMetrics {
     options: NodeOptions,
     /// The revision of the source that this program was built from, if it is known.
     revision: Option<&'static str>,
-    /// In milliseconds.
+    /// The timestamp of the newest visible op, in milliseconds.
     newest_timestamp: AtomicU64,
-    /// Of the ops that this node has written.
+    /// The timestamp of the newest op that this node has written, in milliseconds.
     newest_own_timestamp: AtomicU64,
     started: WallMs,
 }
@@ -60,7 +60,7 @@ struct PeerMetrics {
     /// The peer's id, if it is known.
     node: Mutex<Option<NodeId>>,
     acknowledged_seconds: Histogram,
-    /// By outcome.
+    /// The attempts to push, by outcome.
     pushes: IntCounterVec,
     pushed_ops: IntCounter,
 }

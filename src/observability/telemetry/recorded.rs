@@ -49,7 +49,7 @@ impl SampledOp {
 /// How many ops are remembered.
 const MAX_CACHED: usize = 16_384;
 
-/// How many ops are returned at a time: writes wait for this.
+/// The most ops that one look-up copies from memory. Writes wait while the look-up holds the lock.
 const MAX_BATCH: usize = 256;
 
 /// How many ops are read from the log at a time.
@@ -67,7 +67,7 @@ pub(super) struct RecordedOps {
 }
 
 impl RecordedOps {
-    /// Lets this read ops from the node's log.
+    /// Sets the node whose log has the ops that are not in memory.
     pub(super) fn attach(&self, handle: NodeHandle) {
         // This is called once for a node.
         let _ = self.handle.set(handle);
