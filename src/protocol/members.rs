@@ -10,7 +10,7 @@ pub struct MemberList {
     pub peers: Vec<Option<u32>>,
     /// The ids that its settings name as removed.
     pub removed: BTreeSet<u32>,
-    /// The nodes that have pushed to it, although it does not list them.
+    /// The nodes that have pushed to this node, although it does not list them.
     pub unknown: BTreeSet<u32>,
 }
 
@@ -19,7 +19,7 @@ impl MemberList {
         self.node == id || self.peers.contains(&Some(id))
     }
 
-    /// A peer whose id is unknown could have any id.
+    /// Whether the list certainly lacks `id`. A peer whose id is unknown could have any id.
     fn lacks(&self, id: u32) -> bool {
         !self.has(id) && self.peers.iter().all(Option::is_some)
     }

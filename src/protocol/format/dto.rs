@@ -24,7 +24,7 @@ pub(super) fn seal_with_room<T: Encode<()>>(version: u8, more_bytes: usize, valu
     })
 }
 
-/// Like [`seal`], for a value that borrows `inner` once. Returns the bytes before and after that.
+/// Like [`seal`], for a value that borrows `inner` once. Returns the frame's bytes before and after `inner`, which is not copied.
 pub(super) fn seal_around<T: Encode<()>>(version: u8, value: &T, inner: &[u8]) -> [Vec<u8>; 2] {
     let mut parts = Surroundings { inner, before: vec![version], after: None };
     minicbor::encode(value, &mut parts).expect("writing to memory can't fail");
@@ -107,7 +107,7 @@ pub(super) fn read<'a, T: Decode<'a, ()>>(what: &'static str, payload: &'a [u8])
     }
 }
 
-/// Decodes a field that is often null. The library passes a null with its code for any item, which takes ten times as long.
+/// Decodes a field that is often null. `minicbor` skips a null with its general code for any item, which takes ten times as long.
 pub(super) fn optional<'b, C, T: Decode<'b, C>>(
     from: &mut Decoder<'b>,
     context: &mut C,
@@ -230,7 +230,7 @@ pub(super) fn has_one_dot_an_origin(dots: &[Dot]) -> bool {
     dots.is_sorted_by(|left, right| left.origin < right.origin)
 }
 
-/// Whether two items are equal.
+/// Whether any item appears twice.
 pub(super) fn has_one_twice<T: Ord>(items: impl ExactSizeIterator<Item = T>) -> bool {
     // Most lists have at most one item, and need no sorted copy.
     if items.len() < 2 {

@@ -25,10 +25,10 @@ pub struct ForwardedBatch {
     /// The texts of scripts that the primary has asked for.
     #[n(5)]
     pub scripts: Vec<ByteVec>,
-    /// The room that the client's node has for the replies.
+    /// How many bytes of replies the client's node has room for.
     #[n(6)]
     pub reply_bytes: usize,
-    /// Always set. Without it, a node of release 0.5.0 that writes apart returns a slow batch instead of running it.
+    /// Always true. If it were false, a node of release 0.5.0 that writes apart would return a slow batch instead of running it.
     #[n(7)]
     pub may_wait: bool,
     #[n(8)]
@@ -68,7 +68,7 @@ impl WatchedKey {
     }
 }
 
-/// A command has each of its words after its length, which is a `u32` with the lowest byte first.
+/// One command of a batch. In the bytes of a command, each word follows its length, which is a little-endian `u32`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum ForwardedStep {
     #[n(0)]
@@ -102,7 +102,7 @@ pub struct ForwardedRights {
     pub prefixes: Option<Vec<String>>,
 }
 
-/// In all but the first two, nothing of the batch has run.
+/// The primary's answer to a batch. Except for `Ran` and `InDoubt`, no command of the batch has run.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum BatchOutcome {
     #[n(0)]
@@ -111,10 +111,10 @@ pub enum BatchOutcome {
     InDoubt,
     #[n(2)]
     Declined,
-    /// With the bytes that the replies need.
+    /// The replies need this many bytes, which is more than [`ForwardedBatch::reply_bytes`].
     #[n(3)]
     NeedsReplyRoom(#[n(0)] usize),
-    /// With the SHA-1 of each, in hexadecimal digits.
+    /// The primary lacks these scripts. Each is named by its SHA-1, in hexadecimal digits.
     #[n(4)]
     NeedsScripts(#[n(0)] Vec<ByteVec>),
 }
@@ -132,10 +132,10 @@ impl BatchOutcome {
 pub struct BatchReplies {
     #[n(0)]
     pub finished: usize,
-    /// As the client gets them.
+    /// The replies, encoded as the client gets them.
     #[n(1)]
     pub bytes: ByteVec,
-    /// The codes of the errors among them.
+    /// The codes of the errors among the replies.
     #[n(2)]
     pub errors: Vec<String>,
     /// The last op of the batch.

@@ -25,7 +25,8 @@ pub struct StoredIdentity {
     /// Random bits that identify the op log.
     #[n(3)]
     pub log: u64,
-    /// Whether the directory began empty, under a release that speaks version 3 of the protocol.
+    /// Whether the directory began empty, or was restored from a backup, under a release that speaks version 3 of the protocol
+    /// or a later one. Only release 0.3.0 and later set this field for a restore.
     #[cbor(n(4), skip_if = "std::ops::Not::not")]
     pub began_empty: bool,
     /// For the address of each configured peer, the newest version of the protocol that the peer last spoke.
@@ -42,7 +43,7 @@ pub struct StoredIdentity {
     pub peer_caches: BTreeMap<String, u16>,
     #[cbor(n(9), skip_if = "StoredRemovals::is_empty")]
     pub removals: StoredRemovals,
-    /// For those of the peers with caches that have named it, the limit of their bytes.
+    /// For the address of each peer that has reported a limit for its caches, that limit in bytes.
     #[cbor(n(10), skip_if = "BTreeMap::is_empty")]
     pub peer_cache_bytes: BTreeMap<String, u64>,
 }

@@ -20,7 +20,7 @@ const PUSH: &str = "push";
 const ANSWER: &str = "answer";
 const REJECTION: &str = "rejection";
 
-/// The frame version in all versions of the protocol. These differ only in calls, and in fields that older nodes skip.
+/// The frame version, which all versions of the protocol share. They differ only in calls, and in fields that older nodes skip.
 const VERSION: u8 = 1;
 
 #[derive(Encode, Decode)]
@@ -112,7 +112,7 @@ enum RejectionDto<'a> {
     Malformed(#[n(0)] Dot, #[b(1)] &'a str),
     #[n(4)]
     Unreadable(#[b(0)] &'a str),
-    /// With `true` if the removal is agreed.
+    /// The refusing node, and `Some(true)` if the removal is agreed.
     #[n(5)]
     Removed(#[n(0)] NodeId, #[n(1)] Option<bool>),
 }

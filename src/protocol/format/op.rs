@@ -145,11 +145,11 @@ impl<'b, C> Decode<'b, C> for Entry {
     }
 }
 
-/// In the order of their numbers.
+/// An op stores the cause of an element as its index in this array.
 const CAUSES: [Cause; 5] =
     [Cause::Push(End::First), Cause::Push(End::Last), Cause::Pop(End::First), Cause::Pop(End::Last), Cause::Trim];
 
-/// Without a cause, the array has four items.
+/// The encoding of an [`ElementEntry`]. Without a cause, the array has four items.
 #[derive(Decode)]
 struct ElementDto<'a>(
     #[n(0)] Name,
@@ -347,7 +347,7 @@ pub fn may_have_idempotency_key(bytes: &[u8]) -> bool {
     tail.contains(&IDEMPOTENCY_KEY) && (0..tail.len()).any(begins)
 }
 
-/// Decodes an op in any encoding, and without checks of its content. Tests hold [`decode()`] against it.
+/// Decodes an op in any encoding, and without checks of its content. Tests compare [`decode()`] with this function.
 pub fn read_loosely(bytes: &[u8]) -> Result<Op, FormatError> {
     let (_, payload) = frame::open_any(WHAT, VERSION..=VERSION_OF_PROTOCOL_7, bytes)?;
     dto::read::<OpDto<'_>>(WHAT, payload).map(Op::from)

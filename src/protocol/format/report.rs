@@ -1,5 +1,6 @@
-//! Node reports, which nodes send each other for people to see, and the requests for them. Replication does not depend
-//! on them. Times are in milliseconds since 1970, by the reporting node's clock.
+//! Node reports, and the requests for them. A *node report* is a node's description of itself and its links; the HTTP API
+//! calls it `facts`. Nodes exchange reports only for people to see: replication does not depend on them. Times are in
+//! milliseconds since 1970, by the reporting node's clock.
 
 use std::collections::BTreeMap;
 
@@ -88,27 +89,27 @@ pub struct NodeReport {
     #[cbor(default)]
     #[cbor(skip_if = "Vec::is_empty")]
     pub duplicate_ids: Vec<u32>,
-    /// Older versions leave it out.
+    /// `None` in the reports of older versions.
     #[n(17)]
     pub members: Option<MembersReport>,
     /// `None` if the node knows of no damage, or has an older version.
     #[n(18)]
     pub damage: Option<DamageReport>,
-    /// The node that it names as the primary.
+    /// The primary, according to the reporting node.
     #[n(19)]
     pub primary: Option<u32>,
-    /// `None` if it has no ordered databases.
+    /// `None` if the node has no ordered databases.
     #[n(20)]
     pub ordered: Option<OrderedSettings>,
     #[n(21)]
     pub two_primaries: Option<TwoPrimariesReport>,
-    /// `None` if it has no ordered databases, or an older release than 0.5.0.
+    /// `None` if the node has no ordered databases, or runs a release before 0.5.0.
     #[n(22)]
     pub group: Option<GroupStatus>,
-    /// `None` if it has not written apart since its start.
+    /// `None` if the node has not written apart since its start.
     #[n(23)]
     pub apart: Option<ApartWrites>,
-    /// `None` if its settings name no cache database.
+    /// `None` if the node's settings name no cache database.
     #[n(24)]
     pub cache: Option<CacheReport>,
     /// `None` for an older release than 0.5.0.
@@ -166,17 +167,17 @@ pub struct UsageReport {
     pub free_disk_bytes: Option<u64>,
 }
 
-/// The cache databases of a node. Its counts begin at its start.
+/// The cache databases of a node. The counts begin at the node's start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct CacheReport {
-    /// A bit for each database that its settings name.
+    /// A bit for each database that the node's settings name as a cache.
     #[n(0)]
     pub configured: u16,
-    /// Those of them that all members last reported as caches.
+    /// A bit for each database that all members last reported as a cache.
     #[n(1)]
     pub common: u16,
-    /// The bytes of their keys and values.
+    /// The bytes of the keys and values in the caches.
     #[n(2)]
     pub bytes: u64,
     /// The limit of these bytes. It is below the setting while the disk is nearly full.
@@ -186,7 +187,7 @@ pub struct CacheReport {
     pub hits: u64,
     #[n(5)]
     pub misses: u64,
-    /// By any node.
+    /// The number of evicted keys, whichever node has evicted them.
     #[n(6)]
     pub evicted_keys: u64,
 }
@@ -205,7 +206,8 @@ pub struct TwoPrimariesReport {
     pub last_written_ms: u64,
     #[n(4)]
     pub noticed_ms: u64,
-    /// Releases before 0.5.0 name none.
+    /// Up to five keys that the latest incident has written, in their stored form. Each has at most 1 KiB. Releases before
+    /// 0.5.0 name none.
     #[n(5)]
     #[cbor(default)]
     #[cbor(skip_if = "Vec::is_empty")]
@@ -244,13 +246,13 @@ pub struct MembersReport {
     /// The ids that its configuration names as removed.
     #[n(0)]
     pub removed: Vec<u32>,
-    /// The nodes that pushed to it, but are not in its configuration.
+    /// The nodes that pushed to the reporting node, but are not in its configuration.
     #[n(1)]
     pub unknown: Vec<UnknownMember>,
-    /// Whether it refuses writes because it is about to be stopped.
+    /// Whether the node refuses writes because it is about to be stopped.
     #[n(2)]
     pub draining: bool,
-    /// Whether it has left the service, because its peers have removed it.
+    /// Whether the node has left the service, because its peers have removed it.
     #[cbor(n(3), skip_if = "std::ops::Not::not")]
     pub is_removed: bool,
 }

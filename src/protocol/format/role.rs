@@ -17,16 +17,16 @@ const VERSION: u8 = 1;
 pub struct RoleReport {
     #[n(0)]
     pub node: u32,
-    /// `None` if none is configured.
+    /// The address at which clients reach the node's Redis port; `None` if none is configured.
     #[n(1)]
     pub address: Option<ClientAddress>,
     /// Whether the node accepts writes and has caught up.
     #[n(2)]
     pub is_serving: bool,
-    /// The node that it names as the primary. Its own id is a claim to the role.
+    /// The primary, according to this node. A node that names itself *claims* the role.
     #[n(3)]
     pub primary: Option<u32>,
-    /// The number of its claim, or else the highest number that it has seen.
+    /// The number of the node's claim, or else the highest number that the node has seen.
     #[n(4)]
     pub term: u64,
     /// How many peers name this node as the primary.
@@ -34,22 +34,22 @@ pub struct RoleReport {
     pub followers: u32,
     #[n(6)]
     pub demand: SentinelDemand,
-    /// The peers that answer it.
+    /// The peers that answer the node.
     #[n(7)]
     pub reached: Vec<u32>,
-    /// Its primary, or the last one that it had.
+    /// The node's primary, or the last one that it had.
     #[n(8)]
     pub last_primary: Option<u32>,
-    /// Whether only its disk keeps it from serving.
+    /// Whether only its disk keeps the node from serving.
     #[n(9)]
     pub is_read_only: bool,
-    /// The address of its Sentinel port.
+    /// The address of the node's Sentinel port.
     #[n(10)]
     pub sentinel: Option<ClientAddress>,
-    /// Set by release 0.4.0 if it has ordered databases, and by 0.5.0 beside such a node.
+    /// Set by a node of release 0.4.0 that has ordered databases, and by a node of 0.5.0 that has such a peer.
     #[n(11)]
     pub old_order: Option<OldOrder>,
-    /// `None` if it has no ordered databases.
+    /// `None` if the node has no ordered databases.
     #[n(12)]
     pub voter: Option<VoterReport>,
 }
@@ -64,7 +64,7 @@ impl RoleReport {
         self.primary == Some(self.node)
     }
 
-    /// Returns the node to which it sends clients of `primary`.
+    /// Returns the node to which the reporting node sends clients that ask for the Sentinel name `primary`.
     pub(crate) fn named(&self) -> Option<u32> {
         self.primary.or(self.last_primary)
     }
@@ -121,6 +121,7 @@ pub struct ClientAddress {
 }
 
 /// The Sentinel names that clients have asked for, at any node. Each level includes the ones before it.
+/// Role reports spread the demand to all nodes. Without a demand, no node closes connections when a name moves to another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum SentinelDemand {

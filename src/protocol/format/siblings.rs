@@ -29,9 +29,9 @@ const NEWEST_VERSION: u8 = 10;
 pub struct KeyRecord {
     /// Out-of-line values [are missing](Value::NotLoaded).
     pub siblings: Siblings,
-    /// For those of them that are in the log. The others have records of their own.
+    /// The places of the out-of-line values that are in the op log. Other out-of-line values have records of their own.
     pub pointers: Vec<ValuePointer>,
-    /// For the others, unless release 0.2.0 wrote the record.
+    /// The digests of the out-of-line values that have records of their own. Release 0.2.0 wrote no digests.
     pub digests: Vec<(Dot, StringDigest)>,
 }
 
@@ -143,7 +143,7 @@ struct SiblingDto<'a> {
     expiry: Option<Expiry>,
     #[n(5)]
     meta: Option<Cow<'a, Meta>>,
-    /// The number of its parts, and their bytes.
+    /// The number of parts in the archive, and their bytes.
     #[b(6)]
     archive: Option<(usize, &'a ByteSlice)>,
 }

@@ -39,7 +39,7 @@ pub struct StateHead {
     /// All ops that the state includes.
     #[n(0)]
     pub vector: VersionVector,
-    /// The incarnations that its node knows.
+    /// The incarnations that the sender knows.
     #[n(1)]
     pub ancestry: Ancestry,
     /// The approximate number of keys.
@@ -60,7 +60,7 @@ pub struct ChunkAnswer {
 pub enum ChunkOutcome {
     /// The receiver did not use the chunk: it is busy with a state, or can't use this one.
     Busy {
-        /// The node whose state it is busy with; the receiver itself if it can't use this one.
+        /// The node whose state the receiver is merging; the receiver's own id if it can't use the offered state.
         with: NodeId,
     },
     /// The receiver has all records up to this one, and wants those after it. `None`: it has none, and wants all.

@@ -1,4 +1,4 @@
-//! Values, expiries and what else siblings say, as ops and key records contain them.
+//! The encoding of values, expiries and the metadata of siblings, in ops and in key records.
 
 use std::sync::Arc;
 
@@ -174,7 +174,7 @@ impl<'b, C> Decode<'b, C> for Name {
     }
 }
 
-/// The array ends before the first of the fields that say nothing.
+/// The encoding of [`Meta`]: an array that leaves out the unset fields at its end.
 #[derive(Encode, Decode)]
 struct MetaDto<'a> {
     #[n(0)]

@@ -35,6 +35,8 @@ impl From<ApplyError> for WriteError {
 }
 
 /// The memory that ops need for the values that they keep.
+/// Each member of a sorted set to which a bulk removal may give another score counts, too, with 1 KiB. If one op of a peer
+/// exceeds the limit, the node asks for a state transfer.
 #[derive(Clone, Copy, Debug)]
 pub struct KeptBytes {
     pub used: usize,
@@ -58,13 +60,13 @@ impl KeptBytes {
         }
     }
 
-    /// Fails as soon as the members that a scan has found to get another score are too many.
+    /// Fails if the members that the scan has found so far, and that may get another score, would exceed the limit.
     pub(super) fn check(mut self, scan: &RemovalScan) -> Result<(), ApplyError> {
         self.take(&scan.key, scan.rescored.len() * RECORD_BYTES)
     }
 }
 
-/// The keys of an op's entries, in their order.
+/// The state of each key before an op, in the order of the op's entries.
 pub(super) struct OpBefore {
     pub(super) keys: Vec<KeyBefore>,
     pub(super) kept: KeptBytes,
@@ -80,15 +82,15 @@ impl OpBefore {
 #[derive(Debug)]
 pub struct KeyBefore {
     pub(super) summary: KeySummary,
-    /// Its siblings; may be empty if the entry replaces them all.
+    /// The key's siblings; may be empty if the entry replaces them all.
     pub(super) siblings: Siblings,
     /// The record of each element that the entry names.
     pub(super) elements: Vec<Siblings>,
     /// One for each bulk removal.
     scans: Vec<RemovalScan>,
-    /// What these change in the score index, apart from the records that they hide.
+    /// The changes that the bulk removals make to the score index, apart from the records that they hide.
     rescored: Vec<RecordChange>,
-    /// If set, an increment [packs](Siblings::pack) old parts, at least so many.
+    /// The minimum number of old parts that an increment [packs](Siblings::pack) into a new archive; `None` turns packing off.
     pub(super) least_packed: Option<usize>,
 }
 

@@ -23,7 +23,7 @@ use crate::types::CacheDatabases;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheSettings {
     pub databases: CacheDatabases,
-    /// The limit for their keys and values; 0 without databases, and for a node of release 0.5.0.
+    /// The limit for the bytes of all keys and values in caches; 0 without cache databases, and for a node of release 0.5.0.
     pub max_bytes: u64,
 }
 
@@ -34,7 +34,7 @@ impl CacheSettings {
     }
 }
 
-/// Whether the disk of a node has room for writes to caches. They wait or fail at all nodes that reach this one.
+/// Whether the disk of a node has room for writes to caches. Without room, such writes wait or fail at all nodes that reach this one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CacheRoom {
     #[default]

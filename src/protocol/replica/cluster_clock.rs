@@ -25,7 +25,7 @@ const PRECISION_MS: i64 = 1_000;
 /// Smaller changes of a clock are ignored, so that rounding does not move cluster time back and forth.
 const NOISE_MS: u64 = 25;
 
-/// A slower answer says too little about the peer's clock.
+/// The longest round trip whose clock reading counts. A slower answer says too little about the peer's clock.
 const MAX_ROUND_TRIP_MS: u64 = 10_000;
 
 /// How long a push is assumed to travel at most.
@@ -69,7 +69,7 @@ pub(super) struct ClusterClock {
     time: ClusterTime,
 }
 
-/// The offsets that explain a reading whose exact age is unknown.
+/// The range in which the offset of a peer's clock lies. It is a range because the exact age of the reading is unknown.
 #[derive(Clone, Copy, Debug)]
 struct PeerClock {
     least_ms: i64,
@@ -126,7 +126,8 @@ impl ClusterClock {
         }
     }
 
-    /// A clock that is right keeps its own reading, which has no delay. So errors don't add up from one restart to the next.
+    /// Adopts a peer's confirmed time. If this node's wall clock is within [`PRECISION_MS`] of that time, the node uses its
+    /// own reading, which has no network delay. So errors don't add up from one restart to the next.
     fn adopt(&mut self, offset_ms: i64) {
         let own = self.own.filter(|own| own.abs_diff(offset_ms) <= PRECISION_MS.unsigned_abs());
         self.time =
@@ -179,7 +180,7 @@ impl ClusterClock {
         self.time.is_confirmed = self.time.is_confirmed || self.is_bounded_by(majority, own);
     }
 
-    /// Whether so many clocks are at most a second behind cluster time, and so many at most a second ahead.
+    /// Whether a majority of the clocks is at most a second behind cluster time, and a majority is at most a second ahead.
     fn is_bounded_by(&self, majority: usize, own: i64) -> bool {
         let answers = || self.peers.iter().flatten().filter(|peer| peer.from_answer);
         let earliest_ms = self.time.offset_ms.saturating_sub(PRECISION_MS);

@@ -61,7 +61,7 @@ impl DotCache {
         Some(SiblingDots { dots: vec![Origin::new(node, incarnation).dot(counter)], summary: PLAIN })
     }
 
-    /// Brings entries into the processor's cache. In a short loop, it waits for the memory of many at once.
+    /// Loads the entries of these keys into the processor's cache. The loop is short, so that the processor overlaps the loads.
     pub(super) fn prefetch<'k>(&self, keys: impl ExactSizeIterator<Item = &'k Key>) {
         if keys.len() > 1 {
             let places: Vec<_> = keys.filter_map(|key| self.locate(key)).collect();

@@ -3,6 +3,9 @@
 //!
 //! A node counts one if a peer pops an element that is gone already, from a key that the node itself has popped from. It
 //! remembers keys and not elements, so that it also notices after a long partition. A restart forgets them.
+//!
+//! The count is only a hint. It is too high if an element was gone for another reason, and it misses pops that arrive by state
+//! transfer.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
 //! Duplicate node ids: two live processes with one node id, because a copied volume was started twice or two containers
 //! have one id. Peers accept the ops of both, because their dots differ, but operators should know.
+//! The HTTP API calls such processes `twins`.
 //!
 //! A restarted process looks much the same: pushes of its predecessor may arrive late, twice and out of order. So a
 //! node *claims* a duplicate id only with proof that both processes were alive at the same time. Statements are

@@ -92,13 +92,13 @@ pub enum Input {
     CacheRoom(CacheRoom),
     /// A [search](View::suspect_search) has found these keys. Like a write or a push, this may stage ops.
     FoundSuspects(Vec<Key>),
-    /// The search for these suspects has ended, and the replica has got all its keys.
+    /// The search for these suspects has ended, and the shell has fed all keys that it found.
     Searched(Suspects),
     /// A commit failed. Ops appended but not persisted are lost to this process, though a restart may bring them back.
     /// Nothing more may be appended.
     PersistFailed,
-    /// A peer answered a digest after so long. Unlike [`Input::Answered`], this does not wait for earlier orders. A link
-    /// without such samples has one order at a time.
+    /// A peer answered a digest after `took_ms`. Unlike [`Input::Answered`], the shell feeds this without waiting for the
+    /// outcomes of earlier pushes. A link without such samples has one push in flight at a time.
     RoundTrip { link: LinkId, took_ms: u64 },
     /// A request waits for a peer's next statement. The peer gets a digest as soon as the link allows, unless it gets ops.
     Ask { link: LinkId },
@@ -164,9 +164,9 @@ pub struct Write {
     pub once: Option<IdempotentRequest>,
     /// Empty if `once` is set.
     pub messages: Vec<Message>,
-    /// Whether this node makes it as the primary of an ordered database. False if `once` is set.
+    /// Whether this node makes the write as the primary of an ordered database. False if `once` is set.
     pub is_ordered: bool,
-    /// Whether its client does not expect it on the disk, if it only concerns caches.
+    /// Whether the client accepts a commit without a sync. This has an effect only if all keys of the write are in caches.
     pub may_skip_sync: bool,
 }
 
@@ -336,7 +336,7 @@ pub struct KeyUpdate {
     pub before: KeySummary,
     /// The siblings after the op. Empty: the key is deleted.
     pub siblings: Siblings,
-    /// From now on, the store must show the key's records through these.
+    /// The entry's bulk removals. From now on, the store must apply their masks to the key's records.
     pub removals: Vec<AppliedRemoval>,
     /// The changed records of elements and of the score index. Of two changes of a record, the later one counts.
     pub elements: Vec<RecordChange>,
@@ -345,13 +345,13 @@ pub struct KeyUpdate {
     pub sum: Option<Number>,
 }
 
-/// A bulk removal, and where it has met this node's records.
+/// A bulk removal, with the ranges of this node's records that it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedRemoval {
     pub mask: Arc<RemovalMask>,
     /// The mask changes no record outside of these ranges.
     pub extents: Vec<NameRange>,
-    /// In order.
+    /// The gaps that the removal has left, in ascending order.
     pub gaps: Vec<Gap>,
 }
 
@@ -367,11 +367,11 @@ impl AppliedRemoval {
     }
 }
 
-/// A range in which a bulk removal has left no value. Its own entry and later ones may write into it.
+/// A range in which a bulk removal has left no value. The removal's own entry and later entries may write into the range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub names: NameRange,
-    /// About how many records were in it.
+    /// About how many records were in the range.
     pub records: u64,
 }
 
@@ -384,7 +384,7 @@ pub struct Checkpoint {
     pub position: u64,
     pub hlc: Hlc,
     pub totals: Totals,
-    /// A store that replays ops must [note](Suspects::note_op) them here.
+    /// The values in caches that may be stale. A store that replays ops must [note](Suspects::note_op) each op here.
     pub suspects: Suspects,
 }
 
@@ -519,7 +519,7 @@ pub struct View {
     /// Whether the next write would open an incarnation although this node has already had the maximum.
     pub out_of_incarnations: bool,
     pub waiting_ops: usize,
-    /// The bytes of their keys, values and messages.
+    /// The bytes of the keys, values and messages of the ops in the delivery buffer.
     pub waiting_bytes: usize,
     /// Whether the delivery buffer has refused ops and is still more than half full.
     pub buffer_full: bool,
@@ -541,9 +541,9 @@ pub struct View {
     pub unknown_members: BTreeMap<NodeId, WallMs>,
     pub agreed_removals: AgreedRemovals,
     pub time: ClusterTime,
-    /// `None` if it is unknown.
+    /// The [horizon](super::removal) for the removal of expired values; `None` if it is unknown.
     pub horizon: Option<Horizon>,
-    /// `None` if they are unknown.
+    /// The ops to which no concurrent write can arrive any more; `None` if they are unknown.
     pub stable_ops: Option<StableOps>,
     /// From how many keys this node has removed expired values since the start.
     pub expired_keys: u64,
@@ -583,7 +583,7 @@ pub struct LinkView {
     pub away_since: Option<WallMs>,
     /// When the peer last answered or pushed.
     pub heard: Option<WallMs>,
-    /// Whether the peer's present process has taken a push of this one.
+    /// Whether the peer's present process has answered a push of this process.
     pub has_answered: bool,
     /// The ops that the peer has on its disk, by its newest statement.
     pub vector: Option<VersionVector>,
@@ -594,8 +594,8 @@ pub struct LinkView {
     pub protocol: Option<Protocol>,
     /// Whether the peer's newest statement asks for a state.
     pub wants_state: bool,
-    /// What the peer last reported; `None` if it has not, or may have got other settings since.
+    /// The cache settings that the peer last reported; `None` if it has reported none, or may have got other settings since.
     pub caches: Option<CacheSettings>,
-    /// By the peer's newest statement.
+    /// The room for caches on the peer's disk, according to its newest statement.
     pub cache_room: CacheRoom,
 }

@@ -78,7 +78,7 @@ impl IdempotencyEntry {
         Self { dot: op.dot, position, hash, results }
     }
 
-    /// Returns as how many ops the entry counts.
+    /// Returns how much the entry counts against [`MAX_KEYS`]: 1, or more if it has many results.
     fn weight(&self) -> usize {
         let Some(results) = &self.results else { return 1 };
         let keys = results.sums.iter().map(|(key, _)| key).chain(&results.missing);
@@ -216,10 +216,10 @@ pub(super) fn request_hash(changes: &[(Key, Change)]) -> u128 {
     changes.iter().map(|(key, change)| change_hash(key, change)).fold(0, u128::wrapping_add)
 }
 
-/// Ops store the result, so it must stay the same in later releases.
+/// Hashes one key and its change. Ops store the result, so it must stay the same in later releases.
 fn change_hash(key: &str, change: &Change) -> u128 {
     let (kind, amount, ttl) = match change {
-        // Only transactions and the node itself make all but the first, and they have no idempotency keys.
+        // Except for `Delete`, only transactions and the node itself make these changes, and neither uses idempotency keys.
         Change::Delete
         | Change::Restart(..)
         | Change::HyperLogLog(_)

@@ -1,5 +1,6 @@
-//! In a cache, a delete wins. A client's delete there is marked as an [`Invalidation`], and the nodes remove what it had not seen.
-//! They do that with ordinary deletes of their own, the *clean-ups*. So the rules for applying ops stay, and no clock decides.
+//! In a cache, a delete wins against concurrent writes. A client's delete there is marked as an [`Invalidation`], and the
+//! nodes remove the values that the delete had not seen. They use ordinary deletes of their own, the *clean-ups*. So the rules
+//! for applying ops stay the same, and no clock decides.
 //!
 //! ```text
 //! op   command                              siblings of k at A    at B
@@ -96,8 +97,9 @@ impl SuspectSearch<'_> {
         record.unpacked().deletable().any(|dot| self.is_suspect(key, dot))
     }
 
-    /// Whether the elements of a key may be suspect although its heads are not. After a flush, a write to a collection has met a suspect
-    /// head. But in a merged state, a peer's head may stand for own elements.
+    /// Whether the elements of a key may be suspect although its heads are not. A flush can't cause this: a later write to the
+    /// collection replaces a suspect head, which causes a clean-up. But in a merged state, a peer's head may stand for
+    /// elements that this node wrote.
     fn may_hide_suspect(&self, siblings: &Siblings) -> bool {
         self.suspects.merged.is_some() && !siblings.tally.is_empty()
     }
@@ -206,7 +208,8 @@ impl Replica {
         let keys = Vec::from_iter(stale.into_iter().filter(|key| caches.has_key(key) && has_value(key)));
         for chunk in keys.chunks(MAX_KEYS) {
             if !self.delete_stale(chunk, states, effects) {
-                // The op was too large, or a key is damaged. The state that repairs it makes this node's values suspect.
+                // The op was too large, or a key is damaged: try each key alone. A state transfer repairs a damaged key, and
+                // makes this node's values suspect again.
                 for key in chunk.chunks(1) {
                     self.delete_stale(key, states, effects);
                 }
@@ -214,7 +217,7 @@ impl Replica {
         }
     }
 
-    /// Returns whether it has staged the op.
+    /// Stages one op that deletes these keys. Returns `false` if the op could not be prepared.
     fn delete_stale(&mut self, keys: &[Key], states: &dyn KeyStates, effects: &mut Vec<Effect>) -> bool {
         let changes = keys.iter().map(|key| (key.clone(), Change::Delete)).collect();
         let write = Write { may_skip_sync: true, ..Write::new(Vec::new()) };

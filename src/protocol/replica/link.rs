@@ -48,7 +48,7 @@ pub(super) struct Links {
     options: ReplicaOptions,
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
-    /// By the last push of any node.
+    /// The caches in which the sender of the last push obeys invalidations. They count only while no link has a report.
     caches_of_sender: Option<CacheDatabases>,
 }
 
@@ -67,7 +67,8 @@ struct Link {
     is_asked: bool,
     /// Whether the last message asked the peer for a sync.
     has_asked_for_sync: bool,
-    /// By the peer's last statement, which may be from before this start; `None` if there is none, or it is [void](caches).
+    /// The cache settings in the peer's last statement, which may be from before this start; `None` if there is no statement,
+    /// or its report is [void](caches).
     caches: Option<CacheSettings>,
     failures: u32,
     /// How many pushes with ops failed in a row. Digests between them do not count.
@@ -122,7 +123,7 @@ impl Link {
     fn view(&self) -> LinkView {
         let progress = self.progress.as_ref();
         let statement = progress.map(|progress| &progress.statement);
-        // An incarnation that is not synced may be what implies these ops.
+        // The peer may have the implied ops only through an incarnation that it has not synced, so the view leaves them out.
         let implied = progress.filter(|_| !self.has_unsynced_ops()).map(|progress| progress.implied.clone());
         LinkView {
             node: self.node,
@@ -250,7 +251,8 @@ impl Link {
         if now < send_at {
             return LinkAction::Wait(send_at);
         }
-        // Without digests, a busy link to a slow disk could count as long for ever.
+        // Only a digest measures a round trip without the peer's commit. Without digests, a busy link to a peer with a slow
+        // disk could count as long for ever.
         LinkAction::Send(if sample_at <= now { Vec::new() } else { ops })
     }
 

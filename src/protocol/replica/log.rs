@@ -26,7 +26,7 @@ pub(super) struct LogState {
     ancestry: Arc<Ancestry>,
     /// The ops that the log no longer contains.
     floor: VersionVector,
-    /// As of the staged ops.
+    /// The values in caches that may be stale, as of the last staged op.
     suspects: Suspects,
     /// Whether a commit has failed.
     read_only: bool,
@@ -124,13 +124,13 @@ impl LogState {
         self.synced = None;
     }
 
-    /// Call before the ops of that commit are applied.
+    /// Notes that a commit has skipped its sync. Call this before the ops of that commit are applied.
     pub(super) fn note_skipped_sync(&mut self) {
         let LogPrefix { vector, position, .. } = &self.applied;
         self.synced.get_or_insert_with(|| SyncedOps { position: *position, vector: vector.clone() });
     }
 
-    /// A commit may have synced more meanwhile.
+    /// Notes that a sync between commits has ended. Does nothing if a commit has synced more ops meanwhile.
     pub(super) fn note_sync(&mut self, synced: SyncedOps) {
         debug_assert!(synced.position <= self.applied.position, "a sync is about the ops of a view");
         if self.synced.as_ref().is_some_and(|before| before.position < synced.position) {
@@ -208,7 +208,7 @@ impl LogState {
         Some(staged)
     }
 
-    /// Goes back to the applied ops for good, and returns the others.
+    /// Makes the log read-only after a failed commit. Removes and returns the ops that are staged but not applied.
     pub(super) fn fail(&mut self) -> VecDeque<StagedOp> {
         self.read_only = true;
         self.staged = self.applied.clone();

@@ -13,7 +13,7 @@ use super::effect::{Effect, LinkId};
 use super::link::Links;
 use crate::causality::{NodeId, WallMs};
 
-/// Returns how many of so many members are a majority.
+/// Returns the size of the smallest majority of `members` nodes.
 pub fn majority(members: usize) -> usize {
     members / 2 + 1
 }
@@ -36,7 +36,7 @@ impl AgreedRemovals {
         !self.refusing_peers.is_empty()
     }
 
-    /// Call this when a peer has made a statement.
+    /// Marks each removal as agreed that enough nodes name. Call this when a peer has made a statement.
     pub(super) fn count_peers(&mut self, options: &ReplicaOptions, links: &Links) {
         let needed = majority(options.peers.len() + 1).max(2);
         for removed in &options.removed - &self.others {
@@ -49,10 +49,10 @@ impl AgreedRemovals {
     }
 }
 
-/// How many unknown ids are remembered. If there are more, something is wrong, and these show it.
+/// How many unknown ids a node remembers. This many are enough to show an operator that something is wrong.
 const MAX_UNKNOWN: usize = 16;
 
-/// When each was last heard.
+/// The unknown nodes that have pushed to this node, and when each was last heard.
 #[derive(Debug, Default)]
 pub(super) struct UnknownMembers(BTreeMap<NodeId, WallMs>);
 

@@ -174,7 +174,7 @@ use crate::types::{Key, PeerKnowledge, RemovalBudgets};
 /// the same time.
 pub const TICK_MS: u64 = 25;
 
-/// The links of a node share so many messages in flight, because each needs a connection.
+/// The most messages in flight on all links of a node together. Each message needs a connection.
 const MAX_IN_FLIGHT_OF_NODE: usize = 128;
 
 /// The identity and the limits of a replica.
@@ -186,7 +186,7 @@ pub struct ReplicaOptions {
     pub peers: Vec<Option<NodeId>>,
     /// Nodes that were removed from the cluster for good. Their pushes are refused.
     pub removed: BTreeSet<NodeId>,
-    /// Those of the last [`View`] before this start.
+    /// The agreed removals in the last [`View`] before this start.
     pub agreed_removals: AgreedRemovals,
     /// The most siblings of a key. A write with a context is refused if it would add one more.
     pub max_siblings: usize,
@@ -318,8 +318,8 @@ impl Replica {
         }
     }
 
-    /// Takes one input and returns what to do. Reads from `states` only the keys that an op writes, as of the last
-    /// commit that it was told of or a later one.
+    /// Takes one input and returns its effects. Reads from `states` only the keys that an op writes. `states` must include at
+    /// least the last commit that the shell has reported.
     pub fn handle(&mut self, now: Now, input: Input, states: &dyn KeyStates) -> Vec<Effect> {
         self.set_time(now);
         let mut effects = Vec::new();
@@ -409,12 +409,13 @@ impl Replica {
         self.cluster_clock.read_own(now);
     }
 
-    /// Sets the newest protocol that all peers speak. Writes and [transactions](Self::staged_state) keep to its forms.
+    /// Sets the newest protocol that all peers speak. Writes and [transactions](Self::staged_state) use nothing of a later version.
     pub fn set_writable(&mut self, version: u32) {
         self.writable = version;
     }
 
-    /// Call about once a second. Peers learn of [`DiskShortage::PeerOps`] from the next statement.
+    /// Sets what the disk has no room for. Call about once a second. Peers learn of [`DiskShortage::PeerOps`] from the next
+    /// statement.
     pub fn set_disk_shortage(&mut self, shortage: DiskShortage) {
         self.statements.disk_shortage = shortage;
         if shortage == DiskShortage::PeerOps {

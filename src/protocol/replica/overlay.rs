@@ -20,7 +20,7 @@ use crate::types::{
 #[derive(Debug)]
 pub(super) struct Overlay(IndexMap<Key, StagedKey, SeededHasher>);
 
-/// Each record has the position of the last op that wrote it.
+/// The staged records of one key, each with the log position of the last op that wrote it.
 #[derive(Debug, Default)]
 struct StagedKey {
     position: u64,
@@ -30,7 +30,7 @@ struct StagedKey {
     windows: RefCell<Vec<EndWindow>>,
     /// The counts of the stored and staged elements, if they were read since the last commit.
     counts: RefCell<Option<Arc<BlockCounts>>>,
-    /// They are applied to the other fields already, but maybe not to the store.
+    /// The staged bulk removals, with their log positions. The other fields reflect them already, but the store may not.
     removals: Vec<(u64, AppliedRemoval)>,
 }
 
@@ -52,7 +52,7 @@ impl StagedKey {
         }))
     }
 
-    /// Reads a range of the store, around the gaps that the staged removals have left.
+    /// Reads a range of the store. Skips the gaps of the staged removals, so that no walk passes over the removed records.
     fn read<'a>(&'a self, stored: &'a dyn KeyStates, key: &str, range: &NameRange) -> ElementRecords<'a> {
         if self.removals.is_empty() {
             return stored.elements(key, range);
@@ -69,13 +69,13 @@ impl StagedKey {
     }
 }
 
-/// The records at one end of a list or a score index, stored or staged. With it, a pop does not walk over the staged pops
-/// before it, and few pushes and pops read the store.
+/// Caches the records at one end of a list or a score index, stored or staged. So a pop does not walk over the earlier staged
+/// pops, and few pushes and pops read the store.
 #[derive(Debug)]
 struct EndWindow {
     /// The whole list or index, from this end.
     range: NameRange,
-    /// All records up to `through`, but those that the range hides. No pop would take these out.
+    /// All records up to `through`, except those that the range hides: no pop would ever remove those from the window.
     records: BTreeMap<Name, Siblings>,
     through: Name,
 }
@@ -217,7 +217,7 @@ impl<'a> StagedState<'a> {
     }
 }
 
-/// The records as of the last staged op. They have the values that the store loads.
+/// The records as of the last staged op. A long value may be missing if the underlying store does not load it.
 #[derive(Clone, Copy)]
 pub struct StagedRecords<'a> {
     overlay: &'a Overlay,
@@ -310,7 +310,7 @@ impl KeyStates for StagedRecords<'_> {
 }
 
 impl<'a> StagedRecords<'a> {
-    /// Returns the index of the range's window, which it fills if that is empty; `None` if the range has no record.
+    /// Returns the index of the range's window, and fills the window if it is empty. Returns `None` if the range has no record.
     fn window(self, key: &str, staged: &'a StagedKey, range: &NameRange) -> Result<Option<usize>, Unreadable> {
         let mut windows = staged.windows.borrow_mut();
         let index = windows.iter().position(|window| window.range == *range);

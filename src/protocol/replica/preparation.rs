@@ -32,7 +32,7 @@ pub(super) struct Preparation<'a> {
     pub(super) keys: &'a StagedKeys,
     /// For a draft, the replica's keys. `states` includes them.
     pub(super) base: Option<&'a StagedKeys>,
-    /// The records below `keys`.
+    /// The records that the staged records in `keys` take precedence over.
     pub(super) states: &'a dyn KeyStates,
 }
 
@@ -66,7 +66,7 @@ impl Preparation<'_> {
         Err(WriteError::OpTooLarge { key: largest.map(|entry| entry.key.clone()).unwrap_or_default(), limit })
     }
 
-    /// Scans the bulk removals of a write. Returns `None` if the write must wait, with the scans that it has then.
+    /// Scans the bulk removals of a write. Returns `None` if the write must wait; `scans` then holds the progress so far.
     fn scan(
         &self,
         mut prepared: PreparedWrite,
@@ -125,7 +125,8 @@ impl Preparation<'_> {
         Ok(prepared)
     }
 
-    /// Returns the entry of a change, if it has one, and its key. Adds its sum and its notes to `write`.
+    /// Returns the entry of a change and the key's state before it; `None` if the change needs no entry. Adds the entry's sum
+    /// and notes to `write`.
     fn entry(
         &self,
         writer: &mut EntryWriter<'_>,

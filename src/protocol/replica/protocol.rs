@@ -75,7 +75,7 @@ pub(super) fn needs_request_record(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1)
 }
 
-/// Whether a node may write invalidations, and store archives of parts. Both close the way back to the release before.
+/// Whether a node may write invalidations, and store archives of parts. Either prevents a downgrade to the previous release.
 pub(super) fn has_newest_forms(writable: u32) -> bool {
     writable >= MinProtocol::V7 as u32
 }

@@ -17,7 +17,7 @@ const MAX_NAMED_MISSING: usize = 16;
 pub(super) struct PendingAnswer {
     pub(super) request: RequestId,
     after: u64,
-    /// Whether these ops must also be on the disk.
+    /// Whether the log must also be synced up to `after`.
     needs_sync: bool,
     outcome: PushOutcome,
 }
@@ -51,7 +51,7 @@ impl Replica {
         outcome.of_ops.extend(push.ops.iter().map(|op| op.dot.origin));
         outcome.of_ops.dedup();
         let sender = push.sender.node;
-        // After a failure, no sync may ever end.
+        // After a failed commit, a sync might never finish, so the answer must not wait for one.
         let needs_sync = push.sender.wants_sync && !self.log.is_read_only();
         let carries_ops = !push.ops.is_empty();
         self.statistics.received_pushes += u64::from(carries_ops);

@@ -4,6 +4,7 @@
 //! only values whose grace period ended before its *horizon*: the last moment of which it knows that it has all ops
 //! that a majority had then. The horizon of a node that is cut off stands still, and a restarted node has none.
 //! Collections wait for the horizon of all members, but for at most a day, and not if the disk is low.
+//! They wait because a node behind a partition may have renewed the collection, and should lose no part of it.
 //!
 //! A node whose disk has no room for its peers' ops can't advance its horizon. It asks for the state of a peer that can,
 //! and has removed the values there. If no peer that it reaches can, only a removal ends the deadlock. None of these
@@ -30,7 +31,7 @@ const TURN_MS: u64 = 60_000;
 pub enum DiskShortage {
     Nothing,
     ClientWrites,
-    /// Nor for clients' writes.
+    /// The disk has room neither for the ops of peers nor for the writes of clients.
     PeerOps,
 }
 
@@ -38,12 +39,12 @@ pub enum DiskShortage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerHorizon {
     reached: Option<MonoMs>,
-    /// The node and the ops of the last answer whose ops this node has.
+    /// The peer's id and version vector, from the last answer whose ops have all arrived at this node.
     received: Option<(NodeId, VersionVector)>,
     /// A statement with ops that this node lacks, and when it was asked for. Newer statements don't replace it: under
     /// load, the newest is always ahead of this node.
     awaited: Option<(MonoMs, Statement)>,
-    /// When the last statement was asked for, if the peer was full by it.
+    /// When this node asked for the last statement, if that statement said that the peer's disk is full.
     was_full: Option<MonoMs>,
 }
 

@@ -1,8 +1,10 @@
 //! Finds out what a [bulk removal](crate::types::BulkRemoval) takes from this node's records, and what survives it.
 //!
-//! The tally needs the numbers. Readers need the *gaps*, or they would walk over all removed records. If the writer had seen all
-//! that the key holds, the ends of the collection tell both. Otherwise the scan reads every record once, in slices. Other ops may
-//! change the key between two slices; the scan then corrects its findings.
+//! The key's [`Tally`] needs the number of removed records. Readers need the [gaps](Gap), or they would walk over all removed
+//! records. If the writer had seen all that the key holds, the scan reads only the ends of the collection. Otherwise it reads
+//! every record once, in slices. Other ops may change the key between two slices; the scan then corrects its findings.
+//!
+//! Of the writes of clients, only one with a causal context, such as an HTTP delete, is deferred until its scan ends.
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
@@ -25,8 +27,8 @@ pub(super) struct RemovalScan {
     pub(super) key: Key,
     pub(super) mask: Arc<RemovalMask>,
     progress: ScanProgress,
-    /// How many records the scan may read for one of its budget. Each restart doubles it, so that no series of other bulk
-    /// removals keeps the scan from ending.
+    /// How many records the scan may read for each unit of its budget. Each restart doubles the pace, so that no series of
+    /// other bulk removals keeps the scan from ending.
     pace: usize,
     /// The classes of the records that lose values, before and after the removal.
     taken: Tally,
@@ -34,7 +36,7 @@ pub(super) struct RemovalScan {
     /// At least the members of a sorted set that lose some of their values, and so may get another score.
     pub(super) rescored: BTreeSet<Name>,
     ranges: Vec<ScannedRange>,
-    /// In order.
+    /// The finished gaps, in ascending order.
     gaps: Vec<Gap>,
     /// The gap that ends with the last record that was read.
     open_gap: Option<Gap>,
@@ -109,7 +111,8 @@ impl RemovalScan {
         Ok(())
     }
 
-    /// Finishes the scan for a trim of this node, which spares so many records, if that is quicker than reading the others.
+    /// Finishes the scan for a trim of this node without reading the removed records, if that is quicker. `count` is the least
+    /// and the greatest number of records that the trim spares.
     pub(super) fn skip_own_trim(
         &mut self,
         count: &RangeInclusive<u64>,

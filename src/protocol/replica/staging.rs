@@ -20,7 +20,7 @@ use crate::causality::{CausalContext, Dot};
 const DELIVERED_BYTES: usize = 1 << 20;
 
 impl Replica {
-    /// Returns the state for a write that depends on present values. It must be the next input, with the same `now`.
+    /// Returns the state for a write that depends on present values. That write must be the next input, with the same `now`.
     pub fn staged_state(&mut self, now: Now) -> StagedState<'_> {
         self.set_time(now);
         self.staged()
@@ -38,7 +38,7 @@ impl Replica {
         }
     }
 
-    /// Reads what a peer's op needs. Returns `None` if the op must wait, with the scans that it has then.
+    /// Reads the records that a peer's op needs. Returns `None` if the op must wait; `scans` then holds the progress so far.
     fn before_op(&self, op: &Op, scans: &mut Scans, states: &dyn KeyStates) -> Result<Option<OpBefore>, ApplyError> {
         let limits = self.options.scan_limits_of(op.dot);
         if self.keeps_too_much() || !advance_scans(scans, &self.keys.over(states), limits)? {
@@ -64,7 +64,7 @@ impl Replica {
     ) {
         let position = self.log.staged().position + 1;
         if !op.parents.is_empty() {
-            // A peer may have this incarnation already, and so its parents.
+            // A peer that has this incarnation also has its parents, so it may lack fewer ops than this node assumed.
             self.links.make_all_due();
         }
         self.own.note_dependency(op.dot);
@@ -186,7 +186,7 @@ impl Replica {
         while let Some(StagedOp { op, source, received, .. }) = self.log.apply_next(through) {
             origins.insert(op.dot.origin);
             if op.dot.counter == 1 {
-                // It becomes clear what a peer lacks that has this incarnation.
+                // This node can now compute which ops a peer with this incarnation lacks.
                 self.links.make_all_due();
             }
             let from = match source {

@@ -1,4 +1,4 @@
-//! Makes this node's [`Statement`]s, and knows the troubles that they tell peers of.
+//! Makes this node's [`Statement`]s, and tracks the faults that they report: damaged keys and a full disk.
 
 use std::collections::BTreeSet;
 

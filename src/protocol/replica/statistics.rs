@@ -4,6 +4,10 @@
 //! see only one of the two. No node can prevent that, but each can tell its operator. A node counts one if such a write of a peer
 //! leaves a concurrent value in place. Two values that depend on no read are no lost update: the newer one has overwritten the
 //! other, as it would at one node.
+//!
+//! The count covers `APPEND`, `SETRANGE`, `SETBIT`, `BITFIELD`, float increments that write a whole value, and `XADD` with an
+//! id that another node has used, too. It misses conditional writes, writes that arrive by state transfer, and a `SET` or
+//! `HSET` whose value a client or a script has computed from a read.
 
 use super::apply::KeyBefore;
 use super::double_pops::DoublePops;

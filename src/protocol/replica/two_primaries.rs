@@ -10,6 +10,9 @@
 //!
 //! An ordered op names its writer's whole version vector, so the count has no false alarms. But a node compares only ops
 //! that became visible one by one since its start: not those that it found on its disk, or got in a state transfer.
+//!
+//! The two ops need not share a key. An op that was written apart does not count if it arrives before any other side has
+//! written. The writes of a node whose standing is `unordered` never count, because they are not ordered ops.
 
 use std::collections::BTreeSet;
 

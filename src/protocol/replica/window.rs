@@ -11,9 +11,14 @@
 //! Each push continues where the previous order ended. If it overtakes that push, its ops wait in the peer's delivery
 //! buffer, and the answer to the overtaken push acknowledges both. If a push leaves a gap, the link
 //! [falls back](SendWindow::fall_back) to one message at a time.
+//! So does a failure. Messages that were in flight together count as one failure.
+//!
+//! Pushes are spaced so that the window lasts for 1.25 round trips. So with [`MAX_IN_FLIGHT`] messages, an op waits up to 2 ms
+//! on a link with a round trip of 40 ms, and up to 7 ms on one of 160 ms.
 //!
 //! The smallest recent round trip tells whether a link is long. Every answer can lower it. Only the
 //! [samples](super::Input::RoundTrip) of digests can raise it, because their answers wait for no disk.
+//! So a short link that gets slower counts as long after eight digests, or after a failure.
 //!
 //! A push costs both nodes as much as many ops do. So a link whose last push had many writes is *busy*, and holds the next
 //! one until the next *beat*, unless [a client waits](super::Input::Hurry). All links of a node have the same beats.

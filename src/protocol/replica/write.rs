@@ -12,7 +12,7 @@ use super::{KeyStates, Replica, protocol};
 use crate::types::Message;
 
 impl Replica {
-    /// `scans` are those that were made while the write was deferred.
+    /// Stages, defers or refuses a client's write. `scans` holds the scans that were made while the write was deferred.
     pub(super) fn write(
         &mut self,
         request: RequestId,
@@ -24,7 +24,7 @@ impl Replica {
         if self.idempotency.repeat(self.now, request, &write, &self.log, effects) {
             return;
         }
-        // The changes of other writes may hold only for the present state.
+        // Only a write with a context may be deferred. The changes of other writes may be valid only for the present state.
         let may_wait = matches!(write.replaces, Replaces::Seen(_));
         let changes =
             if may_wait || write.once.is_some() { write.entries.clone() } else { std::mem::take(&mut write.entries) };

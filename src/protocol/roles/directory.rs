@@ -18,7 +18,7 @@ const SECESSION_MS: u64 = 3_000;
 pub struct Directory {
     /// This node's configured address.
     pub own: Option<ClientAddress>,
-    /// Whether this node serves, or is read-only and none is better.
+    /// Whether this node serves, or is read-only while no other node serves.
     pub is_available: bool,
     /// Whether this node takes the writes of local databases and caches. It does so without a majority, too.
     pub serves_locally: bool,
@@ -56,9 +56,10 @@ pub struct ListedPeer {
 #[derive(Clone, Debug)]
 pub(super) struct Announcer {
     pub(super) directory: Directory,
-    /// For each peer, whether it may send clients of `primary` here. At first, any may name this node's last process.
+    /// For each peer, whether it may send clients of `primary` here. At first, every peer may still name this node's previous
+    /// process.
     referrers: Vec<bool>,
-    /// As of the last update.
+    /// The number of this node's followers at the last update.
     followers: u32,
     dismiss_at: Option<MonoMs>,
     remind_at: Option<MonoMs>,
@@ -91,7 +92,7 @@ impl Announcer {
         let before = &self.directory;
         let has_failed = (before.is_available && !next.is_available) || (before.serves_locally && !next.serves_locally);
         let has_found_substitute = before.substitute.is_none() && next.substitute.is_some();
-        // A node that starts learns of the demand and of a substitute at once. It has named itself to nobody.
+        // The earlier demand counts: a starting node learns of the demand and a substitute at once, but has sent no client to itself.
         let leaves_nearest = before.demand >= SentinelDemand::Nearest && (has_failed || has_found_substitute);
         let names_itself =
             |directory: &Directory| directory.primary.as_ref().is_some_and(|it| it.node == view.own.node);
@@ -116,7 +117,8 @@ impl Announcer {
                 // A peer can follow a claim without this node's knowledge.
                 _ if view.own.claims() => true,
                 PeerRole::Answered { report, .. } => {
-                    // A late report of this node's claim may still win a peer that has lost its primary.
+                    // A peer that has lost its primary may still follow this node, if a report of this node's former claim
+                    // arrives late.
                     let is_undecided = report.primary.is_none() && report.last_primary.is_some();
                     report.named() == Some(view.own.node) || (has_referred && is_undecided)
                 }

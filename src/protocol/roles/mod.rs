@@ -42,11 +42,11 @@ const FROZEN_MS: u64 = 2_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fitness {
     Serving,
-    /// It answers reads, and takes deletes if only its disk is full. That is better than no node.
+    /// The node answers reads, and takes deletes if only its disk is full. Clients are sent to it only if no node serves.
     ReadOnly,
-    /// It serves, but refuses the writes of ordered databases.
+    /// The node serves, but refuses the writes of ordered databases.
     Local,
-    /// It catches up, drains or stops.
+    /// The node catches up, drains or stops.
     Unfit,
 }
 
@@ -95,7 +95,7 @@ impl RoleView {
         self.peers.iter().filter(|peer| matches!(peer, PeerRole::Unasked)).count()
     }
 
-    /// Whether clients should use a node: it serves, or it is read-only and none is better.
+    /// Whether clients should use a node: it serves, or it is read-only while no other node serves.
     fn is_available(&self, node: &RoleReport) -> bool {
         let is_better = |other: &RoleReport| other.is_serving && other.takes_part();
         let is_last_resort = || self.unasked() == 0 && !self.all_reports().any(is_better);
@@ -159,7 +159,7 @@ pub struct RoleChoice {
     available_since: Option<MonoMs>,
     /// Since when this node could claim the role.
     vacant_since: Option<MonoMs>,
-    /// The primary by the group, and its term.
+    /// The primary that the consensus group has appointed, and its term.
     appointed: (Option<NodeId>, u64),
 }
 
@@ -183,7 +183,7 @@ impl RoleChoice {
         self.view.own.sentinel = sentinel;
     }
 
-    /// Passes on the state of a node with ordered databases.
+    /// Sets this node's voter report, and the primary that its group has appointed. Only a node with ordered databases calls this.
     pub fn appoint(&mut self, report: VoterReport, status: &GroupStatus) {
         self.view.own.voter = Some(report);
         // A primary that is late for a second must not cost the Sentinel clients their connections.
@@ -235,7 +235,7 @@ impl RoleChoice {
         self.announcer.update(now, &self.view, fitness == Fitness::Local);
     }
 
-    /// Sentinel clients need a primary that has an address.
+    /// Whether this node names the group's primary. It does not if it has Sentinel clients to serve and that primary has no address.
     fn follows_appointment(&self) -> bool {
         let own = &self.view.own;
         let primary = self.view.peer_reports().find(|peer| Some(NodeId(peer.node)) == self.appointed.0);

@@ -21,7 +21,7 @@ use crate::causality::{Dot, NodeId, VersionVector};
 pub struct VoterId {
     #[n(0)]
     pub node: NodeId,
-    /// Random bits.
+    /// Random bits that identify the journal.
     #[n(1)]
     pub identity: u64,
 }
@@ -39,7 +39,7 @@ impl fmt::Display for VoterId {
     }
 }
 
-/// Of two logs, the one whose last entry has the greater id is more advanced.
+/// Names an entry of the group's log. Of two logs, the one whose last entry has the greater id is more advanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct GroupEntryId {
     #[n(0)]
@@ -100,7 +100,7 @@ pub enum GroupPayload {
     Members(#[n(0)] GroupMembers),
 }
 
-/// What the primary has computed from some batches.
+/// The ops and the outcomes that the primary has computed from some batches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct EntryWrites {
     #[n(0)]
@@ -108,7 +108,7 @@ pub struct EntryWrites {
     /// The ops that the batches could read.
     #[n(1)]
     pub vector: VersionVector,
-    /// Each in the format of [`op`](super::op).
+    /// The ops of the batches, each in the format of [`op`](super::op).
     #[n(2)]
     pub ops: Vec<ByteVec>,
     #[n(3)]
@@ -130,7 +130,7 @@ impl EntryWrites {
     }
 }
 
-/// The log, the journal and the calls to all members share one copy.
+/// The writes of an entry. The log, the journal and the calls to all members share this one copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedWrites(pub Arc<EntryWrites>);
 
@@ -180,7 +180,7 @@ impl LoggedOutcome {
     }
 }
 
-/// Stands for all entries up to one. The ops themselves come by replication.
+/// Replaces all entries of the log up to `last`. A snapshot holds no ops: a node gets them by replication.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct GroupSnapshot {
     #[n(0)]
@@ -190,7 +190,7 @@ pub struct GroupSnapshot {
     pub members_since: Option<GroupEntryId>,
     #[n(2)]
     pub members: GroupMembers,
-    /// The ops of these entries, and all that they could read.
+    /// The ops of the replaced entries, and all ops that their batches could read.
     #[n(3)]
     pub vector: VersionVector,
 }

@@ -1,4 +1,7 @@
 //! What a node with ordered databases says about its part in the group: to its peers, and to people.
+//!
+//! A *side* is a set of nodes that reach each other. A side *writes apart* if it runs ordered writes without a primary. A
+//! *bundle* is a call that carries batches of clients to the primary.
 
 use minicbor::{Decode, Encode};
 
@@ -9,26 +12,26 @@ use crate::causality::{NodeId, VersionVector};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Standing {
-    /// It has had no primary for a moment. Its ordered writes wait.
+    /// The node has had no primary for a moment. Its ordered writes wait.
     #[default]
     #[n(0)]
     Searching,
-    /// It is the primary and a majority answers it, or it follows such a primary.
+    /// The node is the primary and a majority answers it, or it follows such a primary.
     #[n(1)]
     Led,
-    /// It has had no primary for five seconds, and refuses ordered writes.
+    /// The node has had no primary for five seconds, and refuses ordered writes.
     #[n(2)]
     CutOff,
-    /// It has had no primary for five seconds, and its side writes apart.
+    /// The node has had no primary for five seconds, and its side writes apart.
     #[n(3)]
     Apart,
-    /// No group can form yet, because a peer lacks the setting. Its writes are local.
+    /// No group can form yet, because a peer has no ordered databases in its settings. This node's writes are local.
     #[n(4)]
     Unordered,
-    /// Only release 0.5.0 reports this: it orders writes as 0.4.0 does, because a peer may still run that.
+    /// Only release 0.5.0 reports this: the node orders writes as release 0.4.0 does, because a peer may still run 0.4.0.
     #[n(5)]
     Upgrading,
-    /// It has no peers, and so needs no group.
+    /// The node has no peers, and so needs no group.
     #[n(6)]
     Alone,
 }
@@ -50,49 +53,49 @@ impl Standing {
     }
 }
 
-/// A part of the role report.
+/// A node's state as a voter, which its peers get in the role report. Release 0.5.0 skips the fields from 11 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct VoterReport {
     #[n(0)]
     pub voter: VoterId,
-    /// Its URL by its own configuration.
+    /// The node's URL, according to its own configuration.
     #[n(1)]
     pub address: String,
-    /// The nodes of its configuration with itself, in order; `None` while it knows only the address of one.
+    /// The ids of all configured nodes, this one included, in order; `None` while the node knows only the address of a peer.
     #[n(2)]
     pub list: Option<Vec<NodeId>>,
-    /// The peers that answer it, except for a primary that leaves its bundles without an answer.
+    /// The peers that answer the node, except for a primary that leaves the node's bundles without an answer.
     #[n(3)]
     pub reached: Vec<NodeId>,
     #[n(4)]
     pub standing: Standing,
-    /// Whether it would be a good primary: it serves, its disk works, and it neither drains nor stops.
+    /// Whether the node would be a good primary: it serves, its disk works, and it neither drains nor stops.
     #[n(5)]
     pub is_fit: bool,
-    /// Whether it applies the entries within a second of their commit.
+    /// Whether the node applies the group's entries within a second of their commit.
     #[n(6)]
     pub is_current: bool,
     #[n(7)]
     pub group: Option<GroupPosition>,
-    /// Whether it is in a group, or has been in one since it got the setting.
+    /// Whether the node is in a group, or has been in one since it got ordered databases.
     #[n(8)]
     pub was_member: bool,
-    /// Its ops, if it has no primary and no write runs outside of a group. A new group begins with these.
+    /// The node's ops, if it has no primary and no write runs outside of a group. A new group begins with these ops.
     #[n(9)]
     pub vector: Option<VersionVector>,
-    /// The [weight](crate::types::OpSize::weight) of the largest write that it has the memory for.
+    /// The [weight](crate::types::OpSize::weight) of the largest write that the node has the memory for.
     #[n(10)]
     pub largest_write: usize,
     #[cbor(n(11), skip_if = "std::ops::Not::not")]
     pub is_stopping: bool,
-    /// Whether its [cluster time](crate::replica::ClusterTime) is confirmed.
+    /// Whether the node's [cluster time](crate::replica::ClusterTime) is confirmed.
     #[cbor(n(12), skip_if = "std::ops::Not::not")]
     pub has_confirmed_time: bool,
-    /// The term whose primary has just left a bundle of it without an answer.
+    /// The term whose primary has just failed to answer a bundle of this node.
     #[n(13)]
     pub unanswered_term: Option<u64>,
-    /// Set while it is cut off, and for a few seconds afterwards. Release 0.5.0 never sets it.
+    /// Set while the node is cut off, and for a few seconds afterwards. Release 0.5.0 never sets this field.
     #[n(14)]
     pub side: Option<SideReport>,
 }
@@ -133,7 +136,7 @@ pub struct GroupPosition {
     pub is_doomed: bool,
 }
 
-/// A part of the node report.
+/// A node's view of the group, as its node report shows it to operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct GroupStatus {
@@ -142,10 +145,10 @@ pub struct GroupStatus {
     /// The node that runs this node's ordered writes: the primary, or the node at which its side writes apart.
     #[n(1)]
     pub primary: Option<NodeId>,
-    /// The term of the last entry that it has applied.
+    /// The term of the last entry that the node has applied.
     #[n(2)]
     pub term: u64,
-    /// In order. While the voters change, the old and the new ones. Empty if the node is in no group.
+    /// The voters, in order. During a change, both the old and the new ones. Empty if the node is in no group.
     #[n(3)]
     pub voters: Vec<NodeId>,
     /// The members that get the log, and don't vote yet.
@@ -154,7 +157,7 @@ pub struct GroupStatus {
     /// The members that don't answer this node, or are more than a second behind the primary.
     #[n(5)]
     pub lagging: Vec<NodeId>,
-    /// What keeps the node from voting or from having a primary, and the remedy, if it takes an operator. Sentences for people.
+    /// Why the node can't vote or has no primary, and the remedy, in sentences for people. Set only if an operator must act.
     #[n(6)]
     pub obstacle: Option<String>,
     /// What can make ordered writes pause, or their expiries wrong. Sentences for people.

@@ -10,7 +10,7 @@ use crate::replica::log::LogState;
 use crate::replica::message::Statement;
 use crate::types::CacheDatabases;
 
-/// Whether no staged op of a node comes from a later start than this statement of it.
+/// Whether the statement is still current: no staged op of its node comes from a later start of that node.
 fn is_current(statement: &Statement, log: &LogState) -> bool {
     let staged = &log.staged().vector;
     let has = |vector, origin| log.ancestry().covered_up_to(vector, origin) > 0;
@@ -32,7 +32,7 @@ impl Link {
 }
 
 impl Links {
-    /// Call this when the log has got an incarnation of a node.
+    /// Checks whether the report of `node` has become void. Call this when the log has got a new incarnation of that node.
     pub(in crate::replica) fn note_incarnation(&mut self, node: NodeId, log: &LogState) {
         let is_known = node == self.options.node || node == NodeId::GROUP || self.nodes().any(|id| id == Some(node));
         // A peer of which only the address is known may have any other id.
@@ -52,7 +52,8 @@ impl Links {
         reported.fold(self.options.caches.databases, CacheDatabases::common)
     }
 
-    /// Returns the caches of this node in which no member is known to ignore invalidations; `None` if it has caches and peers, and has heard none.
+    /// Returns the caches of this node in which no member is known to ignore invalidations; `None` if this node has caches and
+    /// peers, but has heard no peer yet.
     pub(in crate::replica) fn undisputed_caches(&self) -> Option<CacheDatabases> {
         let own = self.options.caches.databases;
         if own.is_empty() || self.links.is_empty() {
@@ -62,7 +63,7 @@ impl Links {
         Some(reported.reduce(CacheDatabases::common).or(self.caches_of_sender)?.common(own))
     }
 
-    /// The largest limit counts, so that one node with a wrong one does not empty the caches of all.
+    /// Returns the largest limit for caches that a member has reported. So one node with too small a limit can't empty all caches.
     pub(in crate::replica) fn max_cache_bytes(&self) -> u64 {
         let reported = self.links.iter().filter_map(|link| Some(link.caches?.max_bytes));
         reported.fold(self.options.caches.max_bytes, u64::max)

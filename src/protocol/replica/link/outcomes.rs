@@ -10,14 +10,14 @@ use crate::replica::message::{Echo, PushAnswer, Rejection, Statement};
 use crate::replica::peer_progress::{self, PeerProgress};
 use crate::replica::window::PushPayload;
 
-/// After a single failed push, the peer counts as away if it took at least this long.
+/// After a single failed push, the peer counts as away if the push took at least this long to fail.
 const SILENT_MS: u64 = 1_500;
 
 /// How long this node waits before it offers its state again to a peer that did not take a chunk.
 const TRANSFER_RETRY_MS: u64 = 1_000;
 
 impl Links {
-    /// Notes who has answered. Returns whether it is the peer; if not, the message has failed.
+    /// Notes which node has answered. Returns whether it is the expected peer; if not, the caller must treat the message as failed.
     pub(in crate::replica) fn identify(&mut self, id: LinkId, answering: &Statement) -> bool {
         let link = &mut self.links[id.0];
         let Statement { node, boot, number, .. } = *answering;
@@ -28,7 +28,7 @@ impl Links {
     pub(in crate::replica) fn note_chunk(&mut self, now: MonoMs, id: LinkId, accepted: bool) {
         let link = &mut self.links[id.0];
         if accepted {
-            // A full peer refuses ops and takes chunks. The pauses between pushes must not slow these down.
+            // A peer with a full disk refuses ops but takes chunks. The pauses after refused pushes must not delay the chunks.
             link.refusals = 0;
         } else {
             link.state_at = MonoMs(now.0 + TRANSFER_RETRY_MS);

@@ -82,7 +82,8 @@ impl IncomingState {
         }
     }
 
-    /// For a node that can use only its log, which ends at `position` and lacks the ops that `floor` includes.
+    /// Begins a merge at a node whose keys are damaged, so that it can use only its log. The log ends at `position`, and lacks
+    /// the ops that `floor` includes.
     pub fn on_log(
         floor: &VersionVector,
         position: u64,
@@ -133,7 +134,7 @@ impl IncomingState {
     }
 
     /// Merges one chunk: this node's records and the peer's, both in order. Calls `emit` for each record that has siblings
-    /// afterwards, and for those of the score index; for a key after its elements, which may be in a later chunk.
+    /// afterwards, and for those of the score index. A key is emitted after its elements, and so maybe with a later chunk.
     pub fn merge<E>(
         &mut self,
         own: impl Iterator<Item = Result<(Address, Siblings), E>>,
@@ -198,7 +199,7 @@ impl IncomingState {
         let mut update = KeyBefore::read(entry, records, &self.ancestry, kept)?.apply(op, position, entry);
         self.totals.remove(update.before.values);
         self.totals.add(update.siblings.value_count());
-        // In both cases the sibling arrived here at this position: before all that came with the state.
+        // Even if the peer's state has the op too, its sibling arrived here at this position: before all siblings of that state.
         update.siblings.arrived(op.dot, position);
         Ok(update)
     }

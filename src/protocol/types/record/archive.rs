@@ -58,7 +58,7 @@ impl PartArchive {
         Self { count: parts.len(), bytes: to.into_writer().into() }
     }
 
-    /// `packed` has this archive, and all that its parts have in common.
+    /// Decodes the archive's parts. `packed` is the sibling that holds the archive; it supplies the fields that all parts share.
     fn parts(&self, packed: &Sibling, continues: Option<Dot>) -> Result<Vec<Sibling>, decode::Error> {
         let mut from = Decoder::new(&self.bytes);
         let mut moments = Moments::default();
@@ -80,7 +80,8 @@ impl PartArchive {
     }
 }
 
-/// A decimal begins with whether a float increment wrote it. A large number lacks its trailing zeros: the total of a score has many.
+/// Encodes the total of a part. A decimal begins with a flag that says whether a float increment wrote it. A large number is
+/// written without its trailing zero bytes, of which the total of a score has many.
 fn write_total(to: &mut Encoder<Vec<u8>>, part: &Part) {
     let bits = match part.total {
         Number::Whole(whole) => whole,
@@ -113,7 +114,7 @@ impl Sibling {
         self.value.part()?.archive.as_ref()
     }
 
-    /// Whether two parts differ only in what an archive keeps of each.
+    /// Whether two parts can share an archive: they differ only in the fields that an archive stores for each part.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let shared = |sibling: &Self| Meta { written: WallMs(0), ..sibling.meta().clone() };
         let continues = |sibling: &Self| sibling.value.part().map(|part| part.continues);
@@ -140,7 +141,7 @@ impl Siblings {
         self.archives().next().is_some()
     }
 
-    /// Returns the record as it is on every node.
+    /// Returns the record with each archive replaced by its parts. This form is the same on every node.
     pub fn unpacked(&self) -> Cow<'_, Self> {
         if !self.is_packed() {
             return Cow::Borrowed(self);

@@ -31,7 +31,8 @@ impl CollectionType {
         }
     }
 
-    /// Whether the elements have an order that clients see, and so two ends.
+    /// Whether the type is *ranked*: its elements have an order that clients see, and so two ends. Lists, sorted sets and
+    /// streams are ranked. The word *ordered* is reserved for databases and their writes.
     pub fn is_ranked(self) -> bool {
         self == Self::SortedSet || self.has_positions()
     }

@@ -10,7 +10,7 @@ use super::meta::Meta;
 use super::value::Value;
 use crate::causality::{Dot, SeenOps};
 
-/// The most bytes that each of these takes in an op, besides what it contains.
+/// Upper bounds for the encoding of each kind of item in an op, without the item's content.
 const ENTRY_BYTES: usize = 64;
 const ELEMENT_BYTES: usize = 16;
 const META_BYTES: usize = 40;
@@ -32,9 +32,9 @@ pub struct Entry {
     /// The siblings that get `expiry`, unless they are gone or have a greater one.
     pub touches: Vec<Dot>,
     pub meta: Option<Arc<Meta>>,
-    /// None twice.
+    /// The changes of elements. No element appears twice.
     pub elements: Vec<ElementEntry>,
-    /// At most one for each type.
+    /// At most one bulk removal for each type of collection.
     pub removals: Vec<BulkRemoval>,
     pub cause: Option<KeyCause>,
     pub invalidation: Option<Invalidation>,
@@ -44,9 +44,9 @@ pub struct Entry {
 /// the client's node had not seen. Ops store these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invalidation {
-    /// Of the entry's key.
+    /// Invalidates the entry's key.
     Key = 0,
-    /// Of all keys in its database.
+    /// Invalidates all keys in the database of the entry's key.
     Database = 1,
 }
 
@@ -60,12 +60,12 @@ impl Invalidation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BulkRemoval {
     pub kind: CollectionType,
-    /// The op depends on all of these.
+    /// The ops that the writer had seen. The removal's op depends on all of them.
     pub seen: SeenOps,
     /// The part of a list or a stream that a trim keeps.
     pub spared: Option<RangeInclusive<Name>>,
-    /// Whether the writer's node had nothing left of these elements but the tombstones of those that the entry names. A node
-    /// whose key has no sibling beyond `seen` then need not look for survivors.
+    /// Whether the removal left no record of this type at the writer's node, except tombstones of the elements that the entry
+    /// names. A node whose key has no sibling beyond `seen` then need not look for surviving elements.
     pub is_total: bool,
 }
 
@@ -121,7 +121,7 @@ pub enum KeyCause {
     PfAdd = 23,
     XSetId = 24,
     XGroupSetId = 25,
-    /// A node has removed the key from a full cache. Only protocol 6 has this cause.
+    /// A node has removed the key from a full cache. This cause needs protocol 6 or later.
     Evict = 26,
 }
 
@@ -150,7 +150,7 @@ impl ElementEntry {
         size_of_val(self) + self.name.as_bytes().len() + long_name.len() + self.value.as_ref().map_or(0, Value::size)
     }
 
-    /// Returns at least the length of the entry's encoding.
+    /// Returns an upper bound for the length of the entry's encoding.
     pub(crate) fn max_encoded_bytes(&self) -> usize {
         let sibling = sibling_bytes(self.value.as_ref(), self.meta.as_deref());
         ELEMENT_BYTES + self.name.as_bytes().len() + self.replaces.len() * DOT_BYTES + sibling
@@ -187,7 +187,7 @@ impl Entry {
         self.value.as_ref().is_some_and(Value::is_part)
     }
 
-    /// Whether the entry writes a value that includes some of those that it replaces or keeps, as opposed to a plain string.
+    /// Whether the entry's value builds on values that the entry replaces or keeps, as after `APPEND` or `INCR`, but not after `SET`.
     pub(crate) fn continues_value(&self) -> bool {
         use KeyCause::{Append, IncrByFloat, PfAdd, SetBit, SetRange};
         let is_edit = matches!(self.cause, Some(Append | SetRange | SetBit | IncrByFloat | PfAdd));
@@ -213,7 +213,7 @@ impl Entry {
         self.removals.iter().find(|removal| removal.kind == kind)
     }
 
-    /// Returns at least the length of the entry's encoding.
+    /// Returns an upper bound for the length of the entry's encoding.
     pub fn max_encoded_bytes(&self) -> usize {
         let mut dots = self.replaces.len() + self.touches.len();
         let mut bytes = ENTRY_BYTES + self.key.len() + sibling_bytes(self.value.as_ref(), self.meta.as_deref());

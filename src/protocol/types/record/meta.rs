@@ -1,4 +1,4 @@
-//! What a sibling says besides its value.
+//! The metadata of a sibling.
 
 use std::sync::Arc;
 
@@ -7,15 +7,16 @@ use crate::causality::{Hlc, WallMs};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
-    /// When the life of the key began in which the sibling was written.
+    /// The beginning of the key's life in which the sibling was written. `view/life.rs` explains lives.
     pub since: WallMs,
     /// The writer's cluster time, raised to that of the writes of this life that it had seen.
     pub written: WallMs,
-    /// In the order of their origins.
+    /// The resets that the sibling carries, in the order of their origins.
     pub resets: Vec<Reset>,
     /// The name of an element, if it is too long for its address.
     pub name: Option<Arc<[u8]>>,
-    /// Whether a string was written with a causal context that left a part standing. The two are never added up.
+    /// Whether a string was written with a causal context that did not cover a part of the key's counter. Readers don't add
+    /// that part to the string.
     pub is_apart: bool,
     /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
     pub over: Hlc,
@@ -38,7 +39,7 @@ pub(super) static NO_META: Meta = Meta {
 };
 
 impl Meta {
-    /// Returns the form in which siblings have it: `None` if it says nothing.
+    /// Returns the metadata as a sibling holds it: `None` if all fields have their defaults.
     pub(crate) fn shared(self) -> Option<Arc<Self>> {
         (self != NO_META).then(|| self.into())
     }

@@ -33,7 +33,7 @@ pub struct Part {
     pub continues: Option<Dot>,
     /// Whether the op that wrote the part had a float increment. `total` is decimal then.
     pub is_float: bool,
-    /// Set if the part stands for several. No op has such a part.
+    /// The packed parts, if this part stands for several. No op has such a part.
     pub archive: Option<Arc<PartArchive>>,
 }
 
@@ -68,7 +68,8 @@ pub struct Reset {
 }
 
 impl Reset {
-    /// How long a reset is kept after its part has gone, unless it is [spent](crate::types::StableOps) earlier. Increments that it had seen may return after a longer partition.
+    /// How long a reset is kept after its part has gone, unless it is [spent](crate::types::StableOps) earlier. After a longer
+    /// partition, the increments that the reset had undone may return.
     pub(super) const TTL_MS: u64 = 7 * DAY_MS;
 
     /// Whether the reset undoes some of the part that the op `dot` wrote.

@@ -75,7 +75,7 @@ impl<V> Sibling<V> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Siblings<V = Value> {
     all: Option<Arc<[Sibling<V>]>>,
-    /// The elements of a key. Like the order of arrival, it is not replicated.
+    /// The counts of a key's element records. Like the order of arrival, the tally is not replicated.
     pub tally: Tally,
 }
 
@@ -98,7 +98,7 @@ impl<V> Siblings<V> {
         Self { all: (!siblings.is_empty()).then(|| siblings.into()), tally: Tally::default() }
     }
 
-    /// Returns the same record with other forms of its siblings.
+    /// Returns a record with these siblings and the tally of `self`.
     pub fn with(&self, siblings: Vec<Sibling<V>>) -> Self {
         Self { tally: self.tally.clone(), ..Self::new(siblings) }
     }
@@ -148,7 +148,7 @@ impl Siblings {
         self.iter().filter(|sibling| !sibling.value.is_tombstone())
     }
 
-    /// Iterates over the siblings that a delete would take. It leaves a tombstone in place of a tombstone.
+    /// Iterates over the dots of the values that a delete would remove. Tombstones don't count: a delete only writes them again.
     pub fn deletable(&self) -> impl Iterator<Item = Dot> {
         self.values().map(|sibling| sibling.dot)
     }
@@ -219,8 +219,8 @@ impl Siblings {
         self.iter().all(|sibling| sibling.value.is_loaded())
     }
 
-    /// Puts empty strings in place of those that are not loaded. These are too long to be numbers, so the key shows the same
-    /// types and lives.
+    /// Puts empty strings in place of the strings that are not loaded. Neither kind of string can be a number, so the key
+    /// shows the same types and lives.
     pub fn blanked(self) -> Self {
         if self.is_loaded() {
             return self;
@@ -281,8 +281,8 @@ impl Siblings {
         *self = self.with(all);
     }
 
-    /// Applies one entry of the op `dot` to the record of its key, and to those of its elements, which are in its order.
-    /// The caller has applied its bulk removals to these, and to the tally.
+    /// Applies one entry of the op `dot` to the record of its key, and to `elements`: one record for each of `entry.elements`.
+    /// The caller has already applied the entry's bulk removals to these records, and to the tally.
     pub fn apply_entry(&mut self, dot: Dot, hlc: Hlc, arrival: u64, entry: &Entry, elements: &mut [Self]) {
         debug_assert_eq!(entry.elements.len(), elements.len());
         let sibling = |value: &Option<Value>, expiry, meta: &Option<Arc<Meta>>| {
@@ -323,7 +323,8 @@ impl Siblings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordChange {
     pub name: Name,
-    /// Without the long strings and names that are replaced. It may have values that its entry's bulk removals take.
+    /// The earlier record, without the long strings and names that the entry replaces. It may still have values that the
+    /// entry's bulk removals take.
     pub before: Siblings,
     /// Empty: the record is deleted.
     pub after: Siblings,

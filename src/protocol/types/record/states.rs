@@ -55,10 +55,10 @@ impl StringPart {
     }
 }
 
-/// Reads stored records. A record that does not exist has no siblings; an error never means that.
+/// Reads stored records. A missing record is returned as one without siblings, never as an error.
 pub trait KeyStates {
-    /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). It keeps
-    /// the stored value of a sibling that comes back without one.
+    /// Returns the siblings of a key. For the replica, a store may leave out [values](super::Value::NotLoaded). If the replica
+    /// writes such a sibling back, the store keeps the value that it has.
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
 
     /// Like [`siblings`](Self::siblings), but may leave out long values for every caller.
@@ -71,7 +71,7 @@ pub trait KeyStates {
         Ok(None)
     }
 
-    /// Returns at least this range of a string that has a [digest](Self::digest), and all that it had to read for it.
+    /// Reads a range of a string that has a [digest](Self::digest). The result includes any further bytes that the store had to read.
     fn string_part(&self, key: &str, dot: Dot, _range: Range<usize>) -> Result<StringPart, Unreadable> {
         StringPart::whole(self, key, dot)
     }

@@ -97,7 +97,7 @@ impl Value {
         if let Some(DataType::Collection(kind)) = self.data_type() { Some(kind) } else { None }
     }
 
-    /// Returns the bytes by which hashes identify the value. Ops store such hashes, so they never change.
+    /// Returns the bytes that hash functions get for this value. Ops store such hashes, so these bytes must never change.
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         let text = match self {
             Self::String(string) => return Cow::Borrowed(string.as_bytes()),

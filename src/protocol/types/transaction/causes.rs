@@ -17,7 +17,7 @@ pub(super) struct DraftSource {
     order: usize,
     /// `None` unless all commands that changed the key have this cause.
     cause: Option<KeyCause>,
-    /// It stays if later commands write the key.
+    /// The mark of a delete in a cache. It stays if later commands write the key.
     invalidation: Option<Invalidation>,
 }
 
@@ -27,7 +27,7 @@ impl Keyspace<'_> {
         self.cause = cause;
     }
 
-    /// Like [`delete`](Self::delete). In a cache, it also takes what other nodes write to the key without knowing of it.
+    /// Like [`delete`](Self::delete). In a cache, the delete also removes the values that other nodes write to the key concurrently.
     pub fn invalidate(&mut self, key: &str) -> Result<bool> {
         let had_value = self.delete(key)?;
         // No node can have a longer key.
@@ -37,11 +37,11 @@ impl Keyspace<'_> {
         Ok(had_value)
     }
 
-    /// Ends a flush, which has deleted all keys of the database. The mark is on the key with the empty name. Returns whether it
-    /// has set one.
+    /// Marks the end of a flush, which has deleted all keys of the database. The mark is on the key with the empty name.
+    /// Returns whether a mark was set, which happens only in a cache.
     ///
-    /// If the flush took several ops, no write may follow in this one. It could continue a value that came after an earlier op had
-    /// passed its key, and the nodes would not see that this value is stale.
+    /// If the flush took several ops, no write may follow in its last op. Such a write could continue a value that arrived
+    /// after the flush had passed its key, and the nodes would not see that this value is stale.
     pub fn invalidate_database(&mut self, database: usize) -> Result<bool> {
         let is_cache = self.op.invalidated.has(database);
         if is_cache {

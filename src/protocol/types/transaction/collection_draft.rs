@@ -17,8 +17,8 @@ pub(super) struct CollectionDraft {
     pub(super) changes: ElementChanges,
     /// For a ranked type, the written elements by their [ranked addresses](Element::ranked_address).
     ranked: BTreeMap<Name, Element>,
-    /// For each [`End`], the last element that was popped from it. No stored element before it is left unchanged, so many
-    /// pops don't walk over the earlier ones.
+    /// For each [`End`], the last element that was popped there. The draft has changed all stored elements between the end and
+    /// that element, so walks skip them.
     popped: [Option<Name>; 2],
     runs: ChangedRuns,
     /// The counts of the shown elements, once a command has needed them.
@@ -171,7 +171,7 @@ impl CollectionDraft {
 
     /// Removes some of the elements that the transaction has written to a list.
     pub(super) fn remove_written(&mut self, is_removed: impl Fn(&Name) -> bool) {
-        // The caller removes stored elements, too.
+        // The counts become invalid, because the caller removes stored elements, too.
         self.counts.take();
         let removed: Vec<_> = self.ranked.keys().filter(|address| is_removed(address)).cloned().collect();
         for address in removed {
@@ -187,7 +187,7 @@ impl CollectionDraft {
 
     /// Notes that an element at this end was removed.
     pub(super) fn note_pop(&mut self, end: End, element: &Element) {
-        // The store has long names in another order.
+        // The store does not keep long names in the order of pops, so a walk can't skip to such an element.
         if element.address.short().is_none() {
             return;
         }

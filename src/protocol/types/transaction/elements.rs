@@ -84,7 +84,7 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Whether a collection has at most so many elements. Never counts more than these.
+    /// Whether a collection has at most `most` elements. Stops counting as soon as it has found more.
     pub fn is_at_most(&self, key: &str, kind: CollectionType, most: usize) -> Result<bool> {
         match self.known_len(key, kind)? {
             Some(count) => Ok(count <= most as u64),
@@ -235,7 +235,7 @@ impl Keyspace<'_> {
         Ok(slot)
     }
 
-    /// Returns the stored collection whose elements `item` shows. Once a key was without a value, it has none.
+    /// Returns the stored collection whose elements `item` shows; `None` if the key had no value at some point of the transaction.
     pub(super) fn continued(&self, key: &str, item: Option<&Item>) -> Option<Collection> {
         let shown = item?.collection()?;
         match self.edit_of(key) {
@@ -332,7 +332,7 @@ impl Keyspace<'_> {
     }
 }
 
-/// Returns the collection of an item, which begins here if the key has no value.
+/// Returns the collection of an item. Creates an empty collection if the key has no value.
 fn begun(item: &mut Option<Item>, kind: CollectionType) -> &mut Collection {
     let empty = || ShownValue::Collection(Collection::empty(kind));
     let item = item.get_or_insert_with(|| Item { value: empty(), expiry: ExpiryChange::UNLIMITED });

@@ -20,9 +20,9 @@ use crate::types::write::{Add, Change, ExpiryChange};
 
 /// A keyspace is full when it has so many changed keys and messages. Other writes wait while its op is staged.
 const FULL_KEYS: usize = 1_024;
-/// Or when it has deleted collections with so many records.
+/// A keyspace is also full when it has deleted collections with this many records.
 const FULL_RECORDS: u64 = 4_096;
-/// The most weight, and the most records of deleted collections, in a light keyspace.
+/// The most weight, and the most records of deleted collections, in a [light](Keyspace::is_light) keyspace.
 const LIGHT_BYTES: usize = 16 << 10;
 const LIGHT_RECORDS: u64 = 64;
 
@@ -46,7 +46,7 @@ pub struct Keyspace<'a> {
     pub(super) supervisor: Option<&'a dyn Supervisor>,
     pub(super) steps: Cell<u64>,
     pub(super) drafts: BTreeMap<Key, Draft>,
-    /// That of the present command.
+    /// The cause that the changes of the present command get.
     pub(super) cause: Option<KeyCause>,
     pub(super) last_counts: LastCounts,
     pub(super) searched: SearchedLists,
@@ -94,7 +94,7 @@ impl<'a> Keyspace<'a> {
         self.limits
     }
 
-    /// Iterates in order.
+    /// Iterates in order over the keys that the transaction has changed, beginning at `from`.
     pub fn changed_keys(&self, from: Bound<&str>) -> impl Iterator<Item = &Key> {
         self.drafts.range::<str, _>((from, Bound::Unbounded)).map(|(key, _)| key)
     }
@@ -190,7 +190,7 @@ impl<'a> Keyspace<'a> {
         })
     }
 
-    /// Returns `None` if this transaction has written the key. All keys without a value have the same version.
+    /// Returns the key's version; `None` if this transaction has written the key. All keys without a value have the same version.
     pub fn version(&self, key: &str) -> Result<Option<KeyVersion>> {
         if self.outline(key)?.is_none() {
             return Ok(Some(KeyVersion::new()));
@@ -206,7 +206,7 @@ impl<'a> Keyspace<'a> {
     pub fn copy(&mut self, from: &str, to: &str) -> Result<()> {
         let Some(Item { value, expiry }) = self.get(from)? else { return Ok(()) };
         let ShownValue::Collection(collection) = value else {
-            // If two nodes copied a counter as such, it would count twice.
+            // A counter is copied as a string. If two nodes each copied it as a counter, the copies would add up.
             let string = ShownValue::String(value.bytes()[..].into());
             return self.draft(to, Some(Item { value: string, expiry }), Edit::Write);
         };
@@ -331,7 +331,8 @@ impl<'a> Keyspace<'a> {
                 Change::Add(Add { amount, ttl: item.expiry.ttl(), replaces_others: true })
             }
             (Edit::Restart(restart), Some(item)) => Change::Restart(restart, item.expiry),
-            // Many session stores renew like this with every page. A write would undo a log-out on another node.
+            // A `SET` of the same value with a time to live becomes a touch. Many session stores renew like this with every
+            // page, and a write would undo a log-out on another node.
             (Edit::Set, Some(Item { value, expiry: ExpiryChange::Set(ttl @ Ttl::Millis(_)) }))
                 if self.holds_only(key, &value)? =>
             {

@@ -9,9 +9,9 @@ pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyspaceError {
     WrongType,
-    /// With the value of the limit.
+    /// The command exceeds this limit, whose value is the second field.
     OverLimit(Limit, usize),
-    /// With the weight of the largest ordered write that all members have the memory for.
+    /// An ordered write is too large for a member. Holds the weight of the largest write that all members have the memory for.
     TooLargeForMember(usize),
     Unreadable(String),
     Interrupted(Interruption),
@@ -64,7 +64,7 @@ pub struct OpSettings {
     pub process: u64,
     /// The newest version of the protocol whose forms the op may have.
     pub writable: u32,
-    /// The most elements that a trim names.
+    /// The most elements that a trim removes by name. A larger trim is a bulk removal.
     pub max_trimmed: u64,
     /// The databases in which a client's delete is an [invalidation](crate::types::Invalidation).
     pub invalidated: CacheDatabases,

@@ -18,7 +18,7 @@ use crate::types::view::Element;
 /// Positions are never shortened by a hash, because that would lose their order.
 const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathStep::BYTES * PathStep::BYTES;
 
-/// The ticks before the first push of a millisecond differ by this much from those of the next.
+/// The distance in ticks between the first pushes of two consecutive milliseconds.
 const TICKS_PER_MS: u64 = 1 << 16;
 /// The tick of the time 0.
 const MIDDLE: u64 = 1 << 63;
@@ -115,8 +115,9 @@ impl Keyspace<'_> {
         self.put_at(key, &position, value, None)
     }
 
-    /// Removes all elements but those with these ranks, without reading the others. Returns `false` and does nothing if the
-    /// caller must remove them one by one: they are few, or a clearing hides some. A stream must keep all its notes.
+    /// Removes all elements but those with the ranks `kept`, without reading the removed ones. Returns `false` and does
+    /// nothing if the caller must remove them one by one: they are few, or a clearing hides some. A stream must keep all its
+    /// notes.
     ///
     /// The hidden elements that lie beyond a removed one go, too.
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {

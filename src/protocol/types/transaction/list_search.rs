@@ -20,7 +20,7 @@ use crate::types::record::{End, Key, Name, NameRange};
 use crate::types::view::Element;
 
 const STRETCH_ELEMENTS: usize = 128;
-/// For all lists of a transaction: two million elements, in about 10 MB. A search reads all elements beyond them.
+/// The most stretches for all lists of a transaction: two million elements, in about 10 MB. Each search reads all further elements.
 const MAX_STRETCHES: usize = 16_384;
 
 #[derive(Default)]
@@ -45,19 +45,20 @@ struct ListSearch<'a> {
     from: End,
     wanted: &'a [u8],
     max_distance: u64,
-    /// They return to the keyspace when the search is dropped.
+    /// The known stretches of this list. The search gives them back to the keyspace when it is dropped.
     stretches: Vec<Stretch>,
     /// The stretch that `walk` reads. The one after the last is the rest of the list.
     index: usize,
     walk: Option<Elements<'a>>,
-    /// What `walk` has met in this stretch.
+    /// The hashes of the values that `walk` has read in this stretch.
     hashes: Vec<u32>,
-    /// That of the next element.
+    /// The distance of the next element from the end `from`.
     distance: u64,
 }
 
 impl Keyspace<'_> {
-    /// Iterates over the elements with a value among the `searched` at one end of a list, each with its distance from that end.
+    /// Iterates over the elements with the value `wanted`, each with its distance from the end `from`. Looks only at the first
+    /// `searched` elements from that end.
     pub fn search<'a>(
         &'a self,
         key: &'a str,
@@ -91,7 +92,7 @@ impl ListSearch<'_> {
             };
             let Some(element) = walk.next().transpose()? else {
                 let Some(stretch) = self.stretches.get_mut(self.index) else { break };
-                // The values that were removed meanwhile lead no further search here.
+                // Renew the hashes, so that later searches don't read this stretch for values that were removed meanwhile.
                 stretch.hashes = mem::take(&mut self.hashes);
                 self.index += 1;
                 self.walk = None;

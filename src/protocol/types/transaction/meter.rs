@@ -51,7 +51,7 @@ impl OpSize {
         size
     }
 
-    /// Returns the bytes that limits of memory count.
+    /// Returns the *weight*, which limits of memory count: the bytes of the write, plus a fixed amount for each key and element.
     pub fn weight(self) -> usize {
         self.bytes + self.keys * Self::KEY_WEIGHT + self.elements * Self::ELEMENT_WEIGHT
     }

@@ -1,4 +1,7 @@
 //! Counters: which siblings of a key form one, and its life. [`number`] adds them up.
+//!
+//! If `INCR` has continued a number that was set, HTTP shows the result as one value. A part that the causal context of an
+//! HTTP write did not cover stays a sibling beside the written value, and the Redis port does not add it to that value either.
 
 use super::legacy;
 use super::life::Life;

@@ -30,7 +30,7 @@ pub struct KeyCount {
     pub keys: u64,
     /// How many of them have an expiry.
     pub expiring: u64,
-    /// The mean time that these have left.
+    /// The mean time to live of the keys that have an expiry.
     pub mean_ttl_ms: u64,
 }
 
@@ -40,13 +40,13 @@ pub type KeyCounts = [KeyCount; DATABASES.len()];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShownSpan {
     pub from: WallMs,
-    /// The first moment after it.
+    /// The first moment after the span; `None` if the span never ends.
     pub until: Option<WallMs>,
     pub has_expiry: bool,
 }
 
 impl ShownSpan {
-    /// Returns the span of a key that is [shown until](Siblings::shown_until) then.
+    /// Returns the span of a key that is [shown until](Siblings::shown_until) `end`.
     pub fn until(end: WallMs) -> Self {
         let until = (end < WallMs::NEVER).then_some(end);
         Self { from: WallMs(0), until, has_expiry: until.is_some() }
@@ -131,12 +131,12 @@ impl Siblings {
         DueGarbage::of(self, horizon)
     }
 
-    /// Returns the end of a key that holds one value and nothing else; 0 if the key does not exist.
+    /// Returns when a key that holds one value and nothing else expires; 0 if the key does not exist, and `None` for all other keys.
     pub fn shown_until(&self) -> Option<WallMs> {
         if self.is_empty() { Some(WallMs(0)) } else { Some(self.only()?.expiry.at) }
     }
 
-    /// Passes on the times during which the Redis port shows the key. With legacy forms, a key may return after it expired.
+    /// Calls `note` for each span during which the Redis port shows the key. With legacy forms, a key may return after it expired.
     pub fn each_shown_span(
         &self,
         key: &str,

@@ -1,4 +1,5 @@
-//! Lives: how the concurrent writes of a counter or a collection agree on one end.
+//! A *life* is the time from the first write of a counter, a collection or a HyperLogLog to its end. This module makes
+//! concurrent writes agree on one end.
 //!
 //! Each write leaves a *head* in the key's record, which says when the key's life began, when it was written, and which
 //! expiry its node knew. (The parts of a counter and renewals count as heads.) Heads with the same beginning are one life.

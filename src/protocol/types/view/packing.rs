@@ -31,7 +31,8 @@ impl Siblings {
         }
     }
 
-    /// Returns the parts that may be packed, and all other siblings. The last part of each node probably goes on.
+    /// Returns the parts that may be packed, and all other siblings. Each node's last part stays unpacked: the node may add to
+    /// it again.
     fn split_off_old_parts(&self) -> (Vec<&Sibling>, Vec<Sibling>) {
         let loose = self.parts().filter(|part| part.archive().is_none());
         let last_of_node = BTreeMap::from_iter(loose.map(|part| (part.dot.origin.node, part.dot)));

@@ -112,7 +112,7 @@ impl ScoreChange {
     }
 }
 
-/// Returns the score that the siblings for which `counts` holds give to a member.
+/// Returns the score of a member, computed from the siblings that `counts` accepts.
 pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Option<Score> {
     if let [only @ Sibling { value: Value::Score(score), .. }] = record.as_slice() {
         return counts(only).then_some(*score);
@@ -122,7 +122,7 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     if is_exact || !record.is_packed() { Some(score) } else { Some(rounded_score(&record.unpacked(), &counts)?.0) }
 }
 
-/// Also returns whether the score is the exact sum.
+/// Returns the score of a member, and whether it is the exact sum of the counted siblings.
 fn rounded_score(record: &Siblings, counts: &impl Fn(&Sibling) -> bool) -> Option<(Score, bool)> {
     let mut counted: Vec<_> = record.values().filter(|sibling| counts(sibling)).collect();
     if counted.is_empty() {
@@ -171,8 +171,8 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     record.with(siblings)
 }
 
-/// Returns a record of one life as its newest value with the whole score. A bulk removal that takes all values takes this one,
-/// too. One that takes only some lists the member anew.
+/// Reduces a record with one life to a single sibling: its newest value, with the whole score. A bulk removal that takes all
+/// values of the member takes this sibling, too. A removal that takes only some writes the member's index records again.
 fn summed(record: Siblings) -> Siblings {
     let Some(newest) = record.values().max_by_key(|sibling| sibling.age()) else { return record };
     let since = newest.meta().since;

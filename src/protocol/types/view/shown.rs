@@ -96,11 +96,11 @@ pub(crate) enum Port {
 
 /// One value of a key, which may have expired.
 pub(crate) struct KeyValue<'a> {
-    /// `None` for a string or a union of HyperLogLogs, which may not be loaded.
+    /// The counter or the collection that the members form; `None` for a string or a union of HyperLogLogs, which may not be loaded.
     pub(crate) combined: Option<ShownValue>,
     /// The siblings that form the value, in order of arrival.
     pub(crate) members: Vec<&'a Sibling>,
-    /// The newest of them that is no renewal.
+    /// The newest member that is not a renewal.
     pub(crate) newest: &'a Sibling,
     pub(crate) life: Life,
 }
@@ -148,7 +148,7 @@ impl<'a> KeyValue<'a> {
         if let Some(ShownValue::Collection(collection)) = &self.combined { Some(collection) } else { None }
     }
 
-    /// Whether the value is a collection of which only its elements tell if it has any.
+    /// Whether the value is a collection of unknown size, so that only a read of its elements tells if it is empty.
     pub(crate) fn may_be_empty(&self) -> bool {
         self.collection().is_some_and(|collection| collection.count.is_none())
     }

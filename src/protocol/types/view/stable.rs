@@ -12,7 +12,7 @@ use crate::types::record::{Reset, Sibling, Siblings};
 #[derive(Clone, Debug)]
 pub struct StableOps {
     pub(crate) own: NodeId,
-    /// For each peer, the ops of a statement that this node has wholly.
+    /// For each peer, the version vector of a statement whose ops have all arrived at this node.
     pub(crate) peers: Vec<(NodeId, VersionVector)>,
     pub(crate) ancestry: Arc<Ancestry>,
 }
@@ -29,8 +29,9 @@ impl StableOps {
         sibling.value.is_tombstone() && self.has(sibling.dot) && sibling.meta().resets.iter().all(is_spent)
     }
 
-    /// Whether the statements include all increments of a writer that did not know of a stable tombstone. They don't for a node
-    /// that is not listed. The group's increments are in no statement until they are committed, but precede its own tombstones.
+    /// Whether the peers' statements include all increments that `writer` made without knowing of a stable tombstone. They
+    /// don't if `writer` is not a configured node. The consensus group's increments are in no statement until they are
+    /// committed, so the answer is true for the group only if it wrote the tombstone itself.
     fn speaks_for(&self, writer: NodeId, tombstone: &Sibling) -> bool {
         match writer {
             NodeId::GROUP => tombstone.dot.origin.node == NodeId::GROUP,

@@ -1,4 +1,4 @@
-//! One entry while it is made.
+//! Builds one entry of an op.
 //!
 //! A key that has records of elements must have a sibling. So an entry that replaces siblings and leaves such records writes a
 //! tombstone if it has no other value.
@@ -29,7 +29,7 @@ pub(crate) struct RemovalNotes {
 /// An entry of an op that is not staged yet.
 pub(crate) struct PreparedEntry {
     pub(crate) entry: Entry,
-    /// The present record of each of its elements.
+    /// The present record of each element that the entry names.
     pub(crate) elements: Vec<Siblings>,
     pub(crate) notes: RemovalNotes,
     /// The sum after an add, without a fraction. Only HTTP answers with it, and refuses adds to floats.

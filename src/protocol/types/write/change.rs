@@ -22,7 +22,7 @@ pub enum Change {
     Add(Add),
     /// Begins the key anew, as a counter.
     Restart(Restart, ExpiryChange),
-    /// Changes a collection. It has no expiry if no element is left. Valid only for the state that its transaction read.
+    /// Changes a collection. The expiry is `None` if no element is left. Valid only for the state that the transaction read.
     Elements(Box<ElementChanges>, Option<ExpiryChange>),
     /// Deletes what is [garbage](Siblings::garbage) at the node's horizon: among the key's siblings, and among
     /// these elements. Only the node itself asks for this.
@@ -38,9 +38,9 @@ pub enum Change {
 /// Which expiry a written value gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpiryChange {
-    /// A new one, counted from the write.
+    /// A new expiry, counted from the write.
     Set(Ttl),
-    /// That of an earlier value.
+    /// The expiry of an earlier value.
     Keep(Expiry),
 }
 
@@ -138,12 +138,13 @@ pub struct Add {
     pub amount: Number,
     /// `None` keeps the counter's expiry.
     pub ttl: Option<Ttl>,
-    /// Whether the add continues what the Redis port shows, and replaces other values. If not, a live one refuses it.
+    /// Whether the add continues the value that the Redis port shows, and replaces other values. If not, the add fails when
+    /// the key has a live value of another type.
     pub replaces_others: bool,
 }
 
 impl Add {
-    /// Returns an add that values of other types refuse.
+    /// Returns an add that fails if the key has a live value of another type.
     pub fn new(amount: i64, ttl: Option<Ttl>) -> Self {
         Self { amount: amount.into(), ttl, replaces_others: false }
     }
@@ -178,11 +179,12 @@ pub struct ElementChanges {
     pub(crate) kind: CollectionType,
     /// The collection that the transaction continues. `None`: it began the key anew.
     pub(crate) continued: Option<Collection>,
-    /// Boxed, because a map takes room for eleven at once, and an op may change one element of many collections.
+    /// The changes are boxed, because a `BTreeMap` allocates eleven slots at once, and an op may change one element each of
+    /// many keys.
     pub(crate) elements: BTreeMap<Name, Box<ElementChange>>,
-    /// Set if the transaction took too many elements from the list or stream that it continues to name them.
+    /// Set if a trim has removed more elements from the continued list or stream than the op may name.
     pub(crate) trim: Option<ListTrim>,
-    /// About their size in an op.
+    /// About the size of `elements` in an op.
     pub(crate) bytes: usize,
 }
 
@@ -198,7 +200,7 @@ impl ElementChanges {
 pub(crate) struct ListTrim {
     /// The stored elements outside of this range are removed. It may be empty.
     pub(crate) spared: RangeInclusive<Name>,
-    /// How many stored elements it has, at least. Hidden ones may be missing.
+    /// A lower bound for the number of stored elements in `spared`: hidden elements may not be counted.
     pub(crate) count: u64,
 }
 

@@ -75,7 +75,7 @@ fn finish_head(
     entry.finish(Value::Head(kind), expiry, dots, Some(meta))
 }
 
-/// `times` are those of the new head.
+/// Adds the changed elements to the entry. `times` is the metadata of the new head.
 fn write_elements(entry: &mut EntryBuilder<'_>, changes: ElementChanges, times: &Arc<Meta>) {
     debug_assert!(times.since <= times.written);
     entry.elements.reserve_exact(changes.elements.len());
@@ -100,7 +100,7 @@ fn element_entry(
         (ElementEdit::AddScore(amount), Some(collection)) => {
             increment(next, collection, &change.stored, |part| amount.added_to(part))
         }
-        // A note carries on only the values that it has merged. A late renewal can show the others again.
+        // A note replaces only the shown values, which it has merged. A late renewal can show the hidden ones again.
         (_, Some(stream)) if address.is_note() && change.value.is_some() => {
             (written_value(next, stream.kind, change), next.replace(&change.stored, |sibling| stream.shows(sibling)))
         }
@@ -119,7 +119,7 @@ fn element_entry(
     ElementEntry { name: address, value, replaces: dots, meta, cause: change.cause }
 }
 
-/// An increment replaces this origin's part, and the values that are hidden.
+/// Returns the new part of an increment, and the siblings that it replaces: this origin's part, and the hidden values.
 fn increment(
     next: NextOp,
     collection: &Collection,

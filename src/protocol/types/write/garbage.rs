@@ -8,7 +8,7 @@ use crate::types::view::legacy::needs_tombstones;
 use crate::types::view::{DueGarbage, StableOps};
 
 /// Removes the garbage among these elements, and among the key's siblings. Returns `None` if there is none.
-/// An expired collection with more elements than these goes at once, too.
+/// An expired collection that has more elements than `names` is removed whole, by a bulk removal.
 pub(super) fn remove(
     mut entry: EntryBuilder<'_>,
     mut names: Vec<Name>,
@@ -26,7 +26,8 @@ pub(super) fn remove(
     for name in names {
         remove_element(&mut entry, &garbage, name)?;
     }
-    // An entry may have come since the names were found. If a late renewal shows it again, no group finds it without the notes.
+    // The notes of a stream go last. An entry may have arrived since the names were found. If a late renewal shows that entry
+    // again, consumer groups need the notes to find it.
     if !notes.is_empty() && !garbage.takes_entries_of(&entry.tally_after()) {
         for name in notes {
             remove_element(&mut entry, &garbage, name)?;
@@ -38,12 +39,13 @@ pub(super) fn remove(
     let takes_last_element = tally.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();
-    // Only its head tells of an earlier life's scores in members that are shown. So it goes when the search finds no more.
+    // Shown members of a sorted set may still hold scores of an earlier life, and only that life's head reveals this. So the
+    // head stays until the search for garbage finds no more elements.
     let may_have_scores = takes_elements && tally.values(CollectionType::SortedSet) > 0;
     let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &tally) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
-    // The horizon decides, as it did for the tombstone.
+    // Resets expire by the horizon, as their tombstone did, and not by cluster time.
     replacement.resets.retain(|reset| reset.kept_until() > horizon.majority || key.has_part_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);

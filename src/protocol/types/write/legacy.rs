@@ -17,7 +17,8 @@ pub(super) fn next_beginning(entry: &EntryBuilder<'_>, kind: CollectionType) -> 
     }
 }
 
-/// Whether a clearing hides a sibling of an element. It was a client's delete, so its garbage has increments to undo.
+/// Whether a clearing hides a sibling of an element. A clearing was a client's delete, so the removal of such a sibling must
+/// undo its increments.
 pub(super) fn has_deleted(entry: &EntryBuilder<'_>, kind: CollectionType, sibling: &Sibling) -> bool {
     is_cleared(&entry.siblings.tally, kind, sibling)
 }
@@ -35,7 +36,8 @@ pub(super) fn outlasts_write(head: &Sibling, value: &KeyValue<'_>) -> Option<boo
     old_map(&head.value).map(|_| value.has(head))
 }
 
-/// Returns the expiry of the first head over old forms. It must win against theirs, so that the end stays as it was shown.
+/// Returns the expiry of the first head that is written over old forms. It must win against their expiries, so that the key
+/// ends when readers were told.
 /// Returns `None` if the key has new forms already.
 pub(super) fn kept_expiry(key: &Siblings, value: &KeyValue<'_>) -> Option<Expiry> {
     if key.has_new_forms() {

@@ -51,7 +51,7 @@ impl NextOp {
         Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
     }
 
-    /// Returns a record in a form that shows this origin's part, if it has one. It has at most one.
+    /// Returns the record, unpacked if this origin's part may be in an archive. An origin has at most one part in a record.
     pub(super) fn with_own_part(self, record: &Siblings) -> Cow<'_, Siblings> {
         let is_loose = record.iter().any(|sibling| self.is_own_part(sibling) && sibling.archive().is_none());
         if is_loose { Cow::Borrowed(record) } else { record.unpacked() }
@@ -69,8 +69,8 @@ impl NextOp {
         Value::Part(Part { base, ..Part::empty(self.counter) }.plus(amount).into())
     }
 
-    /// An incarnation never takes over the part of an earlier one: a copy of the disk could do the same, and the part
-    /// would count twice.
+    /// Whether the sibling is a part of this very origin. An incarnation never takes over the part of an earlier one: a copy
+    /// of the disk could do the same, and the part would count twice.
     pub(crate) fn is_own_part(self, sibling: &Sibling) -> bool {
         self.is_own(sibling.dot) && sibling.value.part().is_some()
     }
@@ -89,7 +89,9 @@ impl NextOp {
         self.replace_undoing(record, is_garbage, |_| false)
     }
 
-    /// Whatever replaces a sibling carries its resets on, one for each origin. Both conditions hold for all parts of an archive, or for none.
+    /// Replaces the siblings that `is_replaced` accepts, and adds resets for the parts among them that `is_undone` accepts.
+    /// The result also carries on the resets of the replaced siblings, and keeps the newest for each origin. Each condition
+    /// must hold for all parts of an archive, or for none.
     pub(super) fn replace_undoing(
         self,
         record: &Siblings,
@@ -112,7 +114,8 @@ impl NextOp {
                 if is_undone(replaced) {
                     resets.push(Reset { part: sibling.dot, run: part.run, total: part.total, at: self.now });
                 } else {
-                    // The part may return until its origin has this op, even if the older carriers of its resets are stable.
+                    // The part may return until its origin has this op. So this op copies the part's resets: the older
+                    // tombstones that hold them may be stable already, and be removed.
                     resets.extend(record.resets().filter(|reset| reset.concerns(sibling.dot, part)));
                 }
             }

@@ -7,7 +7,7 @@ use super::change::{ElementChanges, ListTrim};
 use crate::types::record::{BulkRemoval, CollectionType, ElementEntry, Name, NameRange, ResetNeed, Unreadable};
 use crate::types::view::Collection;
 
-/// Reading a value to remove it costs about as much as this fraction of its size in the op.
+/// Reading this many bytes of a value in order to remove it costs about as much as one byte in the op.
 pub const READ_BYTES_PER_BYTE: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +17,8 @@ pub struct NamingBudget {
 }
 
 impl NamingBudget {
-    /// Counts the removal of a record whose values have so many bytes, unless the budget is spent.
+    /// Charges the budget for the removal of a record whose values have `read_bytes`. Returns `false` if the budget was
+    /// already spent.
     fn takes(&mut self, removal: &ElementEntry, read_bytes: usize) -> bool {
         if self.elements == 0 || self.bytes == 0 {
             return false;
@@ -33,8 +34,8 @@ impl NamingBudget {
 pub struct RemovalBudgets {
     /// For collections of which the op names all elements. Others get a bulk removal; clients see no difference.
     pub small: NamingBudget,
-    /// For the elements that a bulk removal names because they need resets. Beyond it, a concurrent increment can bring back
-    /// the earlier ones of its origin.
+    /// For the elements that a bulk removal names because they need resets. An element beyond this budget gets no reset, so a
+    /// concurrent increment can bring back the earlier increments of its origin.
     pub resets: NamingBudget,
 }
 
@@ -47,8 +48,8 @@ impl Default for RemovalBudgets {
     }
 }
 
-/// Removes the elements of all types that the client has seen, but those in `changes`. If these continue a collection, it
-/// loses only what they have trimmed.
+/// Removes the elements of all types that the client has seen, except those in `changes`. A collection that `changes`
+/// continues loses only its trimmed elements.
 pub(super) fn remove_collections(
     entry: &mut EntryBuilder<'_>,
     changes: Option<&ElementChanges>,

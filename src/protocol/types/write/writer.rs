@@ -9,17 +9,17 @@ use super::{collection, counter, garbage, key};
 use crate::types::record::{Horizon, Key, KeyStates, Siblings};
 use crate::types::view::StableOps;
 
-/// What a node knows of the ops that its peers have. Only removals of garbage ask.
+/// What a node knows of the ops that its peers have. Only removals of garbage need this knowledge.
 pub(crate) trait PeerKnowledge {
     fn horizon(&self) -> Option<Horizon>;
 
     fn stable_ops(&self) -> Option<StableOps>;
 }
 
-/// What all entries of an op are made with.
+/// Makes the entries of one op, which share its budgets.
 pub(crate) struct EntryWriter<'a> {
     pub(crate) next: NextOp,
-    /// As of the last staged op.
+    /// The records as of the last staged op.
     pub(crate) records: &'a dyn KeyStates,
     pub(crate) seen: ClientKnowledge<'a>,
     pub(crate) budgets: RemovalBudgets,

@@ -24,7 +24,7 @@ pub struct Map {
     bytes: usize,
 }
 
-/// Of two versions of a field, the greater wins, so the order of the members matters.
+/// One version of a field. The greater of two versions wins, so `stamp` must stay first for the derived `Ord`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Field {
     pub(crate) stamp: Hlc,

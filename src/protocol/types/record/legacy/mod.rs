@@ -26,7 +26,7 @@ pub enum LegacyValue {
 }
 
 impl LegacyValue {
-    /// Each clearing has a record of its own, so that the removal of one can't end another.
+    /// Returns the address of a clearing's record. Each clearing has its own record, so that the removal of one can't end another.
     pub fn clearing_address(kind: CollectionType, through: WallMs, op: Hlc) -> Name {
         Name::legacy(kind, [through.0, op.0].map(u64::to_be_bytes).as_flattened())
     }
@@ -60,7 +60,7 @@ impl LegacyValue {
     }
 }
 
-/// Returns the class of a record that was written then, if it is that of a clearing.
+/// Returns the class of a clearing's record; `None` if `name` is not the address of a clearing.
 pub(super) fn class(name: &Name, written: WallMs) -> Option<RecordClass> {
     name.element_type().is_none().then_some(RecordClass::Legacy(written))
 }

@@ -1,5 +1,8 @@
 //! Finds the entries that a group has not delivered. One walk by id serves all lanes. It begins at the lowest position of a lane
 //! that has such entries, and skips the delivered ones of other lanes.
+//!
+//! So a read takes longer if one node adds entries only seldom: it walks once over all entries that the other nodes have added
+//! meanwhile. Outside `MULTI` and scripts, the walk is [split up](DeliveryLimits), so that other writes go on.
 
 use super::groups::GroupName;
 use crate::types::record::{ConsumerGroup, End, EntryContent, Lane, StreamId, StreamState};
@@ -57,7 +60,7 @@ fn take(open: &mut [OpenLane], entry: &Element) -> bool {
 }
 
 impl Keyspace<'_> {
-    /// Returns them in the order of their ids.
+    /// Returns the lanes that the group has not passed, in the order of their ids.
     pub(super) fn open_lanes(
         &self,
         at: GroupName<'_>,

@@ -18,7 +18,7 @@ pub struct StreamSummary {
     pub entries_added: i64,
 }
 
-/// `None` stands for unknown.
+/// The progress of a consumer group. A field is `None` if its number is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLag {
     pub entries_read: Option<i64>,
@@ -59,7 +59,7 @@ impl Keyspace<'_> {
         let open = self.open_lanes(at, group, &stream.state)?;
         let mut nodes = stream.state.lanes.iter().map(|lane| lane.node);
         let has_several_nodes = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
-        // The entries of a wiped node can be late, too.
+        // Even with one node, entries can arrive behind the group's last id: those that the node added before it was wiped.
         if has_several_nodes || open.iter().any(|open| open.lane.last <= group.last_id) {
             // The lanes count removed entries, too, and those that the group was told to skip.
             let present = match open.iter().map(|open| open.next).min() {
@@ -80,7 +80,7 @@ impl Keyspace<'_> {
         Ok(GroupLag { entries_read: group.entries_read, lag: read.map(|read| added.wrapping_sub(read)) })
     }
 
-    /// Updates what Redis knows of a group that has delivered these entries.
+    /// Updates the group's `entries_read` and `last_id` after it has delivered these entries.
     pub(super) fn count_read(&self, key: &str, group: &mut ConsumerGroup, entries: &[Element]) -> Result<()> {
         if entries.is_empty() {
             return Ok(());

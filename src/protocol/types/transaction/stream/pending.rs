@@ -1,4 +1,7 @@
-//! Pending entries. Each has a note by its id, and an *assignment* by its consumer.
+//! Pending entries. Each has two notes: one under its id, and an *assignment* under its consumer.
+//!
+//! If two nodes deliver an entry to different consumers, one consumer keeps it, and the other is a *rival*. `XINFO CONSUMERS`
+//! and the summary form of `XPENDING` take longer for each such entry.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -13,7 +16,7 @@ use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
 use crate::types::view::Element;
 
-/// Counting the notes of a range by their ranks costs about as much as reading so many.
+/// Counting the notes of a range by their ranks costs about as much as reading this many notes.
 const COUNT_COST: u64 = 128;
 
 /// For each consumer that has pending entries, their number.
@@ -91,8 +94,8 @@ impl Keyspace<'_> {
 
     /// Adds the pending entries with these ranks to `counts`. They belong to some of the `consumers`.
     ///
-    /// Each has an assignment to its consumer. One that two nodes have delivered also has one to the rival, so there are then more
-    /// assignments than entries. Halving the range finds these.
+    /// Each entry has an assignment to its consumer. An entry that two nodes have delivered also has one to the rival, so
+    /// there are then more assignments than entries. The function finds such entries by halving the range.
     fn count_pending(
         &self,
         at: GroupName<'_>,
@@ -137,7 +140,7 @@ impl Keyspace<'_> {
         Ok(counts)
     }
 
-    /// The caller must also [see the consumer](Self::see_consumer).
+    /// Writes a pending entry and its assignment. The caller must also call [`see_consumer`](Self::see_consumer).
     pub fn put_pending(&mut self, at: GroupName<'_>, id: StreamId, pending: &PendingEntry) -> Result<()> {
         self.replace_pending(at, id, Some(&encode_note(pending)))?;
         self.put_note(at.key, &at.assignment(&pending.consumer, id), &())
