@@ -1,7 +1,7 @@
-//! The allocator, with the options on which the plan of the memory relies.
+//! The allocator, with the options that the node's memory limits assume.
 //!
 //! By default, mimalloc keeps freed memory for a second, and asks for huge pages, which it can't give back in part. A large write
-//! would then need a quarter more memory. Its variables in the environment override these options.
+//! would then need a quarter more memory. The environment variables of mimalloc override these options.
 #![allow(unsafe_code)]
 
 use std::ffi::{c_int, c_long};

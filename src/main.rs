@@ -189,8 +189,8 @@ async fn start_and_stop(
         ServerParts { node: &running.handle, registry: &registry, api, guard, tls, stop: &stop, workers: &workers };
     let servers = serve(&config, listeners, parts, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
-    // The senders start last: a node that asked for roles before it answers would take itself for cut off. They stop when this
-    // function drops their set, or with the node.
+    // The senders start last: a node that asked for role reports before it could answer its peers would think that it is cut off.
+    // The senders stop when this function drops their set, or with the node.
     let _senders = causeway_replication::spawn(&urls, &mut running, observer, options);
     start.in_scope(|| banner(&config));
     tokio::spawn(name_the_console(config.console_url.clone(), running.handle.clone()));
@@ -311,12 +311,13 @@ fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Besides what its commands write, an op has the resets of its removals.
+/// Returns the size limit of an op. Besides what its commands write, an op has *resets*, which cancel the increments of the
+/// elements that it removes.
 fn max_op_bytes(config: &Config) -> usize {
     (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
 }
 
-/// Logs where to look, after the other lines of a healthy start.
+/// Logs the URL of the console. It first waits up to 10 s for the peers and a primary, so that this line comes last in a start.
 async fn name_the_console(url: Option<String>, node: NodeHandle) {
     const CHECK_INTERVAL: Duration = Duration::from_millis(250);
     const MAX_CHECKS: usize = 40;

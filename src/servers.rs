@@ -114,7 +114,7 @@ pub(super) fn serve(
         async move { drop(stopping.wait_for(|stop| *stop).await) }
     };
     let mut servers = Vec::new();
-    // It belongs to the port that peers use.
+    // The thread for role reports serves the port that peers use: their own port, or else that of the clients.
     let mut express = roles.cloned();
     match listeners.peers {
         None => clients = clients.merge(peers),
@@ -143,7 +143,7 @@ pub(super) fn serve(
         tokio::spawn(watched("the announcer of expired keys", node.events().clone().keep_announcing_expired()));
         let server = RedisServer::new(node.clone(), redis, &options);
         tokio::spawn(watched("the announcer of the Redis port", server.clone().keep_announcing()));
-        // Connections wait for the count, so that their first `INFO` has it.
+        // The port serves only once the keys are counted, so that a client's first `INFO` has the counts.
         let serving = listen::serve_protocol(listener, server, options, shutdown());
         servers.push(tokio::spawn(watched("the Redis port", node.key_counter().clone().start().then(|()| serving))));
     }
@@ -164,7 +164,7 @@ fn listen_options(config: &Config, registry: &Registry, workers: &Arc<Workers>, 
     }
 }
 
-/// Gives the node's reports the sums of the counters that the metrics have, so that a request counts nothing more.
+/// Tells the node how to measure its usage for node reports. It sums the counters of the metrics, so requests need no extra counter.
 fn measure_usage(config: &Config, node: &NodeHandle, api: &HttpOptions, redis: Option<&RedisOptions>) {
     let http = api.metrics.clone();
     let redis = redis.map(|redis| redis.metrics.clone());
@@ -177,7 +177,7 @@ fn measure_usage(config: &Config, node: &NodeHandle, api: &HttpOptions, redis: O
 }
 
 /// Returns the budgets for bodies and for answers. The HTTP port and the Redis port share each limit; if both are open, each
-/// leaves an eighth to the other. Each can get the largest request.
+/// leaves an eighth to the other. Each port's budget for bodies has room for the largest request.
 fn port_budgets(config: &Config, node: &NodeHandle, api: &HttpOptions) -> [[Arc<Budget>; 2]; 2] {
     [(config.max_bodies_bytes, api.limits.largest_request_bytes()), (config.max_answers_bytes, 0)].map(
         |(limit, least)| {

@@ -15,7 +15,8 @@ use super::nodes::NodeAddresses;
 use super::output::{self, BAD, Cell, Table, counted, escaped, shown};
 use super::status::age;
 
-/// A node asks a peer for its report at most every 400 ms. So its first answer may be from before that peer's restart.
+/// The pause before the command asks again, if the first answer shows a problem. A node asks a peer for its report at most
+/// every 400 ms, so the first answer may be from before that peer's restart.
 const SECOND_LOOK_AFTER: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Args)]

@@ -113,7 +113,7 @@ pub(super) fn check_same_file(path: &Path, open: &File) -> io::Result<()> {
     check_found(path, fs::metadata(path).and_then(|found| Ok(found.ino() == open.metadata()?.ino())))
 }
 
-/// Leaves errors that don't mean a missing file to the next read or write.
+/// Fails if `is_found` says that the file is missing. Ignores other errors, and leaves them to the next read or write.
 fn check_found(path: &Path, is_found: io::Result<bool>) -> io::Result<()> {
     let is_missing = |error: io::Error| {
         matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::StaleNetworkFileHandle)
@@ -181,7 +181,7 @@ pub(super) fn remove_dir(path: &Path) -> io::Result<()> {
     if fs::remove_dir_all(path).is_ok() {
         return Ok(());
     }
-    // That error does not name its file.
+    // The error of `remove_dir_all` does not name the file, so this removes the entries one by one.
     for entry in entries(path)? {
         let inside = entry.path();
         if entry.file_type().at(&inside)?.is_dir() { remove_dir(&inside)? } else { remove_file(&inside)? }

@@ -136,7 +136,7 @@ impl MergedValues {
         let number = text.and_then(|text| if is_size { parse::size(&text) } else { parse::number(&text) });
         match number {
             Some(number) if range.contains(&number) => Some(number),
-            // In Docker, `256m` is another size.
+            // The message explains the units, because Docker reads `256m` as 256 MiB.
             Some(bytes) if has_unit => self.invalid(
                 key,
                 &format!("{expected}; it has {bytes} bytes, because only Ki, Mi and Gi are powers of 1,024"),

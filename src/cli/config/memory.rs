@@ -1,4 +1,15 @@
 //! The memory of a node, and the settings that derive from it. Their defaults in [`SETTINGS`](super::SETTINGS) are those for 1 GiB.
+//!
+//! The [account](causeway_util::budget::Account) has half of the memory. The caches, the write buffers and the program take most of
+//! the other half. Each budget also lets one command, reply or push stay outside of its limit. The allocator adds about 40 % if open
+//! transactions fill the budget for bodies.
+//!
+//! docs/operating/limits.md lists what comes on top. Two of its rows are sums:
+//!
+//! - The bytes per key are the filters of the store's tables (one to two bytes, and twice that in a sorted set), and less than a
+//!   byte per element of a large list, stream or sorted set.
+//! - The 44 MiB are 28 for `SCAN` cursors, `DBSIZE` and keyspace notifications, 8 for the queue of tombstones, and 8 for the recent
+//!   reads of cache databases.
 
 use std::ops::RangeInclusive;
 
@@ -10,7 +21,7 @@ use super::layers::MergedValues;
 use super::system_memory::SystemMemory;
 
 const USUAL_BYTES: u64 = 1 << 30;
-/// With less, the longest request would not fit.
+/// With less memory, the longest request would not fit.
 const MIN_BYTES: u64 = 256 << 20;
 const MAX_BYTES: u64 = 1 << 40;
 
@@ -66,7 +77,8 @@ impl Memory {
         Self(self.0.min(USUAL_BYTES))
     }
 
-    /// The default has room for all that a request can ask to write, unless the memory is small.
+    /// Reads the limit for the write or the reply of a Redis command. The default has room for all that a request can ask to
+    /// write, unless the memory is small.
     pub(super) fn result_bytes(self, values: &mut MergedValues, request_bytes: usize) -> usize {
         match values.optional_limit("max_result_bytes", 1 << 16..=640 << 20) {
             Some(configured) => configured as usize,
@@ -75,7 +87,8 @@ impl Memory {
         }
     }
 
-    /// A larger buffer would make the start after a crash slower.
+    /// Returns the size of a write buffer. More than 1 GiB of memory does not raise it, because a larger buffer would make the
+    /// start after a crash slower.
     pub fn write_buffer_bytes(self) -> u64 {
         self.for_spares().at_most_usual().scale(USUAL_WRITE_BUFFER_BYTES)
     }

@@ -50,7 +50,7 @@ pub struct Config {
     pub cluster: String,
     /// The other configured nodes, in the list's order.
     pub peers: Vec<PeerAddress>,
-    /// This node's own URL in that list.
+    /// This node's own URL in the setting `peers`.
     pub own_url: String,
     /// Nodes that were removed from the cluster for good.
     pub removed: BTreeSet<NodeId>,
@@ -58,7 +58,7 @@ pub struct Config {
     pub listen: SocketAddr,
     /// The address at which this node speaks the Redis protocol, if it does.
     pub redis_listen: Option<SocketAddr>,
-    /// The host and the port by which clients reach it.
+    /// The host and the port by which clients reach the Redis port.
     pub redis_advertise: Option<(String, u16)>,
     /// `None` if no database is ordered.
     pub ordered: Option<OrderedSettings>,
@@ -67,7 +67,7 @@ pub struct Config {
     pub redis_cache_max_bytes: u64,
     /// The address of the port that is only a Sentinel, if there is one.
     pub sentinel_listen: Option<SocketAddr>,
-    /// The host and the port by which clients reach it.
+    /// The host and the port by which clients reach the Sentinel port.
     pub sentinel_advertise: Option<(String, u16)>,
     pub sentinel_aliases: SentinelAliases,
     /// The keyspace notifications at the start.
@@ -90,7 +90,7 @@ pub struct Config {
     pub shows_newest: bool,
     /// How long a client's connection may be idle, in milliseconds.
     pub keep_alive_ms: u64,
-    /// How long an incident remains a finding.
+    /// How long `GET /findings` lists an incident, such as a double pop.
     pub incident_ms: u64,
     /// How many connections each HTTP listener may have.
     pub max_connections: usize,

@@ -92,7 +92,8 @@ fn tls_setting(role: Role) -> (&'static str, &'static str) {
     }
 }
 
-/// Describes why a file can't be used. People expect a relative path to start at the configuration file.
+/// Describes why a file can't be used. A missing relative path gets a hint: it starts at the working directory, but users
+/// expect it to start at the configuration file.
 fn file_fault(path: &Path, error: &SecretsError) -> String {
     match error {
         SecretsError::Io(cause) if cause.kind() == ErrorKind::NotFound && path.is_relative() => {

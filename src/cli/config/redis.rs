@@ -25,7 +25,7 @@ const EXPECTED_NAMES: &str = "NAME=primary, NAME=nearest or NAME=local, with com
 pub(super) fn take_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
     let listen = values.optional_text("redis_listen", parse::address);
     match (listen, values.optional_text("redis_advertise", parse::client_address).flatten()) {
-        // No error, because an override of docker-compose.yml may only close the port.
+        // Only a warning: an override of docker-compose.yml may close the port, and leave the advertised address set.
         (Some(None), Some(_)) => {
             values.warnings.push("CAUSEWAY_REDIS_ADVERTISE has no effect without CAUSEWAY_REDIS_LISTEN".to_owned());
             (None, None)
@@ -34,7 +34,8 @@ pub(super) fn take_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, 
     }
 }
 
-/// `redis` is the advertised address of the Redis port, which the Sentinel port tells its clients.
+/// Returns the address at which the Sentinel port listens, and its advertised address. `redis` is the advertised address of the
+/// Redis port, which the Sentinel port tells its clients.
 pub(super) fn take_sentinel_addresses(
     values: &mut MergedValues,
     redis: Option<&(String, u16)>,
@@ -87,7 +88,8 @@ pub(super) fn take_ordered(
     (databases != 0 && has_port).then_some(OrderedSettings { databases, needs_majority })
 }
 
-/// A node without a Redis port has the caches of its peers, too, because it must agree to their evictions.
+/// Reads which databases are caches. The setting also counts without a Redis port, because a node must agree to the evictions
+/// of its peers.
 pub(super) fn take_caches(values: &mut MergedValues) -> CacheDatabases {
     CacheDatabases(take_databases(values, CACHES_KEY).unwrap_or(0))
 }

@@ -10,12 +10,12 @@ const UNLIMITED: u64 = 1 << 60;
 pub(crate) struct SystemMemory {
     /// The limit of the process's own control group, such as its container. The node need not share this memory.
     pub(super) own: Option<u64>,
-    /// The least of the host's memory, and of all limits of that group and of those above it.
+    /// The lowest limit of all: the host's memory, or a limit of the process's control group or of a group above it.
     pub(super) least: Option<u64>,
 }
 
 impl SystemMemory {
-    /// `root` is that of the file system.
+    /// Reads the limits from `proc` and `sys` in the directory `root`, which is `/` except in tests.
     pub(super) fn read(root: &Path) -> Self {
         let lines = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
         let groups = Vec::from_iter(lines.lines().filter_map(|line| ControlGroup::of_line(root, line)));
@@ -35,7 +35,7 @@ fn host_bytes(root: &Path) -> Option<u64> {
 struct ControlGroup {
     mount: PathBuf,
     directory: PathBuf,
-    /// The files with its limits. The kernel kills at the first one, and slows the process down at any other.
+    /// The files with the group's limits. The kernel kills a process at the first file's limit, and slows it down at any other.
     files: &'static [&'static str],
 }
 

@@ -10,7 +10,7 @@ impl ServerInfo {
         Self(String::from_utf8_lossy(reply).into_owned())
     }
 
-    /// A server that refuses the command has no fields.
+    /// Sends `INFO`. If the server refuses the command, the result has no fields.
     pub(super) async fn of(server: &mut CopySide) -> Result<Self, CliError> {
         Ok(Self::new(&server.try_command(&[b"INFO"]).await?.unwrap_or_default().concat()))
     }
@@ -36,7 +36,7 @@ impl ServerInfo {
         self.has("server_name", "causeway")
     }
 
-    /// Whether this is a replica of a Redis. A node that takes no writes only calls itself one.
+    /// Whether the server is a Redis replica. A node is none, although it calls itself a replica while it takes no writes.
     pub(super) fn is_replica(&self) -> bool {
         !self.is_node() && self.get("master_link_status").is_some()
     }

@@ -128,7 +128,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
 }
 
 fn refuse_sentinel(argument: &str, info: &ServerInfo) -> Result<(), CliError> {
-    // The second name is that of Valkey.
+    // Valkey calls the field `server_mode`.
     if info.has("redis_mode", "sentinel") || info.has("server_mode", "sentinel") {
         return Err(CliError::Failed(format!("{argument} is a Sentinel, which has no keys: name its master instead")));
     }

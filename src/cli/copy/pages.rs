@@ -1,4 +1,6 @@
 //! The commands that read and write each type but streams. A collection is read in *pages*.
+//!
+//! For `LRANGE`, the source walks to each page from an end of the list, so lists of many millions of items are slow.
 
 use super::connection::Commands;
 

@@ -16,7 +16,7 @@ pub(super) struct Progress {
     visited: u64,
     copied: u64,
     omissions: u64,
-    /// By the target, while keys were copied into its caches.
+    /// How many keys the target has evicted during the copy into its caches.
     evicted: u64,
     began: Instant,
     is_terminal: bool,
@@ -57,7 +57,7 @@ impl Progress {
         self.omissions += 1;
         self.hide();
         match output::line(format_args!("left out {what}: {why}")) {
-            // The copy must not end as a success because nobody reads the list.
+            // The copy goes on if the output is closed. `Closed` would end it early, with the exit code 0.
             Err(CliError::Closed) => Ok(()),
             printed => printed,
         }
@@ -108,7 +108,7 @@ impl Progress {
 }
 
 impl Drop for Progress {
-    /// An error gets a line of its own.
+    /// Clears the bar, so that an error message gets a line of its own.
     fn drop(&mut self) {
         self.hide();
     }

@@ -46,7 +46,7 @@ impl KeySelection {
         pattern
     }
 
-    /// Says that the source has no such key. That is a failure only if the option looks mistaken.
+    /// Reports that no key of the source matches. Fails only if the option looks mistaken.
     pub(super) fn report_no_match(&self) -> Result<(), CliError> {
         let option = if matches!(self, Self::Prefix(_)) { "--prefix" } else { "--pattern" };
         let finding = format!("no key of FROM matches {option} '{}'", shown_bytes(self.text()));

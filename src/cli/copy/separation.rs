@@ -13,6 +13,10 @@
 //!
 //! In the second row, neither can be a successor: each would have started after the other. In the third row, and if one
 //! node is too old to tell boots, the copy needs a proof: a key that all peers of the target have and the source lacks.
+//!
+//! If `INFO` shows no relation, a test key at the target gets half a second to appear at the source. That is the only check behind
+//! a proxy, between two nodes that are too old to tell boots, and between nodes that don't list each other and have heard from no
+//! common peer.
 
 use std::time::Duration;
 

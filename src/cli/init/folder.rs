@@ -42,7 +42,7 @@ pub(super) struct SharedFiles {
     pub(super) tokens: String,
 }
 
-/// The settings that a new folder has of its own, or gets with the members.
+/// The settings that `config.template` has. All others count as added by the user.
 const OF_TEMPLATE: &str = "node_id cluster peers removed redis_ordered redis_ordered_majority redis_cache redis_cache_max_bytes \
                            peer_listen listen redis_listen redis_advertise data_dir secret_file tokens_file tls_cert_file \
                            tls_key_file tls_ca_file";
@@ -127,7 +127,8 @@ impl MemberSettings {
         self.redis_cache_max_bytes.as_ref().map_or("1GiB".into(), Value::to_string)
     }
 
-    /// Keeps only the added settings that suit a new host, because all these folders have the same. Returns the names of the others.
+    /// Keeps only the added settings that a new host should get: those with the same value in all `folders`, except for
+    /// [`OF_ONE_HOST`]. Returns the names of the other added settings.
     pub(super) fn keep_common(&mut self, folders: &[HostFolder]) -> BTreeSet<String> {
         let is_common =
             |key: &String, value: &String| folders.iter().all(|folder| folder.settings.added.get(key) == Some(value));
@@ -245,7 +246,7 @@ impl HostFolder {
         Ok(Self { name, host, settings })
     }
 
-    /// Returns the path of a file, from the cluster's directory.
+    /// Returns the path of a file in this folder, relative to the cluster's directory.
     pub(super) fn file(&self, name: &str) -> PathBuf {
         self.name.join(name)
     }

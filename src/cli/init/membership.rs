@@ -68,8 +68,8 @@ struct MemberChange<'a> {
 }
 
 impl MemberChange<'_> {
-    /// A removed node stops first: the others refuse its writes once they restart. A new node starts last: it gets its data
-    /// only from nodes that list it.
+    /// Returns the steps for the operator, in order. A removed node stops first: the others refuse its writes once they restart.
+    /// A new node starts last: it gets its data only from nodes that list it.
     fn steps(&self, dir: &Path) -> Result<Vec<String>, CliError> {
         let load_variables = format!("\n     . {}", shell_word(&dir.join(CLIENT_ENV))?);
         let mut steps = Vec::new();

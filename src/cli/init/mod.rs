@@ -174,7 +174,7 @@ fn lists(databases: &str, number: &str) -> bool {
     databases == "all" || databases.split(',').any(|listed| listed == number)
 }
 
-/// Returns a line for the first database of each kind that the cluster has.
+/// Returns an example URL for each kind of database that the cluster has: local, cache and ordered.
 fn redis_urls(init: &InitArgs, host: &SiteHost) -> String {
     let variable_for = |database: usize| match database.to_string() {
         number if lists(&init.cache, &number) => "CACHE_URL",
@@ -213,7 +213,7 @@ fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     )
 }
 
-/// The node's user can't read the private files of the folder's owner, so it gets copies in a volume.
+/// Copies the node's files into a volume, because the node's user can't read the private files of the folder's owner.
 fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
     if [CLIENT_ENV, COMPOSE].iter().any(|name| volume.join(name).exists()) {
         return Err(CliError::Usage(format!("{} has original files: --dir must name a volume", volume.display())));

@@ -6,7 +6,7 @@ use toml_edit::{Array, Item, RawString, Value};
 
 use crate::comma_separated;
 
-/// Returns the list of a setting. It first makes one of a number, or of a text with commas.
+/// Returns a setting as a list. A number or a text with commas is first converted to a list, in place.
 pub(super) fn of_setting(setting: &mut Item) -> Option<&mut Array> {
     let value = setting.as_value_mut()?;
     let mut list: Array = match &*value {
@@ -25,7 +25,7 @@ fn text(raw: Option<&RawString>) -> String {
     raw.and_then(RawString::as_str).unwrap_or_default().to_owned()
 }
 
-/// Removes the first such entry, with the comments above and beside it.
+/// Removes the first entry for which `is_removed` is true, with the comments above and beside it.
 pub(super) fn remove(list: &mut Array, is_removed: impl Fn(&str) -> bool) {
     let Some(index) = list.iter().position(|entry| entry.as_str().is_some_and(&is_removed)) else { return };
     let removed = list.remove(index);

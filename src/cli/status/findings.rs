@@ -52,7 +52,7 @@ impl StatusFinding {
         let style = if self.severity == "critical" { BAD } else { WAITING };
         let severity = shown(&self.severity.to_uppercase());
         let mut heading = format!("{style}{severity:LABEL_COLUMNS$}{}{style:#}", shown(&self.kind));
-        // The count of conflicts is one of keys, and the message has it.
+        // For conflicts, `count` is a number of keys, which the message already shows.
         if let Some(count) = self.count.filter(|_| self.kind != "conflicts") {
             heading += &format!(", {}", counted(count, "time"));
         }

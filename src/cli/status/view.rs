@@ -164,7 +164,7 @@ impl StatusAnswer {
         self.nodes.iter().find(|node| node.is_self)?.facts.as_ref()
     }
 
-    /// Returns the link from the asked node to this one.
+    /// Returns the link from the asked node to `node`.
     fn link_to(&self, node: &StatusNode) -> Option<&StatusLink> {
         let own = self.own_report().filter(|_| !node.is_self)?;
         own.links.iter().find(|link| link.address == node.address || (link.to.is_some() && link.to == node.node))

@@ -28,7 +28,7 @@ use crate::common::refusals::refusals;
 use crate::common::view::NO_STORE;
 use crate::common::{blocking, query, sse};
 
-/// Concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
+/// The limit for concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
 pub(super) const MAX_BACKUPS: usize = 2;
 
 /// The size of one part.
@@ -84,7 +84,7 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
 /// Refuses a backup that would look complete although it lacks the cluster's data.
 async fn check_caught_up(node: &NodeHandle) -> Result<(), Problem> {
     node.health().wait_for_catch_up().await;
-    // No peer sends a removed node anything, and a backup saves the writes that only this node has.
+    // A removed node can never catch up. Its backup is allowed, because it saves the writes that only this node has.
     let catch_up = if node.health().is_removed() { CatchUp::CutOff } else { node.health().catch_up() };
     let why = match catch_up {
         _ if node.health().is_receiving_state() => "this node is receiving a state transfer",
@@ -113,7 +113,7 @@ struct BackupChunk {
     is_last: bool,
 }
 
-/// Returns `None` if the backup is cut off. The log says why, unless the client has closed the connection.
+/// Sends the backup in parts. Returns `None` if it is cut off. The log says why, unless the client has closed the connection.
 async fn send(
     state: &AdminState,
     access: &KeyAccess,

@@ -24,7 +24,7 @@ use crate::common::refusals::refusals;
 use crate::common::view::{self, ValueBudget, vector};
 use crate::common::{blocking, params, query};
 
-/// Concurrent requests. Each reads the whole store.
+/// The limit for concurrent requests. Each reads the whole store.
 pub(super) const MAX_WALKS: usize = 2;
 
 const BUCKETS: usize = 256;
@@ -159,7 +159,7 @@ fn of_bucket(state: &AdminState, walk: &FingerprintWalk, bucket: u8) -> Result<B
 }
 
 fn instant(state: &AdminState, snapshot: &dyn Snapshot) -> Result<FingerprintInstant, Problem> {
-    // A context names only ops that are on a disk.
+    // The answer's context may name only ops that are on a disk, and writes to caches may have skipped their sync.
     if snapshot.last_synced().is_some() {
         state.node.disk().sync_log()?;
     }

@@ -2,6 +2,10 @@
 //!
 //! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither needs a peer.
 //! `/readyz/strict`: whether it has also caught up. `/metrics`: all metrics of the node, for Prometheus.
+//!
+//! With ordered databases, `/readyz/strict` fails after a start until the node votes and has caught up, so that a rolling restart
+//! keeps a majority. But a node must stay in service for HTTP without a majority. So the check also passes if the node reaches no
+//! node with a primary, if the group can't admit it yet, or if its Raft has ended. A later loss of the majority does not fail it.
 
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
@@ -94,7 +98,7 @@ pub(super) async fn strictly_ready(state: SharedAdminState) -> Result<Healthy, P
     let healthy = ready(state).await?;
     let health = node.health();
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
-    // Both waits can end at any moment. So the reason is read first, and the state decides.
+    // The waits for peers and for the group can end at any moment. Read after the state, the reason could name the wrong one.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {
         "this node waits for the group of its ordered databases: it has no primary yet, does not vote yet, or lags"
     } else {

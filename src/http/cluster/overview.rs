@@ -32,7 +32,7 @@ use crate::common::{blocking, query};
 /// How long the first event of a stream waits for the reports of peers, because a person may be waiting for the page.
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Concurrent streams of events.
+/// The limit for concurrent streams of events.
 pub(super) const MAX_WATCHERS: usize = 64;
 
 /// The shortest and the longest pause between events. Only a link that fails or recovers is shown earlier.

@@ -270,7 +270,7 @@ pub(super) async fn status(State(state): SharedClusterState, request: Request) -
 }
 
 fn report(node: &NodeHandle, revision: Option<&'static str>, access: &KeyAccess) -> Result<StatusView, Problem> {
-    // Read first, so that a node that has caught up shows what it got.
+    // The state is read before the view, so that an answer that says "caught up" also shows the ops that the node has received.
     let state = node.health().state().name();
     let caught_up = !node.health().catch_up().is_behind();
     let view: &View = &node.view();

@@ -1,4 +1,6 @@
 //! How busy and how full a node is, as `/cluster` shows it.
+//!
+//! The number of requests leaves out health checks, the other calls for operators, and replication.
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::report::UsageReport;

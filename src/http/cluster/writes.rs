@@ -175,7 +175,8 @@ fn on_this(own: &NodeReport, now: WallMs) -> WriteNodeView {
     }
 }
 
-/// Uses the peer's report about the write, or its last statement if there is no report or the statement is newer.
+/// Describes the write at one peer. Uses the peer's receipt, or else its last known version vector. The vector also wins if it
+/// includes a write that the receipt lacks.
 fn on_peer(view: &View, index: usize, report: Option<&PeerReport>, why: Option<String>, dot: Dot) -> WriteNodeView {
     let link = &view.links[index];
     let report = report.filter(|report| link.node.is_none_or(|node| node.0 == report.content.node));

@@ -139,7 +139,7 @@ fn is_json(content_type: &str) -> bool {
 
 /// Returns the strong entity tag of a body: a hash of its bytes.
 pub(crate) fn etag(body: &[u8]) -> HeaderValue {
-    // `format!` would take a fifth of a read's handler.
+    // `format!` would take a fifth of the time of a read's handler.
     let mut tag = [b'"'; 34];
     for (digits, byte) in tag[1..].chunks_exact_mut(2).zip(xxh3_128(body).to_be_bytes()) {
         digits.copy_from_slice(&[byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]));

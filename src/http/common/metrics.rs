@@ -2,6 +2,8 @@
 //!
 //! Clients can't choose labels: each has a fixed set of values. To count a request takes no lock and allocates nothing,
 //! except for the first one with its labels.
+//!
+//! The duration of requests leaves out invalid HTTP, refused connections, the requests of peers, and the files of the console.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;

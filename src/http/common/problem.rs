@@ -211,7 +211,7 @@ impl From<SubmitError> for Problem {
             }
             // No request of this API removes expired values.
             SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
-            // Released clients know this kind, and write to another node.
+            // A removed node also answers `ReadOnly`, because released clients know that kind, and then write to another node.
             SubmitError::Refused(WriteError::ReadOnly) | SubmitError::Removed(_) => Self::new(Kind::ReadOnly, detail),
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {

@@ -26,7 +26,8 @@ use super::routes::{self, PATHS};
 /// The header that names a client's trace.
 const TRACE_PARENT: &str = "traceparent";
 
-/// Probes, scrapers and the console poll these routes. Their spans would hide the others.
+/// Probes, scrapers and the console poll these routes. Their spans would hide the others. The console marks its other reads as
+/// not sampled, and the `parentbased_` samplers respect that mark.
 const UNTRACED: [&str; 10] = [
     routes::LIVEZ,
     routes::READYZ,

@@ -20,7 +20,7 @@ pub(crate) struct ValueReader<'a> {
     now: WallMs,
     max_bytes: usize,
     room: ValueBudget,
-    /// Finding a collection too large costs as much as a full answer, so an answer does it only once.
+    /// Whether a collection was too large. Finding that out costs as much as a full answer, so the reader then tries no other.
     has_met_too_large: bool,
 }
 

@@ -239,8 +239,8 @@ impl ValueBudget {
         self.left == 0 && !self.empty
     }
 
-    /// Takes room for a value, and returns whether it fits. The first always does; after one that did not, only empty
-    /// ones.
+    /// Takes room for a value, and returns whether it fits. The first value always fits. Once a value has not fitted, only empty
+    /// values do.
     pub(crate) fn takes(&mut self, bytes: usize) -> bool {
         let fits = self.empty || bytes <= self.left;
         self.left = if fits { self.left.saturating_sub(bytes) } else { 0 };

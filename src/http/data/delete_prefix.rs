@@ -154,7 +154,7 @@ struct DeleteBatch {
     /// How many of the keys have a live value.
     deleted: usize,
     more: bool,
-    /// The ordered databases that it has passed over.
+    /// The ordered databases whose keys were skipped, because the request does not name them.
     spared: Vec<usize>,
 }
 
@@ -184,7 +184,7 @@ impl DeleteBatch {
         let mut walk = snapshot.walk(&scope.prefix, None);
         while let Some((key, siblings)) = walk.next().transpose()? {
             let database = database_of(&key);
-            // A prefix that names no other database is one of database 0.
+            // Skips the databases that must stay. Database 0 is never skipped: a prefix that reaches its keys counts as naming it.
             if scope.database.map_or_else(|| is_ordered(database), |named| named != database)
                 && let Some(end) = skip_database(&key)
             {

@@ -1,4 +1,7 @@
 //! Lists keys in byte order, a page at a time. `GET /keys` has all keys; `GET /conflicts` has those with several siblings.
+//!
+//! With `needs_choice`, a request for conflicts reads at most 1,000 keys. The number `conflicts` in `/status` also counts the keys
+//! that the list omits.
 
 mod search;
 mod shape;
@@ -94,7 +97,7 @@ struct ListedKeyView {
 #[derive(Clone, Copy)]
 struct KeyColumns {
     resolve: Resolve,
-    /// Without it, the page has no values.
+    /// The encoding of values; `None` if the page shows no values.
     encoding: Option<Encoding>,
     has_details: bool,
 }

@@ -215,7 +215,7 @@ fn response_of(
 ) -> Response {
     let mut response = (status, Body::from(body)).into_response();
     let headers = response.headers_mut();
-    // Later layers add some, too.
+    // Leaves room for the headers that the caller and later layers add.
     headers.reserve(10);
     headers.insert(CONTENT_TYPE, kind);
     headers.insert(CACHE_CONTROL, NO_STORE);

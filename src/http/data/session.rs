@@ -1,8 +1,8 @@
 //! Sessions: a request that carries a causal context is answered from a state that includes it. The answer carries
 //! the context of that state.
 //!
-//! A context names only ops that are on a disk, because no node could ever reach one that a power cut has taken. So a read of a
-//! cache waits for a sync. Any other read leaves the last writes to caches out of its context.
+//! A context names only ops that are on a disk. Otherwise a power cut could lose one of them, and no node could ever reach the
+//! context. So a read of a cache waits for a sync. Any other read leaves the unsynced writes to caches out of its context.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl RequestSession {
         }
     }
 
-    /// Like [`state`](Self::state), on a blocking thread. A read of many keys takes its state only when it has its turn.
+    /// Like [`state`](Self::state), on a blocking thread. So a read of many keys holds no snapshot while it waits for its turn.
     pub(super) fn blocking_state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
         Handle::current().block_on(self.state(state, scope))
     }
@@ -107,7 +107,7 @@ impl ReadScope<'_> {
         }
     }
 
-    /// A listing saves no key from eviction.
+    /// Marks the keys as recently read, which delays their eviction from a cache. A listing by prefix marks none.
     fn note_use(self, node: &NodeHandle) {
         let note = |key: &str| node.caches().note_use(key);
         match self {

@@ -25,9 +25,9 @@ const GC_READ_PER_TRIM_BYTES: usize = 16 << 20;
 pub(crate) struct CommitState {
     pub(super) appender: Appender,
     pub(super) keys: Arc<KeyStore>,
-    /// As of the last commit.
+    /// The checkpoint of the last commit.
     pub(super) checkpoint: Checkpoint,
-    /// The version vector of the last commit with a sync, if others have followed it.
+    /// The version vector of the last synced commit; `None` unless commits without a sync have followed it.
     pub(super) last_synced: Option<Arc<VersionVector>>,
     pub(super) ancestry: Ancestry,
     /// The version vector of the ops that the state includes but the log does not have.
@@ -54,7 +54,7 @@ impl CommitState {
             engine.directory.allow_caches()?;
         }
         let durable = appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, floor))?;
-        // Writes to caches can wait for the node's regular check of its directory.
+        // A commit to caches skips this check, and leaves it to the node's regular check of its directory.
         if !batch.skips_sync {
             engine.directory.check_lock()?;
         }
@@ -112,7 +112,7 @@ impl CommitState {
         Ok(self.floor.clone())
     }
 
-    /// Replaces the state with a built one.
+    /// Replaces the state with the one that a state transfer has built.
     pub(super) fn install(
         &mut self,
         builder: StateBuilder,

@@ -29,7 +29,7 @@ struct OpenJournal {
 }
 
 impl DiskStorage {
-    /// A node must use only one at a time.
+    /// Returns a handle of the journal. A node must use only one handle at a time.
     pub fn journal(&self) -> JournalFile {
         JournalFile { directory: self.generations.directory.clone(), open: None }
     }

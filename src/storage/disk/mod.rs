@@ -280,7 +280,7 @@ impl DiskStorage {
     }
 
     /// Checks that no other program has taken away a part of the directory that the next start needs. After an error, all
-    /// commits fail. A commit checks only the lock, and that its file exists.
+    /// commits fail. A commit itself checks only the lock file, and that its log file exists.
     pub fn check_in_place(&self) -> Result<(), StorageError> {
         let mut commits = self.lock_commits()?;
         let checks = [
@@ -297,7 +297,7 @@ impl DiskStorage {
         self.generations.directory.is_new()
     }
 
-    /// Ends [`is_new`](Self::is_new), durably.
+    /// Records durably that the store is no longer [new](Self::is_new).
     pub fn note_joined(&self) -> Result<(), StorageError> {
         self.generations.directory.set_new(false).map_err(StorageError::File)
     }
@@ -391,7 +391,7 @@ impl Storage for DiskStorage {
         if keys.engine().wants_flush() {
             keys.engine().seal_if_room(checkpoint);
         }
-        // The present snapshot still reads the tables from before the last compaction.
+        // Publishes a new snapshot, because the present one keeps the tables from before the last compaction on the disk.
         self.publish(&commits);
         let through = self.shared.holds.lowest(|| through);
         let ends =

@@ -29,7 +29,7 @@ pub(crate) struct DiskSnapshot {
     position: u64,
     vector: VersionVector,
     last_synced: Option<Arc<VersionVector>>,
-    /// Names the tables that the snapshot reads, or older ones.
+    /// The version of the engine's tables when the snapshot was taken. It may lag behind the tables that the snapshot reads.
     tables_version: u64,
     keys: Arc<KeyStore>,
 }

@@ -11,6 +11,9 @@
 //!
 //! Claims don't add up, because a node stages one large write at a time. Each budget keeps an eighth of its limit, so that small
 //! requests go on.
+//!
+//! A large op or HTTP write claims [`WRITE_FACTOR`] times its weight. A Redis command does not know its weight in advance, so it
+//! claims for a write of `CAUSEWAY_MAX_RESULT_BYTES`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub use self::account::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
 use self::waitlist::Waitlist;
 
-/// One user's access to a limit of bytes.
+/// A limit of bytes, as one *user* sees it. A user is a part of the node, such as the HTTP port or the Redis port.
 #[derive(Debug)]
 pub struct Budget {
     account: Arc<Account>,
@@ -33,7 +33,7 @@ pub struct Budget {
 #[derive(Debug, Default)]
 struct BudgetUser {
     used: AtomicUsize,
-    /// Ranked by their size.
+    /// The buffers that wait for room, the smallest first.
     waiting_buffers: Waitlist,
     waiting_conditions: Waitlist,
     overdraft: Arc<Mutex<()>>,
@@ -47,7 +47,7 @@ impl BudgetUser {
 }
 
 impl Budget {
-    /// Returns a budget that no claim reduces.
+    /// Returns a budget with an unlimited account of its own, so that no [`Claim`] reduces it.
     pub fn new(limit: usize) -> Arc<Self> {
         Account::unlimited().budget(limit)
     }
@@ -73,7 +73,8 @@ impl Budget {
         self.admits(self.used(), bytes)
     }
 
-    /// Whether a buffer that can't wait fits beside this user's others. Alone, one of any size fits: else it could never be served.
+    /// Whether a buffer that can't wait fits beside the `others` bytes of this user. A lone buffer of any size fits, because it
+    /// could otherwise never be served.
     fn admits(&self, others: usize, bytes: usize) -> bool {
         others == 0 || others + bytes <= self.capacity()
     }
@@ -115,7 +116,7 @@ pub struct Lease {
     pub budget: Arc<Budget>,
     allowance: usize,
     counted: usize,
-    /// Kept until the buffer is within its allowance again.
+    /// The right to stay outside of the budget. The lease keeps it until the buffer is within its allowance again.
     overdraft: Option<OwnedMutexGuard<()>>,
 }
 
@@ -125,7 +126,7 @@ impl Lease {
         self.counted
     }
 
-    /// The bytes that others could use without this buffer.
+    /// The bytes that this lease takes from the budget: none while it has the overdraft.
     pub fn charged(&self) -> usize {
         if self.is_overdraft() { 0 } else { self.counted }
     }
@@ -165,7 +166,7 @@ impl Lease {
         self.budget.own.used.fetch_add(bytes, SeqCst) + bytes
     }
 
-    /// Whether the buffer may stay.
+    /// Whether the buffer is within the budget's capacity, is its user's only one, or is not charged.
     pub fn fits(&self) -> bool {
         self.charged() == 0 || self.budget.admits(self.budget.used() - self.counted, self.counted)
     }
@@ -194,7 +195,7 @@ impl Lease {
         self.budget.own.waiting_buffers.would_be_first(counted) && self.take_room(counted)
     }
 
-    /// Resizes the lease if the overdraft is free. Returns whether it is.
+    /// Takes the overdraft and resizes the lease, unless the overdraft is in use. Returns whether it was resized.
     pub fn try_overdraw(&mut self, bytes: usize) -> bool {
         self.budget.own.overdraft.clone().try_lock_owned().map(|overdraft| self.overdraw(overdraft, bytes)).is_ok()
     }
@@ -210,7 +211,7 @@ impl Lease {
         self.count_if(counted, |others| others + counted + counted / 4 <= capacity)
     }
 
-    /// `fits` gets the bytes of the user's other buffers.
+    /// Sets the counted bytes if `fits` allows that, and returns whether it did. `fits` gets the bytes of the user's other buffers.
     fn count_if(&mut self, counted: usize, fits: impl Fn(usize) -> bool) -> bool {
         let resized = |used| Some(used - self.counted).filter(|others| fits(*others)).map(|others| others + counted);
         let has_room = self.budget.own.used.fetch_update(SeqCst, SeqCst, resized).is_ok();

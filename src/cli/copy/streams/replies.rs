@@ -1,4 +1,4 @@
-//! What the source says of a stream.
+//! Parses the source's replies about a stream: those of `XINFO`, `XRANGE` and `XPENDING`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -58,7 +58,7 @@ impl SourceStream {
 pub(super) struct SourceGroup {
     pub(super) name: Vec<u8>,
     pub(super) last_delivered_id: SourceId,
-    /// It is -1 if the source does not know it.
+    /// How many entries the group has read; -1 if the source does not know.
     pub(super) entries_read: i64,
     lag: Option<i64>,
     /// How many copied entries have an id above the last delivered one.
@@ -88,8 +88,8 @@ impl SourceGroup {
         }
     }
 
-    /// Returns whether a node has yet to deliver entries below the last delivered id. The lag may count entries that were
-    /// trimmed unread, but such a trim leaves none below that id.
+    /// Returns whether the group has yet to get entries below its last delivered id, which happens only if the source is a node.
+    /// The lag may also count entries that were trimmed unread, but such a trim leaves no entry below that id.
     pub(super) fn awaits_late_entries(&self) -> bool {
         self.has_entries_behind && self.lag.is_some_and(|lag| lag > self.entries_ahead)
     }

@@ -55,7 +55,7 @@ impl StatusAnswer {
         Some(lines.join("\n"))
     }
 
-    /// Returns the group as its primary reports it, or else as the member that is nearest to that.
+    /// Returns the group from the best fresh report. It prefers a node that has a primary, then a higher term, then the primary itself.
     fn best_informed_group(&self) -> Option<&StatusGroup> {
         let rank = |node: &&StatusNode| {
             node.group().map(|group| (group.standing == Standing::Led.name(), group.term, group.primary == node.node))

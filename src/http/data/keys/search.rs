@@ -10,7 +10,7 @@ use causeway_storage::{Snapshot, StoredKeys};
 use crate::common::problem::Problem;
 use crate::common::query;
 
-/// The work of one request. Each key that it reads is a step.
+/// The limit for the work of one request. Each key that it reads is a step.
 const MAX_STEPS: usize = 10_000;
 /// Reading or comparing so many bytes counts as one more step.
 const BYTES_PER_STEP: usize = 4 << 10;
@@ -29,7 +29,7 @@ impl KeySearch {
         }
         let database = database.map_or(Ok(0), query::database)?;
         let text = pattern.unwrap_or("*");
-        // A pattern is escaped like a name. Only database 0 has further rules, which a pattern does not need.
+        // Unescapes the pattern like a key of database 1. Database 0 has further escapes, which a pattern does not need.
         let pattern = name_of(&[DATABASES[1], text].concat()).into_owned();
         if Glob::new(&pattern).is_err() {
             let expected = format!("a pattern of at most {} bytes", Glob::MAX_BYTES);
@@ -38,7 +38,7 @@ impl KeySearch {
         Ok(Some(Self { database, pattern }))
     }
 
-    /// Returns a prefix of all matching keys that have `prefix`. It is at least as long as that one.
+    /// Returns the prefix to walk over: the fixed start of the pattern as a stored key if that begins with `prefix`, or else `prefix`.
     pub(super) fn narrow(&self, prefix: &str) -> String {
         let own = stored_prefix(self.database, &Glob::checked(&self.pattern).prefix());
         if own.starts_with(prefix) { own } else { prefix.to_owned() }

@@ -128,7 +128,7 @@ impl<'a> KeyEntries<'a> {
         let key = &*entry.key;
         let mut replaces = entry.replaces.clone();
         let mut written = match &entry.value {
-            // Clients never see a part. An add has no sum if its counter had expired when the op arrived.
+            // Clients see a counter's sum, never one node's part. An add has no sum if its counter had expired when the op arrived.
             _ if entry.is_add() => sum.map(|sum| EntryView::of_sum(key, sum)),
             Some(Value::String(string)) => Some(EntryView::of_value(key, &ShownValue::String(string.clone()))),
             _ => None,
@@ -166,7 +166,7 @@ impl<'a> KeyEntries<'a> {
         Ok(())
     }
 
-    /// Appends the entries, the written value last. The removal of hidden elements has none.
+    /// Appends the entries to `views`, the written value last. Appends nothing if the op only removes hidden elements.
     fn finish(self, entry: &'a Entry, views: &mut Vec<EntryView<'a>>) {
         let Self { written, rests, replaces } = self;
         let is_delete = rests.is_empty() && (!entry.changes_elements() || !replaces.is_empty());

@@ -135,7 +135,7 @@ impl ExpiryMetrics {
     }
 }
 
-/// Logs what is in force, and what will not work.
+/// Logs which certificates are in force, and the warnings about them.
 fn log_material(what: &str, material: &TlsMaterial) {
     let (expires, first_to_expire) =
         material.first_to_expire().map(|first| (first.validity.not_after, first.name)).unzip();
@@ -145,7 +145,7 @@ fn log_material(what: &str, material: &TlsMaterial) {
     material.warnings(unix_time()).iter().for_each(|warning| tracing::warn!("{warning}"));
 }
 
-/// Logs the warnings that time alone brings about, after the time `checked`.
+/// Logs a warning whenever a certificate nears or passes its expiry. `checked` is the Unix time of the last check.
 async fn keep_checking_dates(tls: ActiveTls, mut checked: i64) {
     let mut material = Arc::default();
     let mut certificates = Vec::new();

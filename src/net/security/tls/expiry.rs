@@ -36,7 +36,7 @@ impl TlsMaterial {
         dates.find(|dates| !(dates.not_before..=dates.not_after).contains(&now))
     }
 
-    /// Leaves out certificates whose dates can't be read.
+    /// Returns the node's chain and the trusted authorities. Leaves out certificates whose dates can't be read.
     pub(crate) fn dated_certificates(&self) -> impl Iterator<Item = DatedCertificate> {
         let chain = self.identity.iter().flat_map(|identity| identity.chain.iter().zip(1..));
         let chain = chain.map(|(certificate, number)| match number {
@@ -59,7 +59,7 @@ fn dated(certificate: &CertificateDer<'_>, name: String, remedy: &'static str) -
     Some(DatedCertificate { name, validity: validity(certificate)?, remedy })
 }
 
-/// `number` is the certificate's place in its file.
+/// Names a certificate in a message: by its common name, or else by `number`, its place in its file.
 fn label(certificate: &CertificateDer<'_>, number: usize) -> String {
     common_name(certificate).map_or_else(|| format!("number {number}"), |name| format!("'{name}'"))
 }

@@ -175,9 +175,9 @@ fn bad_certificate(why: &CertificateError) -> InvalidTlsFile {
 /// The certificates and keys that a node uses for TLS; none by default.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct TlsMaterial {
-    /// Shown by the node's listeners, and in its calls to peers.
+    /// The certificate that the node shows at its listeners, and in its calls to peers.
     pub identity: Option<CertifiedIdentity>,
-    /// Must have issued the certificates that peers show.
+    /// The authorities of which one must have issued a peer's certificate.
     pub authorities: Option<TrustedAuthorities>,
 }
 
@@ -205,7 +205,7 @@ fn shown_time(at: i64) -> String {
     at.map_or_else(|| "a time far away".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
 }
 
-/// The warnings about dates report these already.
+/// Whether an error is about a certificate's dates. [`TlsMaterial::warnings`] has separate warnings for those.
 fn is_validity_error(why: &CertificateError) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     matches!(why, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })

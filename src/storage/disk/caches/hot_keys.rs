@@ -81,7 +81,7 @@ impl<V: Cached> HotKeyCache<V> {
         }
     }
 
-    /// Updates the cache for a commit up to `position`, before that is visible. `None` if the new value is not known.
+    /// Updates the cache for the commit that ends at `position`, before readers see it. `value` is `None` if it is not known.
     pub(crate) fn replace(&self, key: &str, position: u64, value: Option<&V>) {
         let mut shard = self.shard(key);
         shard.changed = position;

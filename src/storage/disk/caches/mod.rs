@@ -1,4 +1,10 @@
-//! What spares a read the engine, or a part of its records. All of it is in memory, and may be lost at any time.
+//! The caches that save reads of the engine. They are only in memory, and may lose an entry at any time.
+//!
+//! | cache | saves | a write |
+//! |---|---|---|
+//! | hot keys | finding and decoding the record of a key | updates the entry |
+//! | small collections | the read of a range, for a hash or a set of up to 64 elements | removes the entry |
+//! | empty ranges | walks over the engine's tombstones, masked records and hidden elements | cuts the range |
 
 pub(super) mod empty_ranges;
 pub(super) mod hot_keys;

@@ -32,7 +32,7 @@ pub(crate) struct LockedDirectory {
     /// The content of the identity file.
     pub(super) identity: Mutex<StoredIdentity>,
     has_hard_links: OnceLock<bool>,
-    /// The log and the engines of all generations share them.
+    /// The syncs of the op log. The log and the engines of all generations share this state.
     pub(super) log_syncs: Arc<LogSyncs>,
     /// Holds the lock while it is open.
     lock: File,
@@ -215,7 +215,7 @@ fn create_dir_durably(path: &Path) -> io::Result<()> {
     }
 }
 
-/// A cache may expire between a write and its read. It will not do so in each round.
+/// How often the test of hard links writes and reads. A file system's stale cache may expire in time for one read, but not for all.
 const LINK_TEST_ROUNDS: u8 = 8;
 
 /// Returns whether both names of a hard link show each write at once. Logs the reason if not.
@@ -283,7 +283,7 @@ pub(super) fn space(path: &Path) -> io::Result<DiskSpace> {
     Ok(DiskSpace { size: bytes(found.f_blocks), free: bytes(found.f_bavail) })
 }
 
-/// `path` is named if the error names no file itself.
+/// Converts an I/O error into one of opening the store. It names `path`, unless the error already names a file.
 pub(super) fn io_error(path: &Path, error: io::Error) -> OpenError {
     OpenError::Io { source: files::named(path, error) }
 }

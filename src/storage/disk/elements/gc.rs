@@ -1,5 +1,6 @@
-//! Garbage collection of elements. A *sweep* rewrites the records in some ranges as readers see them, and then drops its mask.
-//! That changes nothing for readers, so it needs no op and no peer. A sweep without a removal [migrates](crate::disk::migration::elements) records.
+//! Garbage collection of elements. A bulk removal leaves their records in place, and a *mask* hides them from readers.
+//! A *sweep* rewrites the records in some ranges as readers see them, and then drops the mask. That changes nothing for readers,
+//! so it needs no op and no peer. A sweep without a removal [migrates](crate::disk::migration::elements) records.
 //!
 //! A sweep is a record of the engine, which each step changes together with the elements. So it survives any restart.
 
@@ -19,11 +20,11 @@ use crate::disk::engine::{Engine, EngineWrite, UserKey};
 use crate::disk::migration::elements::ElementLayout;
 use crate::disk::record::{self, RecordKey};
 
-/// What one step reads. Commits wait only while it writes.
+/// The limits for the records that one step reads. Commits wait only while the step writes.
 const STEP_RECORDS: usize = 1_024;
 const STEP_BYTES: usize = 8 << 20;
 
-/// More elements than a pop reads ahead.
+/// How many elements `find_gaps` reads from each end of a collection. This is more than a pop reads ahead.
 const GAP_SEARCH_ELEMENTS: usize = 64;
 
 /// Records of the engine; `None` deletes one.
@@ -78,7 +79,8 @@ impl Engine {
         self.find_gaps()
     }
 
-    /// Gaps are not stored. A read from both ends of each masked collection finds the outer ones again, before a write has to.
+    /// Finds the *gaps* at both ends of each masked collection: the ranges of removed records that reads skip. Gaps are not stored,
+    /// so the first write after a start would otherwise have to walk over these records.
     fn find_gaps(&self) -> Result<(), StorageError> {
         let version = self.now();
         for (_, Sweep { removal, ranges }) in &*self.sweeps.lock() {
@@ -100,7 +102,7 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
 }
 
 impl SweepStep {
-    /// Call between writes.
+    /// Begins a step of the sweep whose turn it is, if there is any sweep. Call between writes.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
         let mut sweeps = engine.sweeps.lock();
         let (id, sweep) = sweeps.front()?.clone();
@@ -121,7 +123,7 @@ impl SweepStep {
             bytes += value.len();
             let rewrites = self.rewrites(engine, &self.version, &key, &value)?;
             if !rewrites.is_empty() {
-                // A record of the reset index is empty, and depends on another.
+                // An empty record belongs to the reset index. It depends on its element's record, so `finish` checks it again.
                 self.found.push((key, (!value.is_empty()).then_some(rewrites)));
             }
         }
@@ -145,7 +147,7 @@ impl SweepStep {
         for (key, value) in all {
             write.put(&key, value.as_deref());
         }
-        // A step of the migration ends inside each large collection.
+        // Begins the block counts of large collections: some step of the migration ends inside each of them.
         if let (None, Some(next)) = (&self.sweep.removal, &self.next) {
             engine.begin_counts_of(next);
         }
@@ -173,7 +175,7 @@ impl SweepStep {
         Ok(())
     }
 
-    /// Returns the writes after which a record of the engine is as readers see it, and in its place.
+    /// Returns the writes that apply the masks to a record of the engine, and move it to its place in the current layout.
     fn rewrites(
         &self,
         engine: &Engine,

@@ -24,7 +24,7 @@ const TOMBSTONES: u8 = 0x90;
 const CARRIED: u8 = 0x91;
 const PARTS: u8 = 0x92;
 
-/// What the engine's keys of one client's key begin with.
+/// The prefix that all elements of one client's key have in the engine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ElementPrefix(Vec<u8>);
 
@@ -47,7 +47,7 @@ enum ResetListing {
     Part(Origin),
 }
 
-/// Returns them in order, and none twice.
+/// Returns the reasons for which the reset index lists a record, sorted and without duplicates.
 fn listings(record: &Siblings) -> impl Iterator<Item = ResetListing> {
     let mut all = Vec::from_iter(record.parts().map(|part| ResetListing::Part(part.dot.origin)));
     all.extend(ResetNeed::Carried.applies_to(record).then_some(ResetListing::Carried));
@@ -127,7 +127,7 @@ impl ElementPrefix {
         self.with(&[CARRIED], &[])..self.with(&[PARTS + 1], &[])
     }
 
-    /// Returns the parts of the reset index that list the elements with a need.
+    /// Returns the ranges of the reset index that list the elements to which `need` applies.
     pub(super) fn listed_for(&self, need: ResetNeed, kind: CollectionType) -> Vec<Range<Vec<u8>>> {
         let area = if let ResetNeed::Carried = need { CARRIED } else { PARTS };
         let all = self.with(&[area, kind as u8], &[])..self.with(&[area, kind as u8 + 1], &[]);
@@ -177,7 +177,7 @@ impl ElementPrefix {
                 put(&self.tombstone(name), None);
             }
         }
-        // Most increments leave the archives as they are, and so the listings of their parts.
+        // Most increments don't change the archived parts. Their listings then stay, so the archives need no unpacking.
         let [before, after] = match before.archives().eq(after.archives()) {
             true => [before, after].map(Cow::Borrowed),
             false => [before, after].map(Siblings::unpacked),

@@ -149,8 +149,8 @@ impl LockedDirectory {
         self.has_hard_links() && self.allow_out_of_line(POINTER_FORMAT)
     }
 
-    /// Raises the format for out-of-line values, and returns whether they may be written. They only save time, so they
-    /// never close the way back to the release that a directory came from.
+    /// Raises the format for out-of-line values, and returns whether they may be written. They only save time, so a directory
+    /// from an older release never leaves [`BASE_FORMAT`] for them: that release could no longer open it.
     fn allow_out_of_line(&self, needed: u32) -> bool {
         let StoredIdentity { format, began_empty, .. } = *self.identity.lock();
         (format > BASE_FORMAT || began_empty) && self.raise_format(needed).is_ok()

@@ -53,7 +53,7 @@ struct Recovery<'a> {
     engine: &'a Engine,
     /// The position of the engine's checkpoint. Ops up to there matter only if they have an idempotency key.
     after: u64,
-    /// As of the last commit.
+    /// The state that the replay has reached.
     recovered: Recovered,
     redo: ReplayedChanges<'a>,
 }
@@ -70,7 +70,7 @@ impl Replay for Recovery<'_> {
             return Ok(());
         }
         let Recovered { checkpoint, ancestry, .. } = &mut self.recovered;
-        // The node has applied the op to the same records before, within its limit.
+        // The replay needs no memory limit: the node has applied this op to the same records before, within its limit.
         let mut kept = KeptBytes::at_most(usize::MAX);
         self.redo.op(&op, |entry, records| {
             Ok(KeyBefore::read(entry, records, ancestry, &mut kept)?.apply(&op, position, entry))

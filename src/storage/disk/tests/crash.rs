@@ -120,7 +120,7 @@ fn unfinished_log_file_does_not_prevent_opening() {
     assert_eq!(values(&directory.open().0.siblings("k").unwrap()), ["v"]);
 }
 
-/// The end of a commit does not list the suspects, so a start finds them in the ops.
+/// A commit's record in the log does not list the *suspects*, the cache values that may be stale. A start finds them in the ops.
 #[test]
 fn search_after_a_flush_is_still_due_after_a_crash() {
     let caches = CacheSettings { databases: CacheDatabases(0b10), max_bytes: 1 << 20 };

@@ -1,6 +1,8 @@
 //! Judges what nodes show of one key that holds HyperLogLogs. The oracle knows commands, their times, and who had seen which.
 //! Its properties have the meaning of those for [data types](crate::data_types), with one exception to rule 1: a `PFADD` writes
 //! all elements that its node showed.
+//!
+//! Once a clock is wrong, the oracle no longer looks for lost elements or judges the expiry.
 
 use std::collections::BTreeMap;
 

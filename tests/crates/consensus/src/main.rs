@@ -8,6 +8,26 @@
 //! - The [`recorder`] has the trace, the violation and the [`coverage`].
 //!
 //! This program must not use the machine's clock, a thread within a run, or the order of a hash map.
+//!
+//! # Properties
+//! | property | what must hold |
+//! |---|---|
+//! | `linearizable` | the checker explains all replies, each client's read at its own node, and the final state |
+//! | `one-line` | each op of the group follows all earlier ones, also where no reply would show a fork |
+//! | `causal` | a command can read all local writes that its client has read. After the reply, the client's node shows all that the command could read |
+//! | `ordered` | with the majority setting, no batch runs apart. None runs as a local write once a group has answered |
+//! | `durable` | a node grants a vote or takes an entry only when its journal has it, and its store has all that the journal depends on |
+//! | `no-doubt` | a node that stays with the majority leaves a write in doubt only after a snapshot, a lost large reply, or half of a command |
+//! | `recovers`, `converges` | within 30 s of the last fault, the voters equal the list, each node answers a write, and all nodes have the same records |
+//! | `no-panic` | no task panics. The debug assertions of `openraft` and of the product are on |
+//!
+//! The simulation decides from its own faults, calls and disks which promises apply:
+//!
+//! - `linearizable` skips the keys of a batch that ran apart, or before the last node had the setting. Like `one-line`, it skips a
+//!   whole schedule that rolls a directory back, or that loses or removes most nodes at once. Such a cluster must still recover and converge.
+//! - After a directory is rolled back, `durable` is not checked, and Raft may end at a node. The operator then removes that
+//!   node's journal.
+//! - `no-doubt` is not checked while the members change, and while a replica is busy or its store stalls.
 
 mod availability;
 mod clients;

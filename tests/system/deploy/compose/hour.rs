@@ -3,6 +3,9 @@
 //!
 //! Each quarter has the same faults, so the last can be compared with the second; in the first, caches fill. Node 0 is never
 //! restarted, because that would hide a leak. `CAUSEWAY_TEST_PERCENT` shortens the run.
+//!
+//! The run also fails if a node refuses a command or ends by itself, or if its mean memory or disk is more than a tenth higher in
+//! the last quarter than in the second. A shortened run does not judge growth.
 
 mod applications;
 mod faults;

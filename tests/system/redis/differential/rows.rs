@@ -1,4 +1,8 @@
 //! Walks every row of the table of commands, with its example in `rows.txt`.
+//!
+//! Each example runs in a local database, in a cache, and at a follower of an ordered database, with RESP2 and RESP3. Its replies,
+//! keyspace notifications and invalidations must be those of `redis-server`, and so must `COMMAND INFO` and `COMMAND GETKEYS`.
+//! Tokens that lack a scope or a prefix must be refused.
 
 use std::collections::BTreeSet;
 

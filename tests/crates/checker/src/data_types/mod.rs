@@ -49,6 +49,18 @@
 //! | `touch-of-several` | A touch of a key with several counters or collections may be lost to a concurrent write. |
 //! | `wrong-clock` | Times can contradict the order in which nodes saw the writes. |
 //! | `old-forms` | The forms of an earlier [`Release`] keep their faults. |
+//!
+//! # How exact the oracle is
+//! The oracle knows the elements of a list by their values.
+//!
+//! | question | how exact the oracle is |
+//! |---|---|
+//! | replies, and what a node shows after its own write | exact: those of a model of one Redis server |
+//! | numbers and elements without ends | exact, at any size |
+//! | ends, the removal of expired values, partitions of a week | it computes what a node *must* show and what it *may* show |
+//! | `EXPIRE` of a counter and a concurrent plain number, on a node whose clock is behind one of them | only these bounds, because the sum may change |
+//! | the removal of a whole collection, at a node that writes old forms | it may be a clearing: it may take earlier writes that it had not seen, and increments that it had seen may return |
+//! | a key on which forms of 0.2.0 met concurrent writes or contexts | only replies, and that nodes with the same ops show the same |
 
 mod bounds;
 mod ends;

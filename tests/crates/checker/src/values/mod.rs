@@ -19,6 +19,15 @@
 //! | `messages-in-order` | A message is heard after those that its publisher had, and in the order of its op. |
 //! | `messages-arrive` | A process delivers the messages of each op that it commits, unless they are late. |
 //! | `late-messages` | A peer's message is dropped and counted if it is more than a minute old by cluster time. |
+//!
+//! The property `cluster-time` allows these errors:
+//!
+//! | node | ahead | behind |
+//! |---|---|---|
+//! | its clock is right, and at most one member's is wrong | none | see the next rows |
+//! | knows right clocks of a majority, from answers or as its own | 70 s | 70 s |
+//! | its clock is right or it removes a value, and a majority's clocks are right | 70 s | any |
+//! | at rest, after all clocks were corrected | 1 s | 1 s |
 
 pub mod journal;
 mod messages;

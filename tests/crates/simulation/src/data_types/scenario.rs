@@ -1,4 +1,7 @@
 //! Scenarios: the schedules for data types. Each has only some kinds of requests and faults, so that these meet often.
+//!
+//! In most schedules, a removal counts as large above one, two or three elements. Scores are quarters, so their sums are exact.
+//! The schedules have no rounding and no infinite scores.
 
 mod bulk;
 mod moves;

@@ -1,4 +1,7 @@
 //! Schedules with caches: plain ones in which half of the keys belong to a cache database, and machines lose their power.
+//!
+//! A machine that loses its power keeps any first part of its unsynced commits. The clients' deletes stand for evictions, and the
+//! nodes make no clean-ups.
 
 use causeway_protocol::replica::CacheDatabases;
 use fastrand::Rng;

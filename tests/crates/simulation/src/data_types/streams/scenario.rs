@@ -1,4 +1,7 @@
 //! The schedules for streams. Each has only some kinds of commands and faults, so that these meet often.
+//!
+//! A schedule has expiries or wrong clocks, but not both. None has `XSETID`, `COPY`, `RENAME`, a second type, or a command that
+//! takes several ops, and the oracle does not judge `lag`.
 
 use causeway_checker::data_types::{FOREVER, Millis};
 use causeway_checker::streams::{EntryId, EntryTag, GroupCommand, StreamCommand};
