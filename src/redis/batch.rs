@@ -1,4 +1,5 @@
-//! A batch: consecutive steps of a connection that run on one keyspace, and so write to at most one op. Nothing here waits.
+//! A *batch* is a run of consecutive [steps](Step) of one connection. They use one keyspace, and so write at most one op.
+//! Nothing in this module waits.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,14 +28,14 @@ use super::turn::{Turn, TurnPermits};
 /// How an attempt to run a batch ends.
 pub(super) enum Attempt {
     Done(BatchResult),
-    /// It has changed nothing, unless the [scope](ErrorScope) of the error says that its outcome is unknown or in doubt.
+    /// The batch has changed nothing, unless the [scope](ErrorScope) of the error says that the outcome is unknown or in doubt.
     Refused(CommandError),
-    /// It has changed nothing.
+    /// The batch has changed nothing. It runs again when the executor has met the need.
     Needs(Need),
 }
 
 impl Attempt {
-    /// Judges the error that has ended a batch of so many steps.
+    /// Decides whether a failed batch is refused or runs again. `steps` is the number of its steps.
     pub(super) fn failed(error: CommandError, steps: usize) -> Self {
         match error.scope {
             ErrorScope::Lacks(need) => Self::Needs(need),
@@ -56,24 +57,24 @@ pub(super) struct CommandBatch {
     pub(super) write_refusal: Option<Box<CommandError>>,
     pub(super) order: BatchOrder,
     pub(super) parts: PartsRight,
-    /// The transaction that has run for too long in an earlier attempt.
+    /// The index of the transaction that exceeded its time limit in an earlier attempt.
     pub(super) overdue: Option<usize>,
     pub(super) result: BatchResult,
     /// See [`Keyspace::is_light`].
     pub(super) is_light: bool,
-    /// It is not in the slow log yet, because the staging of the op counts as its time.
+    /// The time of the last step. The slow log gets it later, because it includes the staging of the op.
     last_step: Option<StepTime>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum BatchOrder {
-    /// It runs at its client's node, and must not write to an ordered database.
+    /// The batch runs at its client's node, and must not write to an ordered database.
     Local,
-    /// It runs on a draft of the primary.
+    /// The batch runs at the primary, on the draft of the next Raft entry.
     Drafted,
-    /// It runs at the writer of a side that has no primary.
+    /// The batch writes *apart*: without Raft, at the node that takes the ordered writes of a side that has no primary.
     Apart,
-    /// It was meant for the primary, but the nodes don't agree on having one.
+    /// The batch was meant for the primary, but the nodes don't agree on having one.
     Unordered,
 }
 
@@ -154,11 +155,11 @@ impl CommandBatch {
     pub(super) fn read(&mut self, counts_keys: bool) -> Result<()> {
         let node = &self.server.node;
         let reader = if counts_keys { node.counted_reader()? } else { node.reader()? };
-        // Nothing would make a write, so it must not be acknowledged.
+        // Nothing would store a write on a snapshot, so the client must not get an acknowledgement for one.
         reader.with_records(|records| self.run(&reader, records))?.map_or(Ok(()), |_| Err(bug()))
     }
 
-    /// Runs the batch in a transaction, and returns what that must write.
+    /// Runs the batch in a transaction of the node, and returns the write of that transaction.
     pub(super) fn write(&mut self, reader: &KeyReader<'_>) -> Result<TransactionWrite> {
         let write = reader.with_records(|records| self.run(reader, records))?;
         Ok(write.unwrap_or_else(|| Write::new(Vec::new()).into()))
@@ -221,7 +222,8 @@ impl CommandBatch {
         Ok(write)
     }
 
-    /// The staging of an op counts as the time of a step only if it `is_own`, and not shared with other clients.
+    /// Records the dot of the batch's op. The time to stage the op counts towards the last step only if the op `is_own`, which
+    /// means that no other client shares it.
     pub(super) fn note_op(&mut self, op: Option<TransactionOp>, is_own: bool) {
         self.result.dot = op.map(|op| op.dot);
         if let (Some(op), Some(last_step), true) = (op, &mut self.last_step, is_own) {
@@ -229,7 +231,7 @@ impl CommandBatch {
         }
     }
 
-    /// Ends the turn.
+    /// Passes the last step to the slow log, releases the permits of the turn, and returns the result.
     pub(super) fn end(self) -> BatchResult {
         if let Some(StepTime { index, began, ended }) = self.last_step {
             SlowLog::note(&self.server, &self.result.session, &self.steps[index], ended - began);

@@ -12,11 +12,11 @@ const MIN_CHUNK_BYTES: usize = 4 << 10;
 const SPARE_BYTES: usize = 512;
 
 pub(super) struct ByteQueue {
-    /// None is empty.
+    /// No chunk is empty.
     chunks: VecDeque<Vec<u8>>,
     /// How much of the first chunk was taken.
     offset: usize,
-    /// Those of all chunks, including what was taken of the first.
+    /// The total length of the chunks, including the part of the first one that was taken.
     pub(super) bytes: usize,
     pub(super) lease: Lease,
     /// Counts a part of the bytes in place of `lease`, until the queue is empty.
@@ -76,7 +76,7 @@ impl ByteQueue {
         self.push(chunk);
     }
 
-    /// `lease` has counted the notices until now.
+    /// Appends encoded notices. `lease` comes from their queue, and goes on counting them until they are sent.
     pub(super) fn push_notices(&mut self, encoded: Vec<u8>, mut lease: Lease) {
         let earlier = self.notice_lease.as_ref().map_or(0, Lease::counted);
         lease.resize(earlier + encoded.len());
@@ -90,7 +90,7 @@ impl ByteQueue {
         match self.chunks.back_mut() {
             _ if chunk.is_empty() => {}
             Some(last) if last.len() + chunk.len() <= MIN_CHUNK_BYTES => last.extend(chunk),
-            // Most short chunks leave an empty queue at once.
+            // A short chunk at the front usually leaves at once, so compacting it is not worth a copy.
             None if chunk.capacity() <= 2 * ALLOWANCE_BYTES => self.chunks.push_back(chunk),
             // The lease has counted the spare capacity.
             _ if self.large_lease.is_some() => self.chunks.push_back(chunk),

@@ -66,7 +66,7 @@ pub(super) struct ClientSession {
     pub(super) watched: Option<Arc<Watchlist>>,
     /// Whether the client has asked for the debugger of scripts, whose writes Redis would undo.
     pub(super) wants_debugger: bool,
-    /// The ops for which `WAIT` waits: that of the last write, or else all that this write could read.
+    /// The ops for which `WAIT` waits: the op of the last write. If that write changed nothing, all ops that it could read.
     pub(super) last_write: Arc<[Dot]>,
     /// The numbers of subscriptions, by [topic](super::pubsub::Topic).
     pub(super) subscriptions: [usize; 3],
@@ -80,7 +80,7 @@ pub(super) struct ClientSession {
     pub(super) is_monitor: bool,
     /// Set by `CLIENT NO-TOUCH`: the client's reads keep no key in a cache.
     pub(super) has_no_touch: bool,
-    /// Only shown. A client that does not read is closed all the same, because others wait for its memory.
+    /// Set by `CLIENT NO-EVICT`, but only reported. The node still closes a slow reader, because other clients wait for its memory.
     pub(super) has_no_evict: bool,
     /// Whether the connection ends without another reply: its client has killed it, or a write is in doubt.
     pub(super) is_killed: bool,
@@ -102,7 +102,7 @@ pub(super) enum ReplyMode {
 pub(super) enum UnfinishedCommand {
     /// A flush that takes several ops; with the last key that it has passed.
     Flush(Key),
-    /// Such a flush has written its last op, and lacks only its reply.
+    /// A flush of several ops has written the last one, and lacks only its reply.
     Flushed,
     /// A removal that takes several ops; with the spans that are left, and how many elements it has removed.
     Removal(Arc<[Span]>, u64),
@@ -111,7 +111,7 @@ pub(super) enum UnfinishedCommand {
     Pop(Arc<BlockedPop>),
 }
 
-/// What a library says about itself.
+/// The name and version that a library has sent with `CLIENT SETINFO`.
 #[derive(Clone, Default)]
 pub(super) struct ClientLibrary {
     pub(super) name: String,
@@ -134,12 +134,12 @@ impl ClientSession {
         self.grant.as_ref().is_none_or(|grant| grant.has(scope))
     }
 
-    /// `MONITOR` shows all keys.
+    /// Whether the token may read all keys, which `MONITOR` requires.
     pub(super) fn may_monitor(&self) -> bool {
         self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(""))
     }
 
-    /// Takes what a command has left in the session if it has waited.
+    /// Clears the unfinished command, and returns its state if it is a blocking command that has waited.
     pub(super) fn take_blocked(&mut self) -> Option<Arc<BlockedPop>> {
         if let UnfinishedCommand::Pop(blocked) = self.unfinished.take()? { Some(blocked) } else { None }
     }
@@ -172,7 +172,7 @@ impl ClientSession {
         self.subscriptions != [0; 3]
     }
 
-    /// Whether the client could not tell most replies from messages.
+    /// Whether the client has subscriptions in RESP2. It may then send only a few commands, because replies look like messages.
     pub(super) fn only_listens(&self) -> bool {
         self.is_subscribed() && self.resp == Resp::Two
     }
@@ -184,7 +184,7 @@ pub(super) struct Call<'a, 'k> {
     pub(super) args: Words<'a>,
     pub(super) session: &'a mut SharedSession,
     pub(super) keys: &'a mut Keyspace<'k>,
-    /// For walks over many keys. It lacks the changes of this batch.
+    /// The reader for walks over many keys. It does not see the changes of this batch.
     pub(super) reader: &'a KeyReader<'a>,
     pub(super) server: &'a ServerState,
     /// When `EXEC` or the script began, if the command is part of one.
@@ -207,7 +207,7 @@ impl<'a> Call<'a, '_> {
         number.ok_or_else(|| format!("value is out of range, value must between {min} and {max}").into())
     }
 
-    /// Takes a whole number that is at least `least`. Every other argument has this `problem`.
+    /// Takes a whole number that is at least `least`. Any other argument fails with the message `problem`.
     pub(super) fn at_least(&mut self, least: u64, problem: &'static str) -> Result<u64> {
         let number = integer(self.bytes()?).and_then(|number| u64::try_from(number).ok());
         number.filter(|number| *number >= least).ok_or(error(problem))
@@ -275,7 +275,7 @@ impl<'a> Call<'a, '_> {
         self.session.grant.as_ref().is_none_or(|grant| grant.is_for(prefix))
     }
 
-    /// Whether the client may see the commands of a token's connections, and end these.
+    /// Whether the client may see the commands of the connections that use `token`, and may end those connections.
     pub(super) fn may_manage(&self, token: Option<&Arc<Grant>>) -> bool {
         token == self.session.grant.as_ref() || (self.session.has(Scope::Admin) && self.covers(""))
     }

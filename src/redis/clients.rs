@@ -31,7 +31,7 @@ pub(super) struct ClientEntry {
     is_closing: AtomicBool,
     pub(super) notices: NoticeQueue,
     activity: Mutex<ClientActivity>,
-    /// Also set once the connection has ended in another way.
+    /// Whether the connection was killed, or has ended in another way.
     is_killed: AtomicBool,
     task: AtomicWaker,
     /// Set while the connection is blocked.
@@ -47,14 +47,14 @@ pub(super) enum Unblocking {
 
 #[derive(Clone)]
 pub(super) struct ClientActivity {
-    /// As of the last batch.
+    /// The session after the last batch.
     pub(super) session: SharedSession,
     /// The name of the last command, and when it arrived.
     pub(super) command: Option<&'static str>,
     pub(super) active: Instant,
     /// Whether the connection is in `WAIT` or in a blocking pop.
     pub(super) is_blocked: bool,
-    /// The commands after `MULTI`.
+    /// The number of commands queued since `MULTI`; `None` outside a transaction.
     pub(super) queued: Option<usize>,
     pub(super) buffers: ClientBuffers,
 }
@@ -64,12 +64,12 @@ pub(super) struct ClientActivity {
 pub(super) struct ClientBuffers {
     /// Received, and not parsed yet.
     pub(super) input: usize,
-    /// The beginning of a command.
+    /// The part of an incomplete command that the parser holds.
     pub(super) incomplete: usize,
     pub(super) running: usize,
     pub(super) queued: usize,
     pub(super) output: usize,
-    /// The part of the output that others could use.
+    /// The part of the output that counts against the budget which all clients share.
     pub(super) charged_output: usize,
     /// The number of pieces of the output.
     pub(super) output_chunks: usize,
@@ -124,7 +124,11 @@ impl ClientRegistry {
         client.task.wake();
     }
 
-    /// Closes the connections, and returns their number. Those stay that only listen to this node as a Sentinel.
+    /// Closes connections so that Sentinel clients ask for their node again, and returns how many it closes. A connection
+    /// stays open if it only listens to this node as a Sentinel.
+    ///
+    /// The node can't tell by which name a client has found it, so it closes the connections of all names. A connection first
+    /// finishes a pipeline that has already written something.
     pub(super) fn dismiss(&self) -> usize {
         let mut clients = self.all();
         clients.retain(|client| {
@@ -145,7 +149,7 @@ impl ClientEntry {
         self.is_killed.load(Ordering::Acquire)
     }
 
-    /// Lets the connection send a notice. Returns `false` if it has too many unsent ones; it then loses them all.
+    /// Queues a notice for the connection. If too many are unsent, drops them all and returns `false`.
     pub(super) fn notify(&self, notice: Notice, budget: &Arc<Budget>) -> bool {
         let fits = self.notices.push(notice, budget);
         self.task.wake();
@@ -167,7 +171,7 @@ impl ClientEntry {
         self.is_closing.load(Ordering::Acquire)
     }
 
-    /// Returns `None` if the node closes the connection first. Only the connection's own task may wait for this.
+    /// Runs `wait`, and returns `None` if the node closes the connection first. Only the connection's own task may call this.
     pub(super) fn unless_closing<F: Future>(&self, mut wait: Pin<&mut F>) -> impl Future<Output = Option<F::Output>> {
         poll_fn(
             move |context| if self.is_closing() { Poll::Ready(None) } else { wait.as_mut().poll(context).map(Some) },
@@ -185,7 +189,7 @@ impl ClientEntry {
             result = wait => Ok(result),
         };
         self.activity().is_blocked = false;
-        // The other client may have been told of its success at the last moment.
+        // `CLIENT UNBLOCK` may have reported success just as the wait ended. It must then take effect.
         unblocked.close();
         unblocked.try_recv().map_or(result, Err)
     }

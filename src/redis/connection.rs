@@ -44,11 +44,11 @@ struct RedisConnection<'a> {
     pipeline: Pipeline,
     writes: PipelineWrites,
     session: SharedSession,
-    /// While the session has subscriptions.
+    /// Set while the session has subscriptions.
     subscriber: Option<Subscriber<'a>>,
     tracking: Option<Tracking<'a>>,
     monitoring: Option<Monitoring<'a>>,
-    /// Counts the pipeline and its steps.
+    /// Counts the memory of the pipeline and its steps.
     memory: CommandMemory,
     deadline: Option<Instant>,
 }
@@ -167,14 +167,15 @@ impl RedisConnection<'_> {
         Ok(())
     }
 
-    /// Shows the first steps, which all have the present database. Returns their number.
+    /// Shows the steps of the next batch to the clients of `MONITOR`, and returns their number. Later steps may use another database.
     fn show_to_monitors(&self, steps: &[Step]) -> usize {
         let steps = &steps[..batch::length(steps)];
         steps.iter().for_each(|step| monitor::show(self.server, self.client, self.session.database, step));
         steps.len()
     }
 
-    /// This method and the following ones return how many steps are finished.
+    /// Runs the batch that begins at step `first`, and queues its replies. Returns the number of finished steps, as
+    /// `time_out`, `refuse` and `send` do.
     async fn run_batch(&mut self, executor: &mut Executor<'_>, first: usize) -> io::Result<usize> {
         executor.begin(first, &self.session);
         executor.spare_bytes = self.socket.output.take_spare();
@@ -220,7 +221,7 @@ impl RedisConnection<'_> {
             self.writes = PipelineWrites::Ran;
             self.session.last_write = [dot].into();
         } else if steps.iter().any(|step| step.has(CommandSpec::writes_keys)) {
-            // A write that has changed nothing rests on what it has read, such as another client's delete.
+            // A write that changed nothing depends on what it read, such as another client's delete. `WAIT` must cover those ops.
             self.session.last_write = self.server.node.view().vector.entries().collect();
         }
         self.socket.output.large_lease = result.reply_memory.take_large_lease();
@@ -235,7 +236,7 @@ impl RedisConnection<'_> {
         if let Some(command) = subscribing(steps, replies) {
             let subscriber = self.subscriber.get_or_insert_with(|| Subscriber::new(self.server, &self.session));
             *replies = subscriber.change(command, &mut self.socket, &mut self.session).await?;
-            // Like messages, these are sent in every reply mode.
+            // Like messages, the confirmations of subscriptions are sent in every reply mode.
             self.socket.output.push(std::mem::take(&mut replies.bytes));
         }
         if let Some(subscriber) = self.subscriber.take_if(|_| !self.session.is_subscribed()) {
@@ -244,12 +245,12 @@ impl RedisConnection<'_> {
         Ok(())
     }
 
-    /// Begins or ends what the client has asked for. Call it after the replies of a batch.
+    /// Applies the session's settings to the pipeline, to tracking and to monitoring. Call it after the replies of a batch.
     fn follow_session(&mut self) -> io::Result<()> {
         self.pipeline.only_listens = self.session.only_listens();
         if let Some(tracking) = &self.tracking {
             tracking.after_replies();
-            // They leave in the same packet as the replies.
+            // Queue the invalidations now, so that they leave in the same packet as the replies.
             self.socket.send_notices()?;
         }
         Tracking::follow(&mut self.tracking, self.server, self.client, &self.session);

@@ -34,9 +34,9 @@ pub(super) enum ErrorScope {
     NoSpace,
     /// The batch may or may not have been written.
     OutcomeUnknown,
-    /// No error for a client: it ends the running command, and the attempt [needs](super::batch::Attempt::Needs) this.
+    /// The attempt [needs](super::batch::Attempt::Needs) something. The error ends the running command, and no client sees it.
     Lacks(Need),
-    /// The time of the script or the transaction is over. That turns the error into its own.
+    /// A script or a transaction has exceeded its time limit. The code that runs it replaces this error with a specific one.
     Deadline,
     /// Nothing has run, because the connection ends.
     Abandoned,
@@ -74,7 +74,7 @@ pub(super) const NOT_A_FLOAT: CommandError = error("value is not a valid float")
 pub(super) const NO_SUCH_KEY: CommandError = error("no such key");
 pub(super) const OVERFLOW: CommandError = error("increment or decrement would overflow");
 
-/// No client sees these two. Their codes are for spans.
+/// No client sees `ABANDONED` or `IN_DOUBT`. Their codes appear only in spans.
 pub(super) const ABANDONED: CommandError = unanswered("abandoned", ErrorScope::Abandoned);
 pub(super) const IN_DOUBT: CommandError = unanswered("in-doubt", ErrorScope::InDoubt);
 
@@ -182,7 +182,7 @@ impl From<SubmitError> for CommandError {
         let message = error.to_string();
         match error {
             SubmitError::Overloaded(overloaded) => Need::Admission(overloaded.own_bytes).into(),
-            // Not `READONLY`: a full node still deletes, and libraries would repeat that.
+            // Not `READONLY`: a full node still runs deletes, and libraries would repeat them with the rest of their pipeline.
             SubmitError::DiskFull(_) | SubmitError::CacheFull(_) => {
                 Self { scope: ErrorScope::NoSpace, ..refusal("OOM", message) }
             }

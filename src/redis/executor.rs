@@ -1,9 +1,15 @@
-//! The executor: runs the next batch of some steps, and gets it what it needs.
+//! The executor runs a connection's next batch, and acquires the resources that the batch needs.
 //!
-//! What a batch needs shows only while it runs. So the executor makes [attempts](Attempt), and one that lacks something writes
-//! nothing. A connection makes the [first](Executor::attempt) by a plain call, and most reads end there. All other batches enter
-//! [one loop](Executor::finish), at the client's node and at the primary: the [`Plan`] notes the [`Need`], the executor waits for
-//! all that the plan has, and the batch runs again.
+//! The needs of a batch become known only while it runs. So the executor makes [attempts](Attempt), and an attempt that lacks
+//! something writes nothing. A connection makes the [first attempt](Executor::attempt) by a plain call, and most reads end
+//! there. All other batches enter [one loop](Executor::finish), at the client's node and at the primary: the [`Plan`] notes
+//! the [`Need`], the executor waits for all that the plan lists, and the batch runs again.
+//!
+//! The first attempt gets little memory. A read or a script also gets little time. Any other write runs to its end while other
+//! writes wait, but an `EXEC` has a time limit.
+//!
+//! In two cases, a batch may or may not be written. After a failed commit, the client gets an error. If the primary's
+//! answer is lost, the batch is *in doubt*, and the connection closes without a reply.
 
 use std::sync::Arc;
 
@@ -28,9 +34,9 @@ use super::turn::{TurnPermits, large_turn_bytes};
 /// An idle connection keeps room for so many steps.
 const KEPT_STEPS: usize = 4;
 
-/// Whoever has brought the steps: a connection, or at the primary the client's node. It provides what only it can.
+/// The source of the steps: a connection or, at the primary, the client's node. It provides memory for replies, and forwards steps.
 pub(super) trait Requester {
-    /// Why it stops asking.
+    /// The reason why the requester stops the attempts: an I/O error, or an outcome that goes back to the client's node.
     type End;
 
     /// Returns room for replies of so many bytes. The first attempts ask for 0.
@@ -54,10 +60,10 @@ enum Place {
     Writer,
 }
 
-/// A connection has one for its whole life. The primary has one for each forwarded batch.
+/// Runs batches. A connection keeps one executor for its whole life. The primary creates one for each forwarded batch.
 pub(super) struct Executor<'a> {
     server: &'a Arc<ServerState>,
-    /// They were parsed together.
+    /// The steps that were parsed together. A batch is a range of them.
     pub(super) steps: Arc<Vec<Step>>,
     pub(super) plan: Plan,
     /// Set at the primary.
@@ -73,7 +79,7 @@ impl<'a> Executor<'a> {
         Self { server, steps: steps.into(), plan: Plan::default(), mode, parts_lock: None, spare_bytes: Vec::new() }
     }
 
-    /// Drops the steps, and returns the room for the next ones.
+    /// Drops the steps, and returns the empty vector for the next ones.
     pub(super) fn clear(&mut self) -> &mut Vec<Step> {
         self.plan.forget_lessons();
         if Arc::strong_count(&self.steps) > 1 {
@@ -86,7 +92,7 @@ impl<'a> Executor<'a> {
         steps
     }
 
-    /// Plans a connection's batch that begins with a step.
+    /// Plans a connection's next batch, which begins at step `first`.
     pub(super) fn begin(&mut self, first: usize, session: &SharedSession) {
         let range = if session.skips_reply() { first..first + 1 } else { self.plan.batch_at(first, &self.steps) };
         let (range, is_forwarded) = forwarding::split(self.server, &self.steps, range, session);
@@ -213,13 +219,13 @@ impl<'a> Executor<'a> {
         run.ok_or_else(bug)?
     }
 
-    /// Returns `false` if another executor keeps the lock.
+    /// Takes the lock for a command of several ops. Returns `false` if another executor holds it for too long.
     async fn take_parts_lock(&mut self) -> bool {
         self.parts_lock = self.server.forwarding.parts_lock(self.order()).take().await;
         self.parts_lock.is_some()
     }
 
-    /// Returns the guard that keeps commands of several ops away, if the plan has asked for it.
+    /// Waits for all that the plan lists. If that includes the parts lock, returns a guard that keeps commands of several ops waiting.
     async fn wait_for_plan(
         &self,
         batch: &mut CommandBatch,
@@ -231,7 +237,8 @@ impl<'a> Executor<'a> {
         }
         let mut without_parts = None;
         if self.plan.awaits_parts && batch.parts == PartsRight::None {
-            // The forwarder notices a client that goes. But the first of several local steps may be one that it can't take.
+            // After a timeout, retry through the forwarder, which notices if the client disconnects. Split a local batch
+            // first, because the forwarder may be unable to take its first step.
             let has_local_steps = self.mode.is_none() && self.plan.range.len() > 1;
             let need = if has_local_steps { Need::SingleSteps } else { Need::Primary };
             without_parts = Some(self.server.forwarding.parts_lock(batch.order).until_free().await.ok_or(need)?);
@@ -245,7 +252,7 @@ impl<'a> Executor<'a> {
         let ServerState { node, turns, options, .. } = &**self.server;
         let mut permits = TurnPermits::default();
         if counts_keys {
-            // If the keys must be read for that, other writes must not wait for it.
+            // Counting may have to read all keys. Do it before the batch runs, so that other writes don't wait for it.
             let mut counting = TurnPermits::default();
             turns.wait_for_reader(&mut counting).await;
             node.key_counter().until_counted().await?;
@@ -259,7 +266,7 @@ impl<'a> Executor<'a> {
         } else if self.plan.is_long {
             let is_drafted = place == Place::Writer && self.order() == BatchOrder::Drafted;
             turns.wait_for_long_script(&mut permits, options.limits.scripts.time, is_drafted).await?;
-            // Only `DBSIZE` needs this, and it reports an error itself.
+            // The script may call `DBSIZE`, which needs the count. If counting fails, that command reports the error.
             let _ = node.key_counter().until_counted().await;
         }
         Ok(permits)

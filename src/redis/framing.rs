@@ -17,7 +17,7 @@ const FIRST_BYTES: usize = ALLOWANCE_BYTES / 2;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// Most requests fit, so their buffer never grows.
 const USUAL_BYTES: usize = 128;
-/// So many words of a command include its first key.
+/// How many words the parser keeps of a command that is too large. They include its first key.
 const BEGINNING_WORDS: usize = 8;
 /// Room for the options that may follow a value.
 const OPTION_BYTES: usize = 32;
@@ -45,7 +45,7 @@ impl SizeLimit {
 /// A command's name and arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RawCommand {
-    /// Each word after its length.
+    /// The words, each preceded by its length as a little-endian `u32`.
     bytes: Vec<u8>,
     words: usize,
 }
@@ -247,7 +247,7 @@ impl Parser {
         if self.missing_words > 0 {
             return self.read_length(line, limit);
         }
-        // Files for `redis-cli --pipe` come from editors.
+        // A file for `redis-cli --pipe` may begin with the byte order mark of an editor.
         match line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line) {
             [b'*', count @ ..] => {
                 let count = integer(count).filter(|count| *count <= (limit.most_read() / LENGTH_BYTES) as i64);

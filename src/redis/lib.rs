@@ -10,7 +10,7 @@
 //! one op, or a part of a [`shared_op`]. [`forwarding`] takes the writes of ordered databases to the primary.
 //!
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`]. [`tracking`] and [`monitor`] send [`notices`].
-//! The port also answers as a Redis Sentinel ([`sentinel`]). A second server can be only that.
+//! The port also answers as a Redis Sentinel ([`sentinel`]). The node can have a second port that is only a Sentinel.
 //!
 //! Invariants:
 //! - A reply is sent only when all that its command read or wrote is durable, or stored in a cache.
@@ -93,9 +93,9 @@ use self::turn::Turns;
 #[derive(Clone, Debug)]
 pub struct RedisOptions {
     pub limits: RedisLimits,
-    /// For all commands in memory.
+    /// The memory budget for the commands of all clients.
     pub bodies: Arc<Budget>,
-    /// For all replies in memory.
+    /// The memory budget for the replies to all clients.
     pub answers: Arc<Budget>,
     /// The limit for subscriptions and unread messages. Tracked keys and unread notices may each take half as much again.
     pub pubsub_bytes: usize,
@@ -132,7 +132,7 @@ struct ServerState {
     stats: ServerStats,
     max_connections: usize,
     listener: ListenerMetrics,
-    /// Tells monitors that the process is a new one.
+    /// A random id in `INFO`, by which monitoring tools notice a restart.
     run_id: u128,
     started: Instant,
 }
@@ -143,7 +143,7 @@ impl ServerState {
         if self.options.only_sentinel { "sentinel" } else { "standalone" }
     }
 
-    /// Counts memory that a connection keeps between commands. `purpose` completes the refusal.
+    /// Counts memory that a connection keeps between commands. `purpose` completes the error message "there is no room …".
     fn lease(&self, bytes: usize, purpose: &str) -> error::Result<Lease> {
         let mut lease = self.options.bodies.lease(ALLOWANCE_BYTES);
         lease.resize(bytes);
@@ -214,7 +214,7 @@ impl WireProtocol for RedisServer {
     ) {
         let registration = self.0.clients.register(endpoints);
         let client = &registration.entry;
-        // This polls the signal only after it has woken the task, and not for each command.
+        // `FuturesUnordered` polls `closing` only after that future has woken the task, and not for each command.
         let mut closing = FuturesUnordered::from_iter([closing]);
         let mut serving = connection::serve(&self.0, client, &mut stream);
         poll_fn(|context| {

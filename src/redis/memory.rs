@@ -1,7 +1,8 @@
 //! How commands and replies use their [budgets](causeway_util::budget).
 //!
-//! Each buffer has an allowance that does not count, so ordinary clients go on whatever others hold. Long pipelines may
-//! use three quarters of a budget; the rest stays for single commands and replies. Without room, a connection waits.
+//! Each buffer has an *allowance*: bytes that don't count against the budget. So ordinary clients go on however much memory
+//! others hold. Long pipelines may use three quarters of a budget; the rest stays for single commands and replies. Without
+//! room, a connection waits.
 
 use std::sync::Arc;
 
@@ -75,7 +76,7 @@ impl CommandMemory {
 pub(super) struct ReplyMemory {
     lease: Option<Lease>,
     pub(super) bytes: usize,
-    /// Whether the client's node counts it. It can't grow then.
+    /// Whether the client's node has reserved this memory for a forwarded batch. The primary can't enlarge it.
     is_prepaid: bool,
 }
 

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 
 const MAX_NAMES: usize = 100;
-/// No command of Redis or of its usual modules has a longer word. A token is longer.
+/// No command of Redis or of its usual modules has a longer word. Client tokens are longer, so the log never shows one.
 const MAX_WORD_BYTES: usize = 32;
-/// Libraries send these at each connect, and do without them.
+/// Commands that are not logged: libraries send them at each connect, and work without them.
 const PROBES: [&str; 2] = ["CLIENT CAPA", "CLIENT MAINT_NOTIFICATIONS"];
 
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub(super) struct MissingNames {
 }
 
 impl MissingNames {
-    /// Takes a command, or a command and its subcommand.
+    /// Logs a missing command once. `words` has its name, and may have a subcommand.
     pub(super) fn note_command(&self, words: &[&[u8]]) {
         if !words.iter().all(|word| is_name(word, u8::is_ascii_alphabetic)) {
             return;

@@ -1,4 +1,6 @@
 //! `MONITOR`: shows a client the commands that this node's clients send, before they run.
+//!
+//! The node disconnects a monitor that falls behind when all unread notices exceed half of `CAUSEWAY_MAX_PUBSUB_BYTES`.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -75,7 +77,7 @@ fn public_words(Invocation { spec, raw }: &Invocation) -> Option<Vec<&[u8]>> {
     if spec.has(Flag::Unmonitored) {
         return None;
     }
-    // A password in a malformed command is a password, too.
+    // Redact every argument but the version, because a malformed `AUTH` or `HELLO` may have its password anywhere.
     let has_version = spec.has(Flag::NamesProtocol) && matches!(raw.words().nth(1), Some(b"2" | b"3"));
     let public = if spec.access == Access::Open { 1 + usize::from(has_version) } else { usize::MAX };
     Some(raw.words().enumerate().map(|(index, word)| if index < public { word } else { REDACTED }).collect())

@@ -1,30 +1,30 @@
-//! What an attempt to run a batch can lack. Only the [executor](super::executor) provides for it.
+//! The reasons why a batch must run again. Only the [executor](super::executor) acts on them.
 
-/// Steps are named by their index among those that were parsed together.
+/// A resource or a change of plan that a batch's next attempt needs. A step is named by its index among those parsed together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
-    /// It can't run on the thread of its connection. It has not begun yet.
+    /// The batch may write, runs a script, or walks over keys, so it can't run on the thread of its connection. It has not begun yet.
     OtherPlace,
     /// Room for so many bytes among the writes that wait for the disk.
     Admission(usize),
     /// Room for so many bytes among the replies.
     Replies(usize),
-    /// Room in the cache databases.
+    /// Room in the cache databases, because eviction lags or the disk is short of space.
     CacheRoom,
     LongTurn,
     LargeTurn,
-    /// This step needs a turn or the primary, and the earlier ones don't.
+    /// The batch must end before this step, which needs a turn, the primary or the parts lock. The earlier steps don't.
     EndBefore(usize),
-    /// The batch was refused. Single steps show which of them the refusal is about.
+    /// The batch was refused. Its steps must run one by one, so that only those that cause the refusal get it.
     SingleSteps,
-    /// This transaction has run for too long. The earlier steps must run again, but it must not.
+    /// The transaction at this step has exceeded its time limit. The earlier steps run again, and the transaction gets an error.
     Discard(usize),
-    /// It can't [share its op](super::shared_op) with other clients.
+    /// The batch can't [share its op](super::shared_op) with other clients.
     OwnOp,
-    /// It may write to an ordered database, or the primary has not taken it yet.
+    /// The batch may write to an ordered database, or the primary has not accepted it yet.
     Primary,
-    /// It takes several ops in an ordered database, and no other write may come between them.
+    /// The parts lock: a command takes several ops in an ordered database, and no other write may come between them.
     PartsLock,
-    /// Another batch has that lock.
+    /// The batch must wait until another batch releases the parts lock.
     EndOfParts,
 }

@@ -53,7 +53,7 @@ pub(super) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
             }
             Notice::Command(_) | Notice::BrokenRedirect(_) => continue,
             Notice::Invalidation(names, grant) if grant == session.grant => Reply::array(names),
-            // This names no key, and leaves no copy stale.
+            // A null invalidates all keys. So a receiver with another token learns no names, and keeps no stale copy.
             Notice::Invalidation(..) | Notice::InvalidationOfAll => Reply::Null,
         };
         // As in Redis, a client that could not tell the notice from a reply gets none.
@@ -73,7 +73,7 @@ fn push(to: &mut ReplyBuffer, parts: &[Reply], session: &ClientSession) {
 
 #[derive(Default)]
 pub(super) struct NoticeQueue {
-    /// Spares most connections the lock.
+    /// Whether the queue has notices. A connection can check this without the lock.
     has_notices: AtomicBool,
     content: Mutex<Option<(Vec<Notice>, Lease)>>,
 }
@@ -89,7 +89,7 @@ impl NoticeQueue {
         let (notices, lease) = content.get_or_insert_with(|| (Vec::new(), budget.lease(0)));
         let bytes = lease.counted() + notice.memory_bytes();
         lease.resize(bytes);
-        // A client that keeps up must not pay for those that don't.
+        // A short queue always fits, so that slow clients can't make a fast one lose its notices.
         let fits = bytes <= ALLOWANCE_BYTES || budget.used() <= budget.capacity();
         notices.push(notice);
         content.take_if(|_| !fits);
@@ -97,7 +97,7 @@ impl NoticeQueue {
         fits
     }
 
-    /// The lease must last until the notices are sent.
+    /// Empties the queue, and returns its notices. The caller must keep the lease until they are sent.
     pub(super) fn take(&self) -> Option<(Vec<Notice>, Lease)> {
         let mut content = self.content.lock();
         self.has_notices.store(false, Ordering::Release);

@@ -45,6 +45,7 @@ impl Invocation {
     }
 }
 
+/// A parsed command or transaction. Each step has one reply.
 pub(super) enum Step {
     Command(Invocation),
     Queued,
@@ -95,7 +96,7 @@ impl Step {
 struct OpenTransaction {
     /// `None` after a command could not be queued.
     commands: Option<Vec<Invocation>>,
-    /// What counts towards the limit of a request.
+    /// The bytes that count towards the size limit of a request.
     size: usize,
     memory_bytes: usize,
 }

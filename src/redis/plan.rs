@@ -21,20 +21,20 @@ pub(super) struct Plan {
     pub(super) is_long: bool,
     pub(super) is_large: bool,
     pub(super) is_forwarded: bool,
-    /// Whether these steps have lacked something before. They don't share their op then.
+    /// Whether an earlier attempt of this batch has lacked something. Such a batch shares no op with other clients.
     pub(super) is_repeated: bool,
     has_had_second_chance: bool,
     pub(super) lessons: Lessons,
 }
 
-/// What attempts have shown about the steps. It also holds for later batches.
+/// Facts about the steps that earlier attempts have revealed. Unlike the rest of the plan, they carry over to later batches.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Lessons {
-    /// The steps before this one run singly.
+    /// Each step before this index runs as a batch of its own.
     singly_until: usize,
-    /// The transaction that has run for too long.
+    /// The index of the transaction that has exceeded its time limit.
     pub(super) overdue: Option<usize>,
-    /// The most steps that go to the primary at once. If replies are large, it runs only a few, and the others travel again.
+    /// The most steps to forward at once. If replies are large, the primary runs only a few steps, and the others must be sent again.
     window: Option<usize>,
 }
 
@@ -69,7 +69,7 @@ impl Plan {
         *window = if finished < sent { Some(2 * (finished + 1)) } else { window.map(|steps| steps.max(2 * sent)) };
     }
 
-    /// Gives the next attempt what the last one has lacked. A step that needs another turn, or the primary, gets it for itself.
+    /// Plans the next attempt so that it meets `need`. A step that needs another turn, or the primary, becomes a batch of its own.
     pub(super) fn provide(&mut self, need: Need, steps: &[Step], server: &ServerState) {
         let first = self.range.start;
         self.is_repeated |= need != Need::OtherPlace;
@@ -91,7 +91,7 @@ impl Plan {
             Need::LongTurn => {
                 self.range.end = first + 1;
                 let is_script = steps[first].has(CommandSpec::is_about_scripts);
-                // A quick script runs out of time if its thread loses the CPU. It must not queue behind slow ones for that.
+                // A quick script runs out of time if its thread loses the CPU. Try it once more before it queues behind slow scripts.
                 if is_script && !self.has_had_second_chance && server.turns.runs_long_script() {
                     self.has_had_second_chance = true;
                 } else {

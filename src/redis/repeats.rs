@@ -12,6 +12,9 @@
 //! So a node never answers `TRYAGAIN` or `LOADING`, answers `READONLY` only in a pipeline of which no write runs, and does
 //! not close a connection in a pipeline that has written, unless a write is in doubt. The protocol does not mark the end of a
 //! pipeline. A node takes it to end when a reply is ready, and the client has sent nothing more.
+//!
+//! If a write of the pipeline has run, the node refuses the later ones with `ERR` instead of `READONLY`. A node that stops
+//! waits up to 2 s for such a pipeline. A blocking pop in that pipeline gets an error before the connection closes.
 
 use super::error::{CommandError, ErrorScope};
 
@@ -20,9 +23,9 @@ use super::error::{CommandError, ErrorScope};
 pub(super) enum PipelineWrites {
     #[default]
     None,
-    /// One has run, or may have.
+    /// A write has run, or may have.
     Ran,
-    /// One got this `READONLY`. The others get it too, even if the node takes writes again.
+    /// A write got this `READONLY`. The later writes get it too, even if the node takes writes again.
     Refused(CommandError),
 }
 

@@ -140,7 +140,7 @@ impl<T: Into<Reply>> From<Option<T>> for Reply {
 #[derive(Debug, Default)]
 pub(super) struct ReplyBuffer {
     pub(super) bytes: Vec<u8>,
-    /// The codes of the errors among them.
+    /// The codes of the error replies.
     pub(super) errors: Vec<Cow<'static, str>>,
     /// The errors that are refusals by a limit.
     pub(super) refusals: Vec<CommandError>,
@@ -237,7 +237,7 @@ impl ReplyBuffer {
         self.number(if resp == Resp::Three { b'>' } else { b'*' }, items);
     }
 
-    /// The caller adds the bytes, and a line break.
+    /// Writes the header of a bulk string. The caller adds the bytes, and a line break.
     pub(super) fn begin_string(&mut self, length: usize) {
         self.number(b'$', length);
     }

@@ -7,6 +7,12 @@
 //! | Predis, Lettuce | `get-master-addr-by-name` | a closed connection |
 //! | go-redis, Jedis | `get-master-addr-by-name` | `+switch-master`; go-redis also asks for each new connection |
 //! | node-redis | `master`, `replicas`, `sentinels` | `+sdown` or `+slave`: its pattern `switch-master` matches no channel |
+//!
+//! Some libraries can't use `nearest`. They expect all Sentinels to give the same answer, or they learn of a switch only by a
+//! message, which a killed node can't send.
+//!
+//! After a switch, a client of `nearest` does not return to its own node. redis-py, node-redis 5 and Predis ask the node that
+//! answered last, and ioredis asks the next node of its list. Only node-redis 6 always begins with the first node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,12 +47,12 @@ pub(super) fn is_channel(name: &[u8]) -> bool {
     CHANNELS.iter().any(|channel| channel.as_bytes() == name)
 }
 
-/// Whether this is a pattern of a library that matches only such channels.
+/// Whether this is one of the patterns that libraries use, and that match only [`CHANNELS`].
 pub(super) fn is_pattern(pattern: &[u8]) -> bool {
     is_channel(pattern) || matches!(pattern, b"[-+]sdown" | b"[-+]odown")
 }
 
-/// What a name stands for.
+/// The rule by which a Sentinel name selects a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MasterKind {
     Nearest,
@@ -73,7 +79,7 @@ impl MasterNames {
         names.extend(of_nearest.iter().map(|alias| name(alias, MasterKind::Nearest)));
         names.extend(of_primary.iter().map(|alias| name(alias, MasterKind::Primary)));
         names.extend(of_local.iter().map(|alias| name(alias, MasterKind::Local)));
-        // A setting for release 0.5.0 may give this name another meaning.
+        // Settings that were written for release 0.5.0 may have `local` as an alias. The alias then wins.
         if names.iter().all(|name| name.text != "local") {
             names.push(name("local", MasterKind::Local));
         }

@@ -1,10 +1,12 @@
 //! Shared ops: short writes of several clients become one transaction of the node, and so one op.
 //!
 //! Most of what a short write costs is paid for each op, here and at the peers. While the disk is busy, a transaction waits in the
-//! node's inbox anyway. So until it runs, further batches of the same thread join it. None waits longer for that.
+//! node's inbox anyway. So until the transaction runs, further batches of the same thread join it. Joining delays no batch.
 //!
 //! Only single commands for one key join, and each key only once. So they can't see each other, and each has an entry of its own,
 //! with its own events. If a command turns out to write much, or the node refuses the op, the command runs again by itself.
+//!
+//! Forwarded commands share no op. Neither does a command whose trace is sampled.
 
 use std::cell::RefCell;
 use std::hash::BuildHasher;
@@ -32,7 +34,7 @@ thread_local! {
     static NEWEST: RefCell<Option<OpenOp>> = const { RefCell::new(None) };
 }
 
-/// The batches of a shared op. It is `None` once they have begun to run.
+/// The batches of a shared op; `None` once they have begun to run.
 type SharedMembers = Arc<Mutex<Option<Members>>>;
 
 #[derive(Default)]
@@ -46,7 +48,7 @@ type MovedBatch = Box<CommandBatch>;
 type ResultSender = oneshot::Sender<Result<MovedBatch>>;
 
 struct OpenOp {
-    /// The `run_id` of its server.
+    /// The `run_id` of the server that has opened the op.
     server: u128,
     keys: Vec<JoiningKey>,
     members: SharedMembers,
@@ -86,7 +88,7 @@ pub(super) fn join(
             return true;
         }
         let members = Arc::new(Mutex::new(Some(Members { batches: vec![batch], results: vec![sender] })));
-        // A task of its own, because any of the connections may be killed.
+        // The transaction gets a task of its own, because any of the connections may be killed.
         tokio::spawn(transact(server.node.clone(), members.clone()));
         *newest = Some(OpenOp { server: server.run_id, keys: vec![key], members });
         false
@@ -98,7 +100,7 @@ pub(super) fn join(
 }
 
 async fn transact(node: NodeHandle, members: SharedMembers) {
-    // The senders come back this way, because the node drops the results if it refuses the op.
+    // The closure returns the senders through a channel, because the node drops the closure's result if it refuses the op.
     let (give_back, mut given_back) = oneshot::channel();
     let taken = members.clone();
     let outcome = node.transact(MAX_COMMAND_BYTES, None, move |reader| {
@@ -125,7 +127,7 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
     }
 }
 
-/// Returns each batch with whether it has written, and the write of all.
+/// Runs the batches. Returns each batch with whether it has written, and their combined write.
 fn run(batches: Vec<MovedBatch>, reader: &KeyReader<'_>) -> (Vec<Result<(MovedBatch, bool)>>, TransactionWrite) {
     let write = Write { may_skip_sync: true, ..Write::new(Vec::with_capacity(batches.len())) };
     let mut all = TransactionWrite { write, growth: Growth::None };

@@ -27,7 +27,7 @@ use super::notices;
 const READ_BYTES: usize = 64 << 10;
 /// After so many bytes of a large reply, the other connections of the thread get their turn.
 const WRITE_BYTES: usize = 128 << 10;
-/// A client that reads nothing for so long, while the node reads nothing from it, may wait for the node.
+/// If neither side reads for this long, the node suspects a deadlock: the client may read only after it has sent its whole pipeline.
 const STANDSTILL: Duration = Duration::from_secs(5);
 
 thread_local! {
@@ -73,7 +73,7 @@ impl<'a> Socket<'a> {
         }
     }
 
-    /// Whether the node closes the connection. That wakes its task, so a wait can have it as its condition.
+    /// Whether the node is closing the connection. Closing wakes the connection's task, so [`until`](Self::until) can wait for it.
     pub(super) fn is_closing(&self) -> bool {
         self.client.is_closing()
     }
@@ -104,7 +104,7 @@ impl<'a> Socket<'a> {
         Ok(())
     }
 
-    /// Writes and reads while it waits for something else.
+    /// Waits for `other`, and keeps writing and reading the socket meanwhile.
     pub(super) async fn beside<T>(&mut self, other: impl Future<Output = T>) -> io::Result<T> {
         tokio::select! {
             biased;
@@ -144,7 +144,7 @@ impl<'a> Socket<'a> {
         .await
     }
 
-    /// `room` is the wait for memory to read ahead.
+    /// Polls for [`until`](Self::until). Between polls, `room` keeps the future that waits for memory to read ahead.
     fn poll_until(
         &mut self,
         context: &mut Context<'_>,

@@ -27,7 +27,7 @@ pub(super) struct ServerStats {
     pub(super) sent_bytes: StatCounter,
     pub(super) hits: StatCounter,
     pub(super) misses: StatCounter,
-    /// By the index of the command.
+    /// The total run time of each command, by its index in the table.
     nanoseconds: Vec<StatCounter>,
 }
 

@@ -69,7 +69,7 @@ impl StepRunner<'_, '_> {
     }
 
     fn step(&mut self, step: &Step) -> Result<()> {
-        // Writes can run nowhere else, and scripts have a limit of time.
+        // Limit only the work of reads. A write can't move to another thread, and a script has a time limit instead.
         let only_reads = |command: &Invocation| !command.spec.access.writes() && !command.spec.is_about_scripts();
         if !self.turn.is_long() && step.commands().iter().all(only_reads) {
             self.turn.last_step.set(Some(self.keys.steps() + SHORT_STEPS));

@@ -1,5 +1,9 @@
 //! The metrics and spans of the Redis protocol (docs/operating/observability.md). Neither shows keys or values, and clients can't
 //! choose labels.
+//!
+//! The trace of an ordered write begins with the command's span at the client's node. Its child is a span of the same name at
+//! the primary, which has the child `commit`. Each node adds `apply`, and there is no `replicate`. A command's `error.type` is
+//! the code of a refusal, `in-doubt` or `abandoned`.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -1,6 +1,6 @@
-//! Turns: how much time and memory a batch may take.
+//! A *turn* is a batch's permission to use a certain amount of time and memory.
 //!
-//! A batch begins in a *short* turn, which holds nobody up. One that needs more is dropped, and the
+//! A batch begins in a *short* turn, which delays no other client. A batch that needs more is dropped, and the
 //! [executor](super::executor) runs it again in a turn that it may have to wait for:
 //!
 //! | turn | allows | at a time |
@@ -9,8 +9,10 @@
 //! | long, for a script | the whole time limit | 1, and 1 for the group's drafts |
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
-//! A turn can be both long and large. It becomes large on the spot if no other is, and the [account](Account) has the memory.
-//! Long pushes of peers take large turns, too.
+//! A turn can be both long and large. It becomes large without a new attempt if no other turn is large, and the
+//! [account](Account) has the memory. Long pushes of peers take large turns, too.
+//!
+//! In this module, a *step* is the keyspace's unit of work, such as one lookup. It is not a step of a pipeline.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -26,9 +28,10 @@ use super::error::{CommandError, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
 use super::need::Need;
 
-/// The steps of a read in a short turn. Each long read first takes them on a serving thread, and many can begin at once.
+/// The most steps of a read in a short turn. The limit is low, because each long read first takes this many steps on a serving
+/// thread, and many can begin at once.
 pub(super) const SHORT_STEPS: u64 = 1_024;
-/// A read whose reply has more needs a long turn to go on.
+/// A read whose reply exceeds this size needs a long turn to go on.
 const SHORT_REPLY_BYTES: usize = 2 << 20;
 /// The time of a script in a short turn. A rate limiter needs a hundredth of it.
 const SHORT_SCRIPT: Duration = Duration::from_millis(2);
@@ -37,8 +40,8 @@ const ORDINARY_SCRIPT_BYTES: usize = 12 << 20;
 
 /// How many long reads run at once, and how many scans in short turns.
 const READERS: usize = 4;
-/// If a script has run for longer than this, the next long one waits for the difference. A peer's push needs the owner before and
-/// after its commit, and should wait for only one such script.
+/// If a script runs for longer than this, the next long script waits for the excess, so that other work can go on. A peer's
+/// push needs the node's owner thread before and after its commit, and should wait for only one slow script.
 const WITHOUT_PAUSE: Duration = Duration::from_millis(100);
 /// A script waits for its long turn at most so many times the time limit.
 const WAIT_FACTOR: u32 = 10;
@@ -47,14 +50,15 @@ const WAIT_FACTOR: u32 = 10;
 pub(super) struct Turns {
     scans: Arc<Semaphore>,
     long_reads: Arc<Semaphore>,
-    /// Holds the time at which the next one may begin.
+    /// The queue of long scripts. Holds the time at which the next script may begin.
     long_script: Arc<Mutex<Option<Instant>>>,
-    /// A draft waits for as long as its primary is cut off. Scripts in local databases must not wait with it.
+    /// A separate queue for scripts on drafts. These wait while their primary is cut off, and must not block scripts in local
+    /// databases.
     long_drafted_script: Arc<Mutex<Option<Instant>>>,
     account: Arc<Account>,
 }
 
-/// What a batch has waited for. It keeps that until its write is durable.
+/// The permits that a batch has acquired for its turn. The batch keeps them until its write is durable.
 #[derive(Default)]
 pub(super) struct TurnPermits {
     pub(super) is_long: bool,
@@ -70,7 +74,8 @@ struct LongScriptPermit {
 }
 
 impl TurnPermits {
-    /// A wait for the disk or for a majority does not count, and a freeze of the process only up to the time limit.
+    /// Records how long a script has run, which decides the pause before the next one. A wait for the disk or for a majority
+    /// does not count. A freeze of the process counts only up to the time limit.
     pub(super) fn note_run(&self, began: Instant) {
         if let Some(script) = &self.script {
             script.ran_for.set(began.elapsed().min(script.limit));
@@ -94,7 +99,7 @@ impl Turns {
         self.long_script.try_lock().is_err() || self.long_drafted_script.try_lock().is_err()
     }
 
-    /// Call before the other waits. Their permits' holders never wait for this one, so there is no deadlock.
+    /// Waits for the large turn and its memory. Call it before the other waits: a fixed order of acquisition prevents deadlocks.
     pub(super) async fn wait_for_large(&self, permits: &mut TurnPermits, bytes: usize) {
         permits.large = (self.account.large_turn().lock_owned().await, self.account.claim(bytes).await).into();
     }
@@ -127,7 +132,7 @@ impl Turns {
     }
 }
 
-/// Returns the memory of a large turn. A reply is there twice, as values and encoded.
+/// Returns the memory of a large turn. A reply is in memory twice: as values, and encoded.
 pub(super) fn large_turn_bytes(limits: &RedisLimits, may_write: bool) -> usize {
     (limits.result_bytes * if may_write { WRITE_FACTOR } else { 2 }).max(limits.scripts.memory_bytes)
 }
@@ -138,7 +143,7 @@ pub(super) struct Turn<'a> {
     limits: &'a RedisLimits,
     permits: &'a TurnPermits,
     may_write: bool,
-    /// Set at the primary, whose ops every member must have the memory for.
+    /// The Raft group, if the batch runs at the primary. The op must then fit the memory of every member.
     pub(super) group: Option<&'a ConsensusGroup>,
     largest_of_members: OnceCell<usize>,
     /// Why the node takes no writes, if scripts run on a snapshot for that reason.
@@ -149,11 +154,11 @@ pub(super) struct Turn<'a> {
     pub(super) deadline: Cell<Option<Instant>>,
     /// Whether a script runs. The replies of its commands count as its memory.
     pub(super) runs_script: Cell<bool>,
-    /// That of the commands so far.
+    /// How the commands that have run so far can make the data grow.
     pub(super) growth: Cell<Growth>,
     /// Has the databases that the running step may use only at the primary.
     pub(super) barred: Cell<OrderedSettings>,
-    /// Whether blocking commands stand in this node's queues.
+    /// Whether blocking commands enter this node's queues of waiters. Forwarded commands wait at their client's node instead.
     pub(super) queues_waiters: bool,
 }
 
@@ -176,7 +181,7 @@ impl<'a> Turn<'a> {
         }
     }
 
-    /// Checks a database that a command names.
+    /// Fails with [`Need::Primary`] if the running step may use this database only at the primary.
     pub(super) fn enter(&self, database: usize) -> Result<()> {
         if self.barred.get().has(database) { Err(Need::Primary.into()) } else { Ok(()) }
     }
@@ -193,7 +198,7 @@ impl<'a> Turn<'a> {
         if self.is_long() { Ok(()) } else { Err(Need::LongTurn.into()) }
     }
 
-    /// Returns whether the turn is large afterwards.
+    /// Tries to make the turn large without waiting. Returns whether the turn is large afterwards.
     fn become_large(&self) -> bool {
         let own = &self.permits.large;
         let take = || self.turns.take_large(large_turn_bytes(self.limits, self.may_write));

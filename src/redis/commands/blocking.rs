@@ -33,7 +33,7 @@ pub(super) enum TimeoutPosition {
 }
 
 impl TimeoutPosition {
-    /// The words begin with the command's name.
+    /// Returns the command's timeout; `None` if it is absent or invalid. The words begin with the command's name.
     pub(super) fn find(self, mut words: Words) -> Option<Duration> {
         match self {
             Self::AtStart => timeout(words.nth(1)?).ok(),
@@ -64,7 +64,8 @@ impl BlockedPop {
         Ok(Self { waiter, deadline: Instant::now() + timeout, last_ids: Vec::new(), _lease: lease })
     }
 
-    /// Lets `XREAD` wait. It has read a snapshot, so it must look once more after it has entered the queues.
+    /// Returns the wait of an `XREAD`, already woken. The command has read a snapshot, so it must read again to see the
+    /// entries that arrived before it entered the queues.
     pub(super) fn of_reader(
         server: &ServerState,
         keys: &[impl AsRef<str>],
@@ -98,7 +99,7 @@ pub(super) fn timeout_in_millis(text: &[u8]) -> Result<Duration> {
     }
 }
 
-/// Lets the command wait, in its old place if it has one.
+/// Marks the command as blocked. A command that has waited `earlier` keeps its place in the queues.
 pub(super) fn wait(
     call: &mut Call,
     earlier: Option<Arc<BlockedPop>>,
@@ -135,7 +136,7 @@ pub(super) fn take_first(
             found => found?.is_some(),
         };
         if has_elements && (!queues || call.server.node.waiters().has_turn(key, &awaited, waiter)) {
-            // The next waiter need not wait for the disk.
+            // Leave the queue now, so that the next waiter need not wait until this pop is durable.
             waiter.into_iter().for_each(Waiter::leave);
             return take(call, key).map(Some);
         }

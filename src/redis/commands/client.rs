@@ -150,7 +150,8 @@ pub(super) fn set_name(call: &mut Call) -> Result<()> {
     Ok(())
 }
 
-/// Refuses nothing, because libraries send this while they connect. A blank or a line break would forge fields of a list.
+/// `CLIENT SETINFO`. Accepts any value, because libraries send the command while they connect. Replaces blanks and line
+/// breaks, which would forge fields of `CLIENT LIST`.
 fn set_library(call: &mut Call) -> Result<()> {
     let attribute = call.option();
     let value = shown(call.bytes()?).replace(|it: char| !it.is_ascii_graphic(), "_");
@@ -214,7 +215,7 @@ fn flags(activity: &ClientActivity) -> String {
     if set.is_empty() { "N".to_owned() } else { set }
 }
 
-/// The node has no buffers of a fixed size, so their fields are constant.
+/// Formats a line of `CLIENT LIST`. `qbuf-free` and `obl` are always 0, because the node has no buffers of a fixed size.
 fn line(ClientEntry { id, endpoints, opened, .. }: &ClientEntry, activity: &ClientActivity) -> String {
     let ClientSession { name, library, database, resp, subscriptions: [channels, patterns, shard_channels], .. } =
         &*activity.session;

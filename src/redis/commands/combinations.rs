@@ -57,11 +57,11 @@ pub(super) struct Combination<'a> {
     operands: Vec<Operand<'a>>,
     aggregate: fn(f64, f64) -> f64,
     with_scores: bool,
-    /// 0 for none.
+    /// The count at which `SINTERCARD` or `ZINTERCARD` stops; 0 for no limit.
     limit: u64,
 }
 
-/// Infinities that cancel each other, or that have the weight 0, give 0.
+/// Replaces NaN with 0. NaN results from infinities that cancel each other, or that have the weight 0.
 fn or_zero(number: f64) -> f64 {
     if number.is_nan() { 0.0 } else { number }
 }
@@ -107,7 +107,7 @@ impl<'a> Combination<'a> {
                 _ => return Err(SYNTAX),
             }
         }
-        // An intersection walks over the smallest. Redis also adds the scores in this order.
+        // An intersection walks over the smallest operand. Redis also adds the scores in this order.
         if operation != SetOperation::Difference {
             all.operands.sort_by_key(|operand| operand.length);
         }

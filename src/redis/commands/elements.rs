@@ -31,7 +31,7 @@ pub(super) fn contains(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     Ok(call.keys.element(&key, kind, name)?.is_some().into())
 }
 
-/// Replies with `reply` of the value of each named element.
+/// Looks up each element that the arguments name, and replies with an array. `reply` converts each value.
 pub(super) fn look_up(call: &mut Call, kind: CollectionType, reply: fn(Option<Arc<[u8]>>) -> Reply) -> Result<Reply> {
     let key = call.key()?;
     if call.args.len() == 0 {

@@ -12,7 +12,7 @@ use crate::reply::Reply;
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct TimeForm {
     unit_ms: i64,
-    /// From the Unix epoch, and not from now.
+    /// Whether the time counts from the Unix epoch instead of from now.
     is_absolute: bool,
 }
 
@@ -52,7 +52,7 @@ fn invalid(call: &Call) -> CommandError {
     format!("invalid expire time in '{}' command", call.spec.name).into()
 }
 
-/// Returns `None` if the end is not in the future.
+/// Returns the time to live until `end_ms`; `None` if that time is not in the future.
 pub(super) fn ttl_until(end_ms: i64, now: WallMs) -> Option<Ttl> {
     u64::try_from(end_ms).ok().filter(|end| *end > now.0).map(|end| Ttl::Millis(end - now.0))
 }

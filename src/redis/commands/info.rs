@@ -1,5 +1,10 @@
 //! `INFO`, with the fields of Redis for which the node has a true value. As with `/metrics`, the measurements need the
 //! scope `status`. Libraries call it whenever they connect, so it reads nothing from the disk.
+//!
+//! `blocked_clients` counts the connections in `WAIT`, a blocking pop or a blocking read of a stream. `keyspace_hits` and
+//! `keyspace_misses` count the keys that commands read, except in scans, `SINTER` and the like. Of the writes, `GETEX`,
+//! `GETDEL` and `GETSET` count. `causeway_boot` and `causeway_peers` have the random ids of this process and of its peers'
+//! processes.
 
 use std::fmt::{Display, Write};
 
@@ -18,7 +23,7 @@ use crate::reply::Reply;
 
 type Section = (&'static str, fn(&Call, &mut InfoText));
 
-/// `INFO` shows this section only if it is asked for, or for all.
+/// `INFO` shows this section only if the client names it, or asks for all sections.
 const NOT_BY_DEFAULT: &str = "Commandstats";
 
 const SECTIONS: [Section; 11] = [

@@ -1,9 +1,9 @@
 //! The node's role, for `ROLE`, `HELLO` and the section `Replication` of `INFO`.
 //!
 //! A node that is [serving](ServiceState::Serving) is a master, unless it takes no ordered writes because it is cut off or far behind.
-//! Any other calls itself a replica whose master is unknown,
-//! because load balancers look for `role:master`. Libraries that were given the node's address ignore the role, so their
-//! reads go on. `loading:1` would lock them out: ioredis sends no command until it ends.
+//! Any other node calls itself a replica whose master is unknown, because load balancers look for `role:master`. Libraries
+//! that were given the node's address ignore the role, so their reads go on. `loading:1` would lock them out: ioredis sends no
+//! command while a server is loading.
 //!
 //! Peers are not listed as replicas. Lettuce would read at them, and miss its own writes.
 

@@ -84,7 +84,7 @@ impl<'a> KeyWalk<'a> {
                 self.read_bytes += siblings.iter().map(|sibling| sibling.value.size()).sum::<usize>();
                 self.ahead = Some((key, siblings)).filter(|(_, siblings)| siblings.deletable().next().is_some());
             } else {
-                // The other databases lie in the middle of database 0.
+                // Skip the rest of this key's database. In byte order, the other databases lie between the keys of database 0.
                 let end_of_database = format!("{}{}", DATABASES[database_of(&key)], char::MAX);
                 self.stored = self.snapshot.walk(&self.prefix, Some(end_of_database.as_str().max(&key)));
             }
@@ -201,7 +201,8 @@ pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
 
 /// Deletes as many keys as suit one op. If more remain, it notes in the session where it stopped, and is called again.
 pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
-    /// The walk reads the values that are in their keys' records, and other writes wait meanwhile.
+    /// The most bytes of values that one part of a flush reads. Short values come with their keys' records, and other writes
+    /// wait while the flush reads them.
     const MAX_READ_BYTES: usize = 16 << 20;
     if call.args.len() > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
         return Err(SYNTAX);

@@ -1,4 +1,10 @@
-//! `EVAL` and its kin. The module [`scripts`] runs them.
+//! `EVAL`, `EVALSHA`, their `…_RO` forms, and `SCRIPT`. The module [`scripts`] runs the scripts.
+//!
+//! To start a script, a token needs the scope `read` or `write`. The `…_RO` forms need `read`, and `SCRIPT FLUSH` needs
+//! `write` for all keys. All scripts of a token without `write` run on a snapshot, like those of `EVAL_RO`.
+//!
+//! A node that takes no writes refuses a script at once if the script has a shebang without `no-writes`. It refuses a script
+//! without a shebang only at the first write.
 
 use causeway_net::security::auth::Scope;
 

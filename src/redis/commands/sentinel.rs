@@ -17,20 +17,20 @@ const NO_SUCH_NAME: CommandError = error(
     "No such master with that name: a node has 'local', 'nearest' and 'primary', and those of CAUSEWAY_SENTINEL_NAMES",
 );
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
-/// Only some libraries ask their next Sentinel after this code.
+/// Only some libraries ask their next Sentinel after this code. Lettuce, Jedis and rueidis don't.
 const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
 /// A serving node soon knows a primary. It must not answer [`UNKNOWN`]: Predis forgets each Sentinel that does.
 const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again in a second");
 
-/// Waits a moment for the first primary after a start, if the command asks for that name. A program that starts with
-/// the nodes would end with an error.
+/// If the command asks for the primary, waits briefly until the node knows its first one. Otherwise, a program that starts
+/// together with the nodes would end with an error.
 pub(crate) async fn wait_for_primary(server: &ServerState, mut command: Words<'_>) {
     const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
     let name = command.nth(2).and_then(|name| server.options.master_names.find(name));
     if name.is_some_and(|name| name.kind == MasterKind::Primary) {
         let mut changes = server.node.roles().watch_directory();
         let is_settled = |directory: &Directory| directory.own.is_none() || directory.primary.is_some();
-        // After the time limit, the command says that there is none.
+        // After the timeout, the command answers that there is no primary yet.
         let _ = timeout(PRIMARY_TIMEOUT, changes.wait_for(is_settled)).await;
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// Describes the peers' ports of the kind that the client uses here.
+/// Describes the peers as Sentinels. Lists their Sentinel-only ports if the client uses such a port, and else their Redis ports.
 fn other_sentinels(call: &Call, directory: &Directory) -> Vec<Reply> {
     let describe = |peer: &ListedPeer| {
         let address = if call.server.options.only_sentinel { peer.sentinel.as_ref()? } else { &peer.redis };
@@ -75,25 +75,26 @@ fn other_sentinels(call: &Call, directory: &Directory) -> Vec<Reply> {
     directory.peers.iter().filter_map(describe).collect()
 }
 
-/// A node that knows no available node for a name answers as Redis Sentinel does: with the last one, which is down.
+/// Returns the node for a name. If none is available, returns the last known one and marks it as down, as Redis Sentinel does.
 fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
     let node = &call.server.node;
     let mut directory = node.roles().directory(kind.demand());
     if directory.own.is_none() {
         let client = call.server.clients.find(call.session.id).filter(|_| kind != MasterKind::Primary);
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
-        // Without an address the node does not ask its peers, of which one may be better.
+        // A node that advertises no address does not ask its peers, so it can't name one that might serve the client.
         let names_itself = if kind == MasterKind::Local { directory.serves_locally } else { directory.is_available };
         if !names_itself && !node.view().links.is_empty() {
             return Err(UNKNOWN);
         }
+        // Fall back on the address at which the connection arrived. It is wrong behind a published port or a proxy.
         directory.own = Some(ClientAddress { host: local.ip().to_canonical().to_string(), port: local.port() });
     }
     let master = kind.master(&directory).ok_or(if directory.is_available { NO_PRIMARY_YET } else { UNKNOWN })?;
     Ok((master, directory))
 }
 
-/// Returns the section `Sentinel` of `INFO`. A monitor that reads it is no demand for the names.
+/// Returns the section `Sentinel` of `INFO`. Monitoring tools read it, so it does not count as a [`SentinelDemand`].
 pub(super) fn info_fields(call: &Call) -> Vec<(String, String)> {
     let directory = call.server.node.roles().directory(SentinelDemand::None);
     let sentinels = other_sentinels(call, &directory).len() + 1;

@@ -1,5 +1,5 @@
-//! Commands that describe the server, other than [`INFO`](super::info) and [`CONFIG`](super::config). They answer what libraries and tools need to go
-//! on. Only `SLOWLOG` shows something that needs the scope `status`.
+//! Commands that describe the server, other than [`INFO`](super::info) and [`CONFIG`](super::config). They answer as much as
+//! libraries and tools need to work. Only `SLOWLOG` shows something that needs the scope `status`.
 
 use causeway_net::security::auth::Scope;
 
@@ -27,7 +27,7 @@ pub(super) fn subcommand_error(call: &Call, subcommand: &[u8]) -> CommandError {
     format!("unknown subcommand '{name}'. Try {} {usage}", call.spec.name.to_ascii_uppercase()).into()
 }
 
-/// Answers the commands of Redis Cluster. Tools look for this error: `valkey-cli` goes on after no other.
+/// Answers the commands of Redis Cluster. Tools look for this exact error: `valkey-cli` stops after any other.
 pub(super) fn no_cluster(_: &mut Call) -> Result<Reply> {
     Err(error("This instance has cluster support disabled"))
 }
@@ -98,7 +98,7 @@ fn describe(spec: &CommandSpec) -> Reply {
     Reply::array(head.into_iter().chain(spec.key_positions.fixed().map(Reply::from)).chain(details))
 }
 
-/// `redis-cli` shows this as help and hints.
+/// Returns a command's entry in `COMMAND DOCS`, which `redis-cli` shows as help and hints.
 fn document(spec: &CommandSpec) -> Reply {
     let group = match spec.group {
         Group::Strings | Group::Counters => "string",

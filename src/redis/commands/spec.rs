@@ -1,5 +1,5 @@
-//! A row of the [table](super::table). It has all that the rest of the crate knows about a command: no other module goes by a
-//! command's name.
+//! A row of the [table](super::table). It has all that the rest of the crate knows about a command, so other modules need not
+//! compare the names of commands.
 
 use std::time::Duration;
 
@@ -31,12 +31,12 @@ pub(crate) struct CommandSpec {
     /// Set if the command changes subscriptions. Its function then only checks the arguments.
     pub(crate) subscription: Option<Subscription>,
     pub(crate) script: Option<ScriptArgument>,
-    /// The command that runs in its place if no option names a key to write. As a write, it would keep other writes waiting.
+    /// The read-only command that runs instead of this one if no option names a key to write. A read keeps no writes waiting.
     pub(super) without_store: Option<&'static str>,
     /// Names the keyspace notification, if the effect of the command does not tell it.
     cause: Option<KeyCause>,
     handler: Handler,
-    /// The arguments, for people.
+    /// The syntax of the arguments, for help and error messages.
     pub(super) usage: &'static str,
     pub(super) summary: &'static str,
 }
@@ -132,17 +132,17 @@ pub(crate) enum Flag {
     AddsNothing,
     /// A read whose reply no client keeps, so it does not [track](crate::tracking) its keys.
     Untracked,
-    /// An earlier `CLIENT CACHING` still applies after it.
+    /// An earlier `CLIENT CACHING` still applies after this command.
     KeepsCaching,
-    /// May be `CLIENT CACHING`.
+    /// Has the subcommand `CLIENT CACHING`.
     ChoosesCaching,
     /// Counts as a use of its keys even after `CLIENT NO-TOUCH`.
     Touches,
-    /// Outside a transaction, [`wait_for_peers`](super::wait_for_peers) comes first.
+    /// Outside a transaction, the connection calls [`wait_for_peers`](super::wait_for_peers) before the command.
     WaitsForPeers,
     /// Like `WaitsForPeers`, and its first argument says whether to wait for this node's disk, too.
     WaitsForDisks,
-    /// Outside a transaction, [`wait_for_primary`](super::wait_for_primary) comes first.
+    /// Outside a transaction, the connection calls [`wait_for_primary`](super::wait_for_primary) before the command.
     WaitsForPrimary,
     /// Begins a transaction: the following commands are queued.
     Begins,
@@ -158,11 +158,11 @@ pub(crate) enum Flag {
     NotInScripts,
     /// Is allowed while a client of RESP2 has subscriptions.
     ForSubscribers,
-    /// A port that is only a Sentinel has it.
+    /// Is also available on a port that is only a Sentinel.
     ForSentinel,
-    /// `MONITOR` does not show it.
+    /// Is hidden from `MONITOR`.
     Unmonitored,
-    /// Its first argument may be a version of the protocol, which is no secret.
+    /// May have a protocol version as its first argument. `MONITOR` shows the version, and redacts the other arguments.
     NamesProtocol,
     /// May end the authentication, so the following commands are not parsed ahead.
     LogsOut,
@@ -235,7 +235,7 @@ impl CommandSpec {
         positions.select(args)
     }
 
-    /// Returns the key of a command that can use no other.
+    /// Returns the command's key; `None` if the command has none, or may use more than one.
     pub(crate) fn only_key<'a>(&self, mut args: Words<'a>) -> Option<&'a [u8]> {
         if self.key_positions == KeyPositions::OneKey {
             return args.next();

@@ -59,7 +59,7 @@ impl<'a> StringOptions<'a> {
         Ok(options)
     }
 
-    /// Returns `None` if the end is not in the future.
+    /// Returns the time to live that the options ask for; `None` if the expiry is not in the future.
     fn ttl(&self, call: &Call) -> Result<Option<Ttl>> {
         let Some(ExpiryOption::End(form)) = self.expiry else { return Ok(Some(Ttl::Unlimited)) };
         Ok(ttl_until(form.positive_end(call, self.time)?, call.keys.now()))

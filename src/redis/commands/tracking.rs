@@ -1,4 +1,5 @@
-//! The subcommands of `CLIENT` for [tracking](crate::tracking), and `MONITOR`. They only change the session; the connection follows it.
+//! The subcommands of `CLIENT` for [tracking](crate::tracking), and `MONITOR`. They only change the session. The connection
+//! starts or stops the tracking or monitoring after the batch.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::error::{Result, SYNTAX, error, refusal, shown};
 use crate::reply::{OK, Reply};
 use crate::tracking::{TrackingMode, TrackingOptions};
 
-/// For all prefixes of a client. Each counts 64 bytes more.
+/// The limit for all prefixes of one client. Each prefix counts as its length plus 64 bytes.
 const MAX_PREFIX_BYTES: usize = 128 << 10;
 const SETTING: &str = "CAUSEWAY_MAX_PUBSUB_BYTES";
 
@@ -71,7 +72,7 @@ impl<'a> TrackingRequest<'a> {
     }
 }
 
-/// To a client, the connections of other tokens don't exist.
+/// Takes the id after `REDIRECT`, and returns its connection. One that the client may not manage is reported as missing.
 fn take_target(call: &mut Call) -> Result<Arc<ClientEntry>> {
     let target = call.server.clients.find(call.integer()?.cast_unsigned());
     let target = target.filter(|target| call.may_manage(target.activity().session.grant.as_ref()));

@@ -49,7 +49,8 @@ pub(super) fn waitaof(call: &mut Call) -> Result<Reply> {
     Ok(Reply::array([count(call, own_disks), count(call, Views::peers_with)]))
 }
 
-/// In a transaction that may write, no disk is known to have all that the commands have read and written.
+/// Returns how many disks have the session's last write. Returns 0 in a transaction that may write, because no disk is known
+/// to have all that its commands have read and written.
 fn count(call: &Call, disks_with: impl Fn(&View, &[Dot]) -> usize) -> usize {
     if call.reader.op().is_some() { 0 } else { disks_with(&call.server.node.view(), &call.session.last_write) }
 }

@@ -23,7 +23,7 @@ const UNBLOCKED: CommandError = coded("UNBLOCKED", "client unblocked via CLIENT 
 
 /// Why a step stops waiting.
 pub(super) enum Wakeup {
-    /// It can run. For a blocked pop, an element may be there.
+    /// The step can run. For a blocked pop, an element may have arrived.
     Turn,
     Timeout,
     Failure(CommandError),
@@ -36,8 +36,8 @@ fn waits_for_peers(spec: &CommandSpec) -> bool {
 }
 
 impl RedisConnection<'_> {
-    /// Waits for bytes or for their end, and for the memory to parse them. Returns `false` if the client has stalled. Can be
-    /// cancelled without loss.
+    /// Waits until input arrives or ends, and then for the memory to parse it. Returns `false` if the client has stalled. Can
+    /// be cancelled without loss.
     pub(super) async fn until_commands(&mut self) -> io::Result<bool> {
         self.socket.is_trusted = self.session.is_authenticated;
         self.count_memory(&[]);

@@ -1,4 +1,4 @@
-//! When a write stops waiting before the primary has got it.
+//! Decides when the node cancels an ordered write that has not reached the primary yet.
 //!
 //! A client that has timed out must take no job and no lock, and may have sent its commands again. But the end of its input
 //! looks like that of a client which closes as soon as it has sent, as `nc` does, and Redis runs the writes of such a client.
@@ -7,6 +7,8 @@
 //! |---|---|
 //! | for a primary, or after one has declined it | with the input, with the connection, or at the timeout of a blocking command that has found nothing before |
 //! | for a bundle, or for room for its replies | if its client *gives up*: the input ends after a silence |
+//!
+//! A *bundle* is one request that carries several batches to the primary.
 
 use std::future::pending;
 use std::io;
@@ -21,7 +23,7 @@ use crate::error::ABANDONED;
 use crate::pipeline::Step;
 use crate::socket::Socket;
 
-/// A client that is silent for so long waits for its reply.
+/// If a client stays connected and sends nothing for this long, the node assumes that it waits for its reply.
 const SILENCE: Duration = Duration::from_millis(100);
 
 pub(super) struct WriteCancellation {
@@ -49,18 +51,18 @@ impl WriteCancellation {
         self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Waits for a primary. The inner error is the end of a write that stops waiting.
+    /// Waits for a primary. If the write is cancelled first, the inner error has the result of its attempt.
     pub(super) async fn wait_for<T>(
         &self,
         primary: impl Future<Output = T>,
         socket: &mut Socket<'_>,
     ) -> io::Result<Result<T, Attempt>> {
-        // Without an attempt, a null would claim that the queue was empty.
+        // The timeout applies only after an attempt has found nothing. Before that, a null would falsely report an empty queue.
         let deadline = self.deadline.filter(|_| matches!(self.session.unfinished, Some(UnfinishedCommand::Pop(_))));
         tokio::select! {
             biased;
             gone = socket.until(|socket| socket.has_ended || socket.is_closing()) => gone.and(Ok(Err(Attempt::Refused(ABANDONED)))),
-            // The connection answers a command whose time is over.
+            // No step is finished, so the connection sees the timeout and sends the reply.
             Some(()) = OptionFuture::from(deadline.map(sleep_until)) => Ok(Err(Attempt::Done(BatchResult::empty(self.session.clone())))),
             primary = primary => Ok(Ok(primary)),
         }
@@ -70,21 +72,21 @@ impl WriteCancellation {
         self.awaits_reply && socket.has_ended && socket.input.is_empty()
     }
 
-    /// Writes and reads until the client has given up. Can be cancelled without loss.
+    /// Drives the socket until the client has given up. Can be cancelled without loss.
     pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;
             until_input(socket).await;
         }
         if !self.has_given_up(socket) {
-            // The connection meets the error again.
+            // Ignore an I/O error: the connection gets it again when it next uses the socket.
             let _ = socket.until(|_| false).await;
             pending().await
         }
     }
 }
 
-/// The input of a broken connection has ended.
+/// Waits until input arrives or ends. An I/O error counts as the end of the input.
 async fn until_input(socket: &mut Socket<'_>) {
     if socket.until(|socket| socket.has_ended || !socket.input.is_empty()).await.is_err() {
         socket.has_ended = true;

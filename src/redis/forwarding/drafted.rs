@@ -1,7 +1,8 @@
-//! Runs steps on a draft of the group's next entry, at the primary.
+//! Runs steps at the primary, on a *draft*: the group's next Raft entry, before the primary proposes it.
 //!
-//! The replies must be in the same entry as the ops: only then can the client's node tell from the log what has run. So the steps
-//! that begin a forwarded batch also end it. Later steps go along if they need nothing more, and otherwise come in the next batch.
+//! The replies must be in the same entry as the ops: only then can the client's node tell from the log what has run. So a
+//! forwarded batch ends with the draft on which its first steps run. Later steps join that draft if they need no further
+//! resources. Otherwise, the client's node sends them again in its next batch.
 //!
 //! A command that takes several ops is the exception. Each op has an entry of its own, and the replies follow in a last one.
 //! Other batches [wait meanwhile](super::parts).
@@ -32,7 +33,7 @@ use crate::turn::TurnPermits;
 /// A batch waits for its draft for as long as the primary is cut off. After this time, it leaves its large turn to others.
 const LARGE_TURN_KEPT: Duration = Duration::from_secs(1);
 
-/// Returns when the entry is applied. If the entry has taken the replies, the result has none.
+/// Runs the batch on the next draft, and returns when that entry is applied. If the entry carries the replies, the result has none.
 pub(crate) async fn write_to_draft(
     proposal: &Proposal,
     mut batch: Box<CommandBatch>,
@@ -79,7 +80,7 @@ fn run(draft: &mut EntryDraft<'_>, first: &mut CommandBatch, mut plan: Plan) -> 
     while let Some(mut next) = follower(first, &plan, began) {
         match write(draft, &mut next, &plan).map_err(|error| Attempt::failed(error, 1)) {
             Ok(()) => first.result.append(next.end()),
-            // The next batch would run that transaction again, for as long.
+            // Discard the overdue transaction now. The next batch would run it again, up to the same time limit.
             Err(Attempt::Needs(need @ Need::Discard(_))) => plan.provide(need, &first.steps, &first.server),
             Err(_) => break,
         }
@@ -97,10 +98,10 @@ fn write(draft: &mut EntryDraft<'_>, batch: &mut CommandBatch, plan: &Plan) -> R
     Ok(())
 }
 
-/// Returns a batch of the steps after those that `first` has finished, if they can go along.
+/// Returns a batch of the steps after those that `first` has finished, if they can join the same draft.
 fn follower(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
     let total = &first.result;
-    // The next batch would not know that a transaction is overdue.
+    // Go on past the time slice until an overdue transaction has its error: the next batch would not know that it is overdue.
     let is_late = began.elapsed() >= TIME_SLICE && plan.lessons.overdue < Some(total.finished);
     if total.finished == first.steps.len() || total.session.unfinished.is_some() || is_late {
         return None;

@@ -22,10 +22,10 @@ use crate::socket::Socket;
 
 /// Every batch has room for replies of this size.
 const LEAST_REPLY_BYTES: usize = 2 * ALLOWANCE_BYTES;
-/// The room of a batch that has one of the [advances](super::ADVANCES).
+/// The room for the replies of a batch that holds one of the [`ADVANCES`](super::ADVANCES) permits.
 const ADVANCE_BYTES: usize = 256 << 10;
 
-/// A connection that waits for one batch, local or forwarded. Its socket goes on while it waits for room or for the primary.
+/// A connection that waits for one batch, local or forwarded. It keeps reading and writing while it waits for room or for the primary.
 pub(crate) struct ClientRequester<'c, 'a> {
     server: &'a ServerState,
     socket: &'c mut Socket<'a>,
@@ -38,7 +38,7 @@ impl<'c, 'a> ClientRequester<'c, 'a> {
     }
 
     async fn wait_for_room(&mut self, bytes: usize) -> io::Result<ReplyMemory> {
-        // Its own unread replies must not keep a connection first on the list.
+        // Send the earlier replies first. Otherwise, the connection could head the queue for memory that it holds itself.
         self.socket.until_room_for_replies().await?;
         self.socket.beside(ReplyMemory::wait_for(bytes, self.server)).await
     }
@@ -102,13 +102,13 @@ impl Forwarder {
                 memory = ReplyMemory::wait_for(plan.reply_bytes, server) => reply_memory = memory,
             }
         }
-        // Compiling a script can take long, so it comes before the write is open.
+        // Encoding may compile a script, which can take long. So encode before opening the ordered write.
         let mut batch = message::encode(server, steps, session, lacking_scripts).await;
         if cancellation.has_given_up(socket) {
             return Ok(Attempt::Refused(ABANDONED));
         }
         let mut opening = pin!(server.node.ordering().open());
-        // A task that has used up its turn must not take that for the lack of a primary.
+        // Without `unconstrained`, a task that has used up its tokio budget would get `Pending`, as if there were no primary.
         let at_once = if *was_declined { None } else { unconstrained(&mut opening).now_or_never() };
         let opened = match at_once {
             Some(opened) => Ok(opened),

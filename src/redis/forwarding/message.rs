@@ -46,7 +46,7 @@ pub(super) async fn encode(
     let may_use_scripts = session.has(Scope::Read) || session.has(Scope::Write);
     let brings_script = |command| !matches!(script_of(command), None | Some(ScriptReference::Sha(_)));
     for step in steps {
-        // The next attempt would find a script that was loaded only afterwards.
+        // End the batch here. If this node learned a later script now, a retry of the earlier `EVALSHA` could wrongly find it.
         if has_unknown_script && step.commands().iter().any(brings_script) {
             break;
         }
@@ -80,7 +80,7 @@ pub(super) async fn encode(
     }
 }
 
-/// Returns `false` if the command names a script that this node does not know.
+/// Caches the script whose text the command carries. Returns `false` if the command has the SHA-1 of an unknown script.
 async fn learn_script(server: &ServerState, command: &Invocation) -> bool {
     match script_of(command) {
         Some(ScriptReference::Evaluated(source)) => scripts::learn(server, source, false).await,
@@ -91,7 +91,7 @@ async fn learn_script(server: &ServerState, command: &Invocation) -> bool {
     true
 }
 
-/// No script has an empty name, so the primary answers `NOSCRIPT`.
+/// Returns the command with an empty SHA-1. No script has that name, so the primary answers `NOSCRIPT`.
 fn without_script(command: &Invocation) -> ByteVec {
     let mut unknown = RawCommand::default();
     for (index, word) in command.raw.words().enumerate() {
@@ -117,7 +117,7 @@ fn rights_of(grant: &Grant) -> ForwardedRights {
     }
 }
 
-/// Returns `None` if no node would have sent the batch.
+/// Returns the steps and the session of a forwarded batch; `None` if the batch is malformed.
 pub(super) fn decode(batch: ForwardedBatch) -> Option<(Vec<Step>, ClientSession)> {
     let steps = batch.steps.into_iter().map(decode_step).collect::<Option<Vec<_>>>().filter(|it| !it.is_empty())?;
     let keys = batch.watched.iter().map(|watched| (watched.key.as_str().into(), watched.version())).collect();

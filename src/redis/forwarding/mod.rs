@@ -1,9 +1,10 @@
 //! Ordered databases: the steps that may write to one run at the primary. `docs/redis/ordered.md` describes them for users.
 //!
-//! The executor asks which of its next steps are [such steps](split). A local batch that turns out to reach into an
-//! ordered database, as `MOVE` can, is dropped and comes here, too. The steps and what they need of the session become a
-//! [`message`], which the [`forwarder`] takes to the [`primary`], even if it is the primary itself. There they write to a draft of the group's
-//! next entry ([`drafted`]). A [`blocking`] command waits here, at its client's node.
+//! The executor calls [`split`] to find these steps. A local batch that turns out to use an ordered database, as `MOVE` can,
+//! is dropped and forwarded, too. The steps and a part of their session become a [`message`]. The [`forwarder`] takes it to
+//! the [`primary`], even if this node is the primary. There the steps write to a draft of the group's next entry
+//! ([`drafted`]). A [`blocking`] command waits at its client's node. `WATCH` notes the state of its keys at the client's node,
+//! and the primary compares that state at `EXEC`.
 //!
 //! Invariants:
 //! - A batch is sent again only if it is known that nothing of it has run.
@@ -35,13 +36,14 @@ use super::pipeline::Step;
 const ADVANCES: usize = 128;
 
 pub(super) struct Forwarding {
-    /// Has no databases if the node has no peers, because one node gives all writes an order by itself.
+    /// The databases whose writes go to the primary. Empty on a node without peers, which orders all writes by itself.
     pub(super) settings: OrderedSettings,
-    /// The ordered databases of a node without peers. Their batches take the way of forwarded ones only for the [`parts`] lock.
+    /// The ordered databases of a node without peers. Their batches use the forwarder only if they must take or await the
+    /// [`parts`] lock.
     unshared: OrderedSettings,
     advances: Semaphore,
     parts: PartsLock,
-    /// A draft waits for as long as its primary is cut off. Writes apart must not wait with it.
+    /// A separate lock for batches on drafts. These wait while their primary is cut off, and must not block writes that bypass Raft.
     drafted_parts: PartsLock,
 }
 
@@ -63,8 +65,8 @@ impl Forwarding {
     }
 }
 
-/// Returns the first steps of a batch, and whether they run at the primary. Reads between two writes go along with them, so that
-/// a pipeline takes one round trip.
+/// Returns the first steps of a batch, and whether they run at the primary. Reads and `PUBLISH` between two writes go to the
+/// primary with them, so that a pipeline takes one round trip.
 pub(super) fn split(
     server: &ServerState,
     steps: &[Step],

@@ -1,8 +1,9 @@
-//! Keeps other ordered writes out from between the ops of a command that takes several, such as `FLUSHDB`.
+//! The *parts lock* keeps other ordered writes from running between the ops (the *parts*) of one command, such as `FLUSHDB`.
 //!
-//! Such a command shows only while it runs. It is then dropped, takes the lock, and runs again. Other batches take nothing: they look at
-//! the lock on the owner's thread, where all writes run one after the other. If it is taken, they are dropped, and wait for it. A batch
-//! that waits has no [turn](crate::turn), so the command can get any.
+//! The node learns only while a command runs that it needs several ops. The executor then drops the attempt, takes the lock,
+//! and runs the command again. Other batches only check the lock, on the node's owner thread, where all writes run one after
+//! the other. If the lock is taken, the executor drops their attempt and waits. A waiting batch holds no [turn](crate::turn),
+//! so it can't block the command that has the lock.
 //!
 //! After a moment, a waiting batch goes back to its client's node, which sends it again. Its client may have gone by then, or the node
 //! may have another primary.
@@ -22,13 +23,13 @@ use crate::need::Need;
 
 const PATIENCE: Duration = Duration::from_millis(250);
 
-/// What a batch holds of the lock.
+/// How a batch holds the parts lock.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum PartsRight {
     None,
-    /// No command of several ops runs.
+    /// No command of several ops can run while the batch does.
     Shared,
-    /// It may be such a command.
+    /// The batch may run a command of several ops.
     Exclusive,
 }
 
@@ -36,12 +37,13 @@ pub(crate) enum PartsRight {
 pub(crate) struct PartsLock(Arc<RwLock<()>>);
 
 impl PartsLock {
-    /// Returns `None` if that takes more than a moment.
+    /// Takes the lock exclusively. Returns `None` after [`PATIENCE`].
     pub(crate) async fn take(&self) -> Option<OwnedRwLockWriteGuard<()>> {
         timeout(PATIENCE, self.0.clone().write_owned()).await.ok()
     }
 
-    /// Returns `None` if that takes more than a moment. The next such command waits for the guard, so a row of them starves nobody.
+    /// Takes the lock in shared mode. Returns `None` after [`PATIENCE`]. The next command of several ops waits for the guard,
+    /// so a series of such commands can't starve other writes.
     pub(crate) async fn until_free(&self) -> Option<OwnedRwLockReadGuard<()>> {
         timeout(PATIENCE, self.0.clone().read_owned()).await.ok()
     }

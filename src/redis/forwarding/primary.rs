@@ -20,7 +20,8 @@ use crate::plan::Plan;
 use crate::telemetry::BatchTelemetry;
 use crate::{ServerState, scripts};
 
-/// The client's node, which has made room for replies of so many bytes. A batch that needs anything else of it goes back.
+/// The client's node as the primary sees it. It has reserved `reply_bytes` for the replies. The primary returns the batch to
+/// that node if the batch needs more room, or must be forwarded again.
 struct PeerRequester {
     reply_bytes: usize,
 }
@@ -74,7 +75,7 @@ async fn run_first_steps(
     // A command of several ops takes a batch for each.
     loop {
         executor.plan.begin(range, false);
-        // The client's node can't take up half a step, so nothing may keep this one from its end.
+        // The client's node can't resume a half-done command, so the primary must not decline one.
         let may_give_back = !total.session.is_half_done();
         match executor.finish(Need::OtherPlace, &total.session, None, &mut requester).await {
             Ok(Ok(result)) => total.append(result),
@@ -105,7 +106,7 @@ async fn run_first_steps(
     outcome_of(server, total)
 }
 
-/// Whether this node is about to lose the role, and the next primary would not refuse.
+/// Whether this node is about to stop being the primary, and the next primary would not refuse the batch with this error.
 fn is_for_next_primary(server: &ServerState, error: &CommandError) -> bool {
     match error.scope {
         ErrorScope::Unwritable => !server.node.view().out_of_incarnations,

@@ -4,6 +4,10 @@
 //! the [`dispatcher`], finds the subscriptions in the [`registry`], and puts the message into the [`mailbox`] of each.
 //! The connection of a [`Subscriber`] takes it from there.
 //!
+//! Libraries take a lost connection as the sign that messages may be missing. So the node disconnects a subscriber that has
+//! missed a message. If a subscriber's token was removed or changed, the node disconnects it at its next message. An unread
+//! message counts once towards the memory limit, however many subscribers wait for it.
+//!
 //! Invariants:
 //! - Changes of subscriptions pass through the same queue as messages. So a subscriber gets exactly the messages that
 //!   became visible between its `SUBSCRIBE` and its `UNSUBSCRIBE`.
@@ -32,7 +36,7 @@ pub(super) use self::registry::{Registry, Topic};
 pub(super) use self::subscriber::Subscriber;
 use crate::tracking::TrackingTable;
 
-/// Clients' writes wait while the dispatcher has more messages than this ahead of it.
+/// Clients' writes wait while the dispatcher's queue has more bytes of messages than this.
 const USUAL_QUEUE_BYTES: usize = 256 << 10;
 /// The memory of a message, without its channel and its payload.
 const MESSAGE_BYTES: usize = 96;
@@ -45,7 +49,7 @@ pub(super) struct Broker {
     tracking: Arc<TrackingTable>,
 }
 
-/// What only the dispatcher changes.
+/// The state that the broker reads, and only the dispatcher changes.
 #[derive(Default)]
 struct BrokerState {
     registry: RwLock<Registry>,

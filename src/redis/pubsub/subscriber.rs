@@ -17,7 +17,7 @@ use crate::pipeline::Invocation;
 use crate::reply::ReplyBuffer;
 use crate::socket::Socket;
 
-/// Its subscriptions end when it is dropped.
+/// The subscriptions of one connection. Dropping the subscriber ends them.
 pub(crate) struct Subscriber<'a> {
     server: &'a ServerState,
     mailbox: Arc<Mailbox>,
@@ -119,8 +119,8 @@ impl<'a> Subscriber<'a> {
         Ok(())
     }
 
-    /// Returns the numbers of the first and the last run that wait. Fails if the connection must end, because it has
-    /// missed messages or may not get these.
+    /// Returns the numbers of the first and the last `MessageRun` in the mailbox. Fails if the connection must end, because it
+    /// has missed messages, or because messages wait and its token has changed.
     fn waiting(&self, session: &ClientSession) -> io::Result<Option<(u64, u64)>> {
         let stands = |grant: &Arc<Grant>| self.server.options.clients.stands(grant);
         let is_allowed = || self.grant == session.grant && self.grant.as_ref().is_none_or(stands);

@@ -41,7 +41,7 @@ pub(super) fn sha_of(bytes: &[u8]) -> Sha {
 
 pub(crate) struct Script {
     pub(crate) sha: Sha,
-    /// Only on a node with ordered databases, whose primary may ask for it.
+    /// The script's text. Only a node with ordered databases keeps it, because the primary may ask for it.
     pub(crate) source: Option<Box<[u8]>>,
     pub(super) bytecode: Box<[u8]>,
     pub(super) shebang: Option<Shebang>,
@@ -105,7 +105,7 @@ impl Weighter<Sha, Arc<Script>> for ScriptWeigher {
     }
 }
 
-/// When it is full, it first drops scripts that were not used again.
+/// A cache that is limited in bytes. When it is full, it first drops scripts that were not used again.
 type BoundedScripts = Cache<Sha, Arc<Script>, ScriptWeigher>;
 
 fn bounded(bytes: u64) -> BoundedScripts {
@@ -128,10 +128,10 @@ impl Default for ScriptCache {
 }
 
 impl ScriptCache {
-    /// Takes the digits in any letter case.
+    /// Finds a script by the hexadecimal digits of its SHA-1, in any letter case.
     pub(crate) fn find(&self, sha: &[u8]) -> Option<Arc<Script>> {
         let sha = Sha::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
-        // In this order, a script that another thread is just moving is found.
+        // This order of lookups finds a script even while `pin` moves it on another thread.
         self.evaluated.get(&sha).or_else(|| self.loaded.get(&sha))
     }
 

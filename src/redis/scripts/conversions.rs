@@ -12,7 +12,7 @@ use crate::reply::{Reply, ReplyBuffer, Resp};
 const MAX_DEPTH: usize = 128;
 /// The encoder reads the clock once for so many values.
 const VALUES_PER_CLOCK_READING: usize = 256;
-/// The codes that the metrics know. A script's own codes count as the first.
+/// The error codes that the metrics know. Any other code of a script counts as `ERR`.
 const COUNTED_CODES: [&str; 2] = ["ERR", "WRONGTYPE"];
 
 /// Calls `take` with a value as an argument of a command. Returns `None` if it can't be one.
@@ -214,7 +214,7 @@ fn is_line_break(byte: u8) -> bool {
     matches!(byte, b'\r' | b'\n')
 }
 
-/// A line break would end the reply, and let the script forge the next.
+/// Replaces line breaks with blanks. A line break would end the reply, and let the script forge the next one.
 fn one_line(text: &LuaString) -> Vec<u8> {
     text.as_bytes().iter().map(|byte| if is_line_break(*byte) { b' ' } else { *byte }).collect()
 }

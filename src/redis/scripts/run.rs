@@ -63,7 +63,8 @@ pub(crate) fn run(call: &mut Call, script: &Script, keys: usize, is_read_only: b
     Err(past_limit(call, reason))
 }
 
-/// In a trial, each limit only asks for a long turn. So a script passes a limit once, even if its batch runs several times.
+/// Returns the error for a script that has exceeded a limit. In a short turn, the error only asks for a long turn. So the
+/// metric counts a stopped script once, even if its batch runs several times.
 pub(super) fn past_limit(call: &Call, reason: StopReason) -> CommandError {
     if let Err(shortage) = call.turn.require_long() {
         return shortage;
@@ -88,7 +89,7 @@ struct ScriptRun<'c, 'a, 'k> {
     deadline: Instant,
     memory_bytes: usize,
     may_write: bool,
-    /// How its commands count if they add. As in Redis, the shebang decides, or else the first write.
+    /// How the disk reserve counts the script's commands that add data. As in Redis, the shebang decides, or else the first write.
     growth: Option<Growth>,
     counters: ScriptCounters<'a>,
     /// The error that ends the script and its batch.
@@ -120,7 +121,8 @@ impl ScriptRun<'_, '_, '_> {
         Ok(table)
     }
 
-    /// Returns the command's reply, and whether it is an error. Without `resp`, it only returns whether the token allows it.
+    /// Runs a command, and returns its reply and whether that is an error. Without `resp`, only checks whether the token
+    /// allows the command.
     fn call_from_lua(&mut self, lua: &Lua, resp: Option<Resp>, words: &MultiValue) -> mlua::Result<(Value, bool)> {
         let result = self.encode(words).and_then(|raw| match resp {
             Some(resp) => self.command(&raw, resp).map(|reply| reply_to_lua(lua, &reply, resp)),

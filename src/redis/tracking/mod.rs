@@ -1,8 +1,11 @@
 //! `CLIENT TRACKING`: tells a client when its copies of keys are out of date. `docs/redis/caches.md` describes it for users.
 //!
-//! The [`table`] knows who has read which key. The node reports each change of a key, whichever node or port has written it, and
-//! the table passes it to the [`Tracker`](tracker::Tracker) of each reader. That makes a [notice](super::notices) for its own connection, or for the
-//! one to which it redirects.
+//! The [`table`] knows which connection has read which key. The node reports each change of a key, whichever node or port has
+//! written it, and the table passes the change to the [`Tracker`](tracker::Tracker) of each reader. The tracker makes a
+//! [notice](super::notices) for its own connection, or for the one to which it redirects. If the receiver of a redirect has
+//! another token than the reader, each notice invalidates all keys.
+//!
+//! The table may take half of `CAUSEWAY_MAX_PUBSUB_BYTES`, and unread notices may take as much again.
 //!
 //! A read and a write can meet in any order, so a connection does this around each batch:
 //!
@@ -27,24 +30,24 @@ use super::clients::ClientEntry;
 /// The name of a key. As in Redis, it stands for that name in all databases.
 pub(super) type KeyName = Arc<[u8]>;
 
-/// Which keys a client hears of.
+/// Selects the keys for which a client gets invalidations.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum TrackingMode {
-    /// Those that it has read.
+    /// The keys that the client has read.
     #[default]
     Reads,
-    /// Those that it has read right after `CLIENT CACHING YES`.
+    /// The keys that the client has read right after `CLIENT CACHING YES`.
     OptIn,
-    /// Those that it has read, unless right after `CLIENT CACHING NO`.
+    /// The keys that the client has read, except right after `CLIENT CACHING NO`.
     OptOut,
-    /// All that have one of its prefixes.
+    /// All keys that have one of the client's prefixes.
     Broadcast,
 }
 
-/// What a client has asked for.
+/// The options of a client's `CLIENT TRACKING ON`.
 pub(super) struct TrackingOptions {
     pub(super) mode: TrackingMode,
-    /// None begins with another.
+    /// The prefixes for `BCAST`. No prefix begins with another.
     pub(super) prefixes: BTreeSet<KeyName>,
     pub(super) _prefix_memory: Lease,
     pub(super) redirect: Option<Arc<ClientEntry>>,

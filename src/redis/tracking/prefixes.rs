@@ -1,4 +1,4 @@
-//! The prefixes of all clients that track with `BCAST`. The time to find those of a name does not grow with their number.
+//! The prefixes of all clients that track with `BCAST`. A lookup finds the prefixes of a key's name without visiting all others.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -26,7 +26,7 @@ impl PrefixIndex {
     pub(super) fn listeners(&self, name: &[u8]) -> Vec<u64> {
         let mut found = Vec::new();
         let mut end = Bound::Included(name);
-        // All further prefixes of the name sort before this entry, and share its beginning with the name.
+        // Walk backwards. Each remaining prefix of the name is also a prefix of the bytes that the name shares with the entry.
         while let Some((entry, ids)) = self.0.range::<[u8], _>((Bound::Unbounded, end)).next_back() {
             let shared = entry.iter().zip(name).take_while(|(one, other)| one == other).count();
             if shared == entry.len() {

@@ -1,4 +1,4 @@
-//! Who must hear of a change of which key.
+//! The table that tells which connections get an invalidation when a key changes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl TableContent {
         }
     }
 
-    /// Removes some readers of a name, and returns them. The condition gets the tracker of each, unless that has ended.
+    /// Removes the readers of a name that `is_removed` selects, and returns them. A reader that no longer tracks has no tracker.
     fn remove_readers(&mut self, name: &[u8], is_removed: impl Fn(u64, Option<&Tracker>) -> bool) -> Vec<u64> {
         let Some((index, _, readers)) = self.readers.get_full_mut(name) else { return Vec::new() };
         let removed =

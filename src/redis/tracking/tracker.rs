@@ -16,22 +16,23 @@ use crate::commands::{CommandSpec, Flag};
 use crate::notices::Notice;
 use crate::pipeline::{Invocation, Step};
 
-/// If a tracker holds names of more bytes during one batch, it invalidates all keys instead. Each counts 64 bytes more.
+/// The most bytes of names that a tracker holds back during one batch. Above that, it invalidates all keys instead. Each name
+/// counts as its length plus 64 bytes.
 const MAX_HELD_BYTES: usize = 512 << 10;
 
-/// The side that the table calls, on any thread.
+/// Turns changes of keys into invalidations for one connection. The table calls it, on any thread.
 pub(crate) struct Tracker {
     client: Arc<ClientEntry>,
     pub(super) options: Arc<TrackingOptions>,
     grant: Option<Arc<Grant>>,
     budget: Arc<Budget>,
-    /// Set while the connection runs a batch.
+    /// The invalidations that are held back while the connection runs a batch; `None` between batches.
     held: Mutex<Option<HeldInvalidations>>,
 }
 
 #[derive(Default)]
 struct HeldInvalidations {
-    /// Each with the op that has caused it.
+    /// The names of changed keys, with the op that has changed them, if any.
     of_keys: Vec<(Vec<KeyName>, Option<Dot>)>,
     bytes: usize,
     is_for_all: bool,
@@ -47,13 +48,14 @@ impl Tracker {
         self.grant.as_ref().is_none_or(|grant| grant.has(Scope::Read) && grant.is_for(key))
     }
 
-    /// Whether the client stays a reader of the keys that are written while its batch runs. The write may be its own, of which
-    /// it does not hear, and the batch may read the key afterwards.
+    /// Whether the client stays a reader of the keys that are written while its batch runs. With `NOLOOP`, the client gets no
+    /// invalidation for its own write, and the batch may read the key after that write.
     fn stays_reader(&self) -> bool {
         self.options.skips_own_writes && self.options.mode != TrackingMode::Broadcast
     }
 
-    /// Returns the names of which the client [stays a reader](Self::stays_reader).
+    /// Sends an invalidation, or holds it back during a batch. Returns the names of which the client [stays a
+    /// reader](Self::stays_reader).
     pub(super) fn invalidate(&self, names: Vec<KeyName>, writer: Option<Dot>) -> Vec<KeyName> {
         let mut held = self.held.lock();
         let Some(held) = &mut *held else {
@@ -93,7 +95,7 @@ impl Tracker {
         self.notify(Notice::InvalidationOfAll);
     }
 
-    /// Returns `false` if the receiver has lost its notices.
+    /// Queues a notice for the client or the target of its redirect. Returns `false` if that queue overflowed and lost its notices.
     fn notify(&self, notice: Notice) -> bool {
         let target = self.options.redirect.as_ref().unwrap_or(&self.client);
         if target.has_ended() {
@@ -104,7 +106,7 @@ impl Tracker {
     }
 }
 
-/// The side of the connection. The tracking ends when it is dropped.
+/// A connection's handle to its [`Tracker`]. Dropping the handle ends the tracking.
 pub(crate) struct Tracking<'a> {
     server: &'a ServerState,
     tracker: Arc<Tracker>,
@@ -131,7 +133,7 @@ impl<'a> Tracking<'a> {
         let tracker = Arc::new(Tracker { client, options, grant: session.grant.clone(), budget, held: None.into() });
         server.tracking.insert(&tracker);
         if has_other_token {
-            // The client may have copies of keys of which it hears no more.
+            // The client may have copies of keys for which its new token gets no invalidations.
             tracker.send_for_all();
         }
         match present {
@@ -140,12 +142,12 @@ impl<'a> Tracking<'a> {
         }
     }
 
-    /// Call before the next batch, with all steps that it may run.
+    /// Enters the keys of the next batch in the table, and begins to hold back invalidations. `steps` has all that the batch may run.
     pub(crate) fn before_batch(&mut self, steps: &[Step], session: &ClientSession) {
         *self.tracker.held.lock() = Some(HeldInvalidations::default());
         let mut has_chosen = session.has_chosen_caching;
         for (index, step) in steps.iter().enumerate() {
-            // `CLIENT CACHING` may stand in a transaction. An invalidation too many does no harm.
+            // A transaction may contain `CLIENT CACHING`, so assume that any `CLIENT` is one. A needless invalidation does no harm.
             let may_choose = step.has(|spec| spec.has(Flag::ChoosesCaching));
             let is_tracked = match self.tracker.options.mode {
                 TrackingMode::Reads => true,
@@ -170,7 +172,7 @@ impl<'a> Tracking<'a> {
         let tracked_steps = std::mem::take(&mut self.tracked_steps);
         let mut guard = self.tracker.held.lock();
         let Some(held) = guard.as_mut() else { return };
-        // The replies may be newer or older than this invalidation, so it comes before and after them.
+        // The replies may be newer or older than an invalidation of all keys, so the client gets it both before and after them.
         if held.is_for_all && !steps.iter().any(|step| step.has(CommandSpec::flushes)) {
             self.tracker.send_for_all();
         }
@@ -208,7 +210,8 @@ impl<'a> Tracking<'a> {
         self.forget_reads(&forgotten);
     }
 
-    /// The table calls the tracker under its own lock, so the tracker's lock must be free here.
+    /// Removes the client as a reader of names for which it has stayed one. The caller must not hold the tracker's lock,
+    /// because the table takes that lock under its own.
     fn forget_reads(&self, names: &[KeyName]) {
         if self.tracker.stays_reader() {
             names.iter().for_each(|name| self.server.tracking.forget_read(self.tracker.id(), name));

@@ -88,7 +88,7 @@ impl Area {
         is_inside.then_some(meters)
     }
 
-    /// Returns ranges that have the scores of all its points. A search that is not sorted has their order, which is that of Redis.
+    /// Returns ranges of scores that cover the area. An unsorted search replies in the order of these ranges, as Redis does.
     pub(super) fn score_ranges(self) -> Vec<Range<u64>> {
         const NEIGHBORS: [[i32; 2]; 9] = [[0, 0], [0, 1], [0, -1], [1, 0], [-1, 0], [1, 1], [-1, 1], [1, -1], [-1, -1]];
         let [southwest, northeast] = self.corners();
@@ -161,7 +161,7 @@ impl GridCell {
         }
     }
 
-    /// Goes on at the other edge of the grid.
+    /// Returns the cell at this offset. The grid wraps around at its edges.
     fn moved(self, [east, north]: [i32; 2]) -> Self {
         let wrap =
             |index: u32, step| if step == 0 { index } else { index.wrapping_add_signed(step) % (1 << self.level) };

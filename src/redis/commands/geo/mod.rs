@@ -61,7 +61,7 @@ fn find(call: &Call, key: &str, member: &[u8]) -> Result<Option<Point>> {
     Ok(call.keys.score(key, member)?.map(|score| Point::of_score(score.get())))
 }
 
-/// `value` is that of a member.
+/// Decodes the stored score of a member as a point.
 fn point_of(value: Option<&[u8]>) -> Option<Point> {
     value.and_then(Score::from_bytes).map(|score| Point::of_score(score.get()))
 }
@@ -75,7 +75,7 @@ fn take_point(call: &mut Call) -> Result<Point> {
     Ok(point)
 }
 
-/// Returns the meters of the unit.
+/// Takes a unit, and returns its length in meters.
 fn take_unit(call: &mut Call) -> Result<f64> {
     match call.option().as_deref() {
         Some("m") => Ok(1.0),

@@ -29,12 +29,12 @@ struct GeoSearch<'a> {
     has_members: bool,
     center: Option<(Center, Point)>,
     extent: Option<Extent>,
-    /// The meters of the client's unit.
+    /// The length of the client's unit, in meters.
     unit: f64,
     /// With `First`, the nearest member comes first.
     order: Option<End>,
     count: Option<usize>,
-    /// Whether any `count` members do, and not only the first in that order.
+    /// The option `ANY`: the search stops after `count` matches, even if they are not the first in `order`.
     takes_any: bool,
     with_distances: bool,
     with_scores: bool,
@@ -154,7 +154,7 @@ impl<'a> GeoSearch<'a> {
         [self.with_distances, self.with_scores, self.with_points].into_iter().filter(|is_wanted| *is_wanted).count()
     }
 
-    /// `storing` names the form that writes, for an error.
+    /// Runs the search, and replies with its result or stores it. `storing` names the form that writes, for an error message.
     fn run(mut self, call: &mut Call, storing: &str) -> Result<Reply> {
         if self.target.is_some() && self.details() > 0 {
             return Err(format!("{storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options").into());
@@ -197,7 +197,7 @@ impl<'a> GeoSearch<'a> {
                 if self.takes_any && found.len() == most {
                     break 'ranges;
                 }
-                // The memory follows the count, and not the area.
+                // Drop surplus members early, so that the memory grows with `COUNT` and not with the area.
                 if found.len() / 2 > most {
                     self.keep_first(&mut found, most);
                     size = ReplySize::default();

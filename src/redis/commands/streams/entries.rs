@@ -21,7 +21,7 @@ enum TrimThreshold {
 struct TrimOptions {
     threshold: Option<TrimThreshold>,
     is_approximate: bool,
-    /// 0 stands for none.
+    /// The most entries that an approximate trim removes; 0 for no limit.
     limit: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ impl TrimOptions {
         }))
     }
 
-    /// Returns how many entries it has removed.
+    /// Trims the stream, and returns the number of removed entries.
     fn trim(&self, call: &mut Call, key: &str) -> Result<u64> {
         let Some(threshold) = self.threshold else { return Ok(0) };
         let length = call.keys.stream_length(key)?;
@@ -76,7 +76,7 @@ impl TrimOptions {
             _ if !self.is_approximate || (excess == length && length <= limit) => excess,
             _ if length <= BLOCK_ENTRIES => 0,
             TrimThreshold::MaxLength(_) => (excess - excess % BLOCK_ENTRIES).min(limit),
-            // Each later trim would have to count the entries that this one leaves.
+            // Don't round to whole blocks: each later trim would have to count the entries that this trim leaves.
             TrimThreshold::MinId(_) => excess.min(limit),
         };
         call.keys.trim_entries(key, count)?;

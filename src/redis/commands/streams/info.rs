@@ -125,7 +125,8 @@ impl StreamReport<'_, '_, '_> {
         Ok(Reply::map(fields))
     }
 
-    /// A consumer has one time, that of its last delivery. Noting each attempt would make a write of every empty read.
+    /// Describes a group's consumers. Both times of a consumer are that of its last delivery, because recording each attempt
+    /// would turn every empty read into a write.
     fn consumers(&mut self, at: GroupName) -> Result<Reply> {
         let counts = self.call.keys.pending_counts(at)?;
         let mut rows = Vec::new();

@@ -60,7 +60,7 @@ fn range_end(text: &[u8]) -> Result<StreamId> {
     }
 }
 
-/// Takes all remaining arguments as ids. Fails before the first if any is invalid.
+/// Takes all remaining arguments as ids. Checks them all first, so that a command with an invalid id changes nothing.
 fn take_ids<'a>(call: &mut Call<'a, '_>) -> Result<impl Iterator<Item = StreamId> + use<'a>> {
     let ids = call.args.clone().map(parse_id);
     ids.clone().try_for_each(|id| id.map(drop))?;
@@ -90,7 +90,7 @@ fn group_of_stream(call: &Call, at: GroupName) -> Result<ConsumerGroup> {
     call.keys.group(at)?.ok_or_else(|| no_group(message()))
 }
 
-/// Returns a group. `context` ends the error.
+/// Returns a consumer group of a key that may not exist. `context` is appended to the error message.
 fn group_of_key(call: &Call, at: GroupName, context: &str) -> Result<ConsumerGroup> {
     let message =
         || format!("No such key '{}' or consumer group '{}'{context}", shown(&name_of(at.key)), shown(at.name));

@@ -85,11 +85,11 @@ struct EntryClaim<'a> {
     min_idle_ms: i64,
     delivered_ms: u64,
     deliveries: Option<u64>,
-    /// Whether it takes entries that are not pending.
+    /// The option `FORCE`: also claim entries that are not pending.
     is_forced: bool,
     wants_only_ids: bool,
     claimed: ElementList,
-    /// They were pending, but the stream no longer has them.
+    /// The ids of pending entries that the stream no longer has.
     deleted: Vec<StreamId>,
 }
 
@@ -191,7 +191,7 @@ pub(in crate::commands) fn xautoclaim(call: &mut Call) -> Result<Reply> {
     }
     group_of_key(call, at, "")?;
     create_consumer(call, at, claim.consumer)?;
-    // The cursor leads the client to the rest.
+    // Look at no more entries than suit one op. The client continues from the cursor in the reply.
     let attempts = (count * ATTEMPTS_PER_CLAIM).min(super::part_records(call));
     let pending = call.keys.pending_entries(at, None, start..=StreamId::MAX)?.take(attempts + 1);
     let mut ids = pending.map(|pending| Ok(pending?.0)).collect::<Result<Vec<_>>>()?.into_iter();

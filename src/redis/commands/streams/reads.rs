@@ -167,12 +167,12 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
             call.keys.see_consumer(at, read.consumer)?;
             found.push(call, key, entries)?;
         } else if read.timeout.is_none() {
-            // A consumer that only waits writes nothing, so it keeps no stream from a concurrent delete.
+            // A blocking read creates no consumer here, because that write would make the stream survive a concurrent delete.
             create_consumer(call, at, read.consumer)?;
         }
     }
     if !found.streams.is_empty() {
-        // The next waiter need not wait for the disk.
+        // Leave the queue now, so that the next waiter need not wait until this delivery is durable.
         waiter.inspect(|waiter| waiter.leave());
     } else if may_have_more {
         call.session.unfinished = Some(UnfinishedCommand::Part(0));
@@ -193,7 +193,7 @@ impl StreamRead<'_> {
         call.keys.group(at)?.ok_or(no_group("the consumer group this client was blocked on no longer exists"))
     }
 
-    /// Takes the first id of the consumer's pending entries that it asks for; `None` if it asks for new entries.
+    /// Takes the id argument for a key. Returns the first pending id to deliver again; `None` if the consumer asks for new entries.
     fn take_start(&self, call: &mut Call, at: GroupName) -> Result<Option<StreamId>> {
         self.find_group(call, at)?;
         match call.bytes()? {

@@ -12,6 +12,13 @@
 //! | `#a`, if the source has the word `__len` | `_51_length(a)` | Luau calls the metamethod of a table |
 //! | `a + b + c + d + e`, if it is long | `_51_take{_51_hold(a + b), _51_hold(_51_take() + c + d)} + e` | Luau nests a chain, and limits the depth |
 //! | one `elseif` of many | `else _51_hold(true) end if not _51_take() then elseif` | the same |
+//!
+//! A script of up to 64 KiB may also use Luau's own syntax. Such a script is not translated: its strings have Luau's escapes,
+//! it has no `arg`, and `..` prints up to 17 digits.
+//!
+//! Some differences from Lua 5.1 remain. For a table with the metamethod `__eq`, `a == a` calls that metamethod. Generated
+//! code fails above 32,768 functions inside one function, about 280,000 operands of `..`, or 255 values that a nested
+//! expression holds at once, which is 64 levels of `a .. f(…)`.
 
 pub(super) mod lexer;
 mod translator;

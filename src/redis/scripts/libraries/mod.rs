@@ -21,9 +21,9 @@ use super::compiler::{MAX_SOURCE_BYTES, compile_chunk, expected_time};
 use super::limits;
 use crate::error::shown;
 
-/// The name in the registry of the table with all that the libraries in Lua remember during a script.
+/// The key, in Lua's registry, of the table in which the Lua libraries keep their state during a script.
 const STATE: &str = "library state";
-/// The name in the registry of the table that these libraries share.
+/// The key, in Lua's registry, of the table of helpers that the Lua libraries share.
 const SUPPORT: &str = "library support";
 
 /// Each file gets the table that `support.lua` fills, and the globals of scripts.
@@ -36,7 +36,7 @@ const SOURCES: [&str; 6] = [
     include_str!("struct.lua"),
 ];
 
-/// Without line numbers, so that no error names a line of a library.
+/// The compiled libraries. They have no line numbers, so that no error names a line of a library.
 static BYTECODE: LazyLock<[Vec<u8>; SOURCES.len()]> = LazyLock::new(|| {
     let compiler = Compiler::new().set_optimization_level(2).set_debug_level(0);
     SOURCES.map(|source| compiler.compile(source).expect("the libraries are valid Lua"))
