@@ -86,8 +86,10 @@ impl PeerSlot {
         if asked.is_some_and(|at| at.elapsed() < FRESH) {
             return None;
         }
+        let report = self.send(request).await;
+        // A caller that stops waiting never gets here, so the next caller asks again.
         *asked = Some(Instant::now());
-        self.send(request).await
+        report
     }
 
     async fn send(&self, request: ReportRequest) -> Option<PeerReport> {

@@ -75,7 +75,7 @@ kinds! {
         "Connect the nodes. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
     ConcurrentOrderedWrites "concurrent-ordered-writes" Critical
         "An id, a lock or a job may have been given twice."
-        "Check the keys, of which the log names more. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+        "Check the keys that the nodes' logs name. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
     DoublePops "double-pops" Critical
         "Jobs may have run twice."
         "Keep queues in an ordered database (CAUSEWAY_REDIS_ORDERED) with the majority setting."
@@ -111,7 +111,7 @@ kinds! {
         "Wait."
     ReplicationLags "replication-lags" Warning
         "Reads at the node are stale, and writes that wait for it time out."
-        "Check its disk and the network, or write less."
+        "Check the disk of the node that lacks the writes, and the network to it. Or write less."
     DeliveryBufferFull "delivery-buffer-full" Warning
         "Reads at the node are stale. Its peers send the writes again later."
         "Connect the node to a peer that has the missing writes."
@@ -123,7 +123,7 @@ kinds! {
         "Repair the links between these nodes. One primary then remains."
     WroteApart "wrote-apart" Warning
         "An id, a lock or a job may have been given twice."
-        "Check the keys, of which the log names more. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+        "Check the keys that the nodes' logs name. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
     HttpWriteToOrdered "http-write-to-ordered" Warning
         "HTTP writes bypass the order, so they can take a held lock or repeat an id."
         "Write these keys over the Redis protocol. Keep the keys of HTTP clients in a database that is not ordered."

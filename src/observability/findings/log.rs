@@ -35,12 +35,22 @@ fn is_over(logged: &Finding, findings: &[Finding]) -> bool {
     !is_among(logged, findings) && !silent.flat_map(|finding| &finding.nodes).any(|node| logged.nodes.contains(node))
 }
 
-/// Whether `others` has the same fault: the same kind and database, at a common node. So a fault that spreads stays the same
-/// fault. Messages are not compared, because they have figures that change.
 fn is_among(finding: &Finding, others: &[Finding]) -> bool {
-    let shares_node =
-        |other: &Finding| other.nodes == finding.nodes || other.nodes.iter().any(|node| finding.nodes.contains(node));
-    others.iter().any(|other| other.kind == finding.kind && other.database == finding.database && shares_node(other))
+    others.iter().any(|other| is_same_fault(finding, other))
+}
+
+fn is_same_fault(one: &Finding, other: &Finding) -> bool {
+    if one.kind != other.kind || one.database != other.database {
+        return false;
+    }
+    match one.kind {
+        // Only the message names the setting or the file.
+        FindingKind::SettingsDiffer | FindingKind::LimitRefusals | FindingKind::InvalidFile => {
+            one.message == other.message
+        }
+        // Other messages have figures that change. A fault that spreads to further nodes stays the same fault.
+        _ => one.nodes == other.nodes || one.nodes.iter().any(|node| other.nodes.contains(node)),
+    }
 }
 
 #[cfg(test)]
@@ -57,6 +67,12 @@ mod tests {
             count: None,
             since_ms: None,
         }
+    }
+
+    #[test]
+    fn another_setting_is_another_fault_but_another_figure_is_not() {
+        let reworded = |kind| is_same_fault(&at(1, kind), &Finding { message: "other".to_owned(), ..at(1, kind) });
+        assert!(!reworded(FindingKind::SettingsDiffer) && reworded(FindingKind::DiskLow));
     }
 
     #[test]
