@@ -26,6 +26,7 @@ use super::need::Need;
 use super::pipeline::Step;
 use super::step_runner::TIME_SLICE;
 
+/// The most commands that share one op.
 const MAX_BATCHES: usize = 64;
 /// For a longer command, the cost of an op matters little.
 const MAX_COMMAND_BYTES: usize = 2 << 10;

@@ -180,6 +180,7 @@ impl Collection {
     }
 
     /// Encodes a hash, a sorted set or a stream as a MessagePack map, and a set or a list as an array.
+    /// A sorted set has the lowest score first, and each score is a `float 64`. A stream has only its entries, and no groups.
     /// Returns `None` if that takes more than `max_bytes`.
     pub fn to_msgpack(
         &self,

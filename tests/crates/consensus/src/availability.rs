@@ -1,4 +1,4 @@
-//! Judges rule 3 of the design, and notes for rule 4 which nodes stay with the majority.
+//! Judges whether a majority gets a primary in time, and notes which nodes stay with the majority.
 //!
 //! A node is *sound* if it runs, has no fault of its own, and its journal shows it as a voter. A *majority* is more than half of
 //! the list, all sound, in one group, and with no fault on the links among them. While there is one, some node must answer a large write

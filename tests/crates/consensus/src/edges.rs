@@ -1,4 +1,5 @@
-//! Judges rules 7 to 9 of the design. What a node owes follows from the faults, and not from what the node reports.
+//! Judges the rules for removed nodes, for writes apart at stale nodes, and for wrong clocks.
+//! What a node owes follows from the faults, and not from what the node reports.
 //!
 //! | property | what holds |
 //! |---|---|

@@ -17,6 +17,7 @@
 //! | `causal` | a command can read all local writes that its client has read. After the reply, the client's node shows all that the command could read |
 //! | `ordered` | with the majority setting, no batch runs apart. None runs as a local write once a group has answered |
 //! | `durable` | a node grants a vote or takes an entry only when its journal has it, and its store has all that the journal depends on |
+//! | `primary` | while a majority of [sound](availability) voters reach each other, a write is answered within 5.5 s of the last change of a fault |
 //! | `no-doubt` | a node that stays with the majority leaves a write in doubt only after a snapshot, a lost large reply, or half of a command |
 //! | `recovers`, `converges` | within 30 s of the last fault, the voters equal the list, each node answers a write, and all nodes have the same records |
 //! | `no-panic` | no task panics. The debug assertions of `openraft` and of the product are on |

@@ -49,7 +49,7 @@ async fn details_have_the_type_size_and_expiry() {
         {"key": "e", "siblings": 1, "type": "zset", "count": 3},
         {"key": "f", "siblings": 1, "type": "list", "count": 2, "expires_at": expires_at},
         {"key": "g", "siblings": 1, "type": "stream", "count": 1},
-        {"key": "h", "siblings": 1, "type": "hyperloglog", "bytes": client.call("STRLEN h")},
+        {"key": "h", "siblings": 1, "type": "hyperloglog", "bytes": client.call("STRLEN h"), "estimate": 1},
     ]);
     assert_eq!(get(api, "/keys?details=true", 200).await["keys"], expected);
     let with_value = &get(api, "/keys?details=true&values=true&limit=1", 200).await["keys"][0];

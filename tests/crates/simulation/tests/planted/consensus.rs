@@ -1,4 +1,4 @@
-//! The planted bugs of the consensus group, which the simulation in `tests/crates/consensus` finds. Each breaks one rule of the design.
+//! The planted bugs of the consensus group, which the simulation in `tests/crates/consensus` finds. Each breaks one rule.
 
 use crate::bugs::{Bug, bug};
 
