@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use causeway_testkit::redis::{Client, cluster, cluster_with, is_error, until_newer};
+use causeway_testkit::redis::{Client, LAYOUT, cluster, cluster_with, is_error, until_newer};
 use causeway_testkit::{Clocks, Cluster, until_removal_ran};
 use serde_json::Value;
 
@@ -209,7 +209,7 @@ fn written(reply: &Value) -> String {
 async fn documented_examples_hold() {
     let examples: Vec<_> = Example::all().into_iter().filter(|example| !example.sets_clocks()).collect();
     assert!(examples.len() >= 24, "{}", examples.len());
-    ExampleRun::new(cluster(&[]).await, None).run(&examples).await;
+    ExampleRun::new(cluster(&LAYOUT).await, None).run(&examples).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ mod language;
 mod libraries;
 mod limits;
 
-use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, expect_everywhere};
+use causeway_testkit::redis::{Client, LAYOUT, RedisNode, assert_error, cluster, expect_everywhere};
 use serde_json::{Value, json};
 
 const MIB: usize = 1 << 20;
@@ -21,7 +21,8 @@ fn read_only(command: &str) -> String {
 #[tokio::test]
 async fn the_script_of_the_docs_counts_hits() {
     let (_, example) = include_str!("../../../docs/redis/scripts.md").split_once("```lua").unwrap();
-    let (node, (script, _)) = (RedisNode::start(&[]).await, example.split_once("```").unwrap());
+    let (script, _) = example.split_once("```").unwrap();
+    let node = RedisNode::start(&LAYOUT).await;
     let mut client = node.client();
     for hits in 1..=2 {
         assert_eq!(client.ask(&[b"EVAL", script.as_bytes(), b"1", b"hits", b"9000"]), hits);

@@ -159,7 +159,7 @@ async fn commands_work_as_the_page_says() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs twemproxy and stunnel"]
 async fn stunnel_and_one_token_lead_to_clusters_with_tls() {
-    let places = [(); 2].map(|()| InitDirectory::with(&["localhost"]));
+    let places = [(); 2].map(|()| InitDirectory::with(&["localhost", "--cache=1", "--ordered=2"]));
     let token = places[0].shell("causeway token proxy --scope read,write --add-to causeway-cluster/*/tokens").printed();
     fs::write(places[1].path("localhost/tokens"), places[0].read("localhost/tokens")).unwrap();
     let mut running = Vec::new();

@@ -39,6 +39,8 @@ use crate::{free_port, free_ports, until};
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
 pub const SHORT_LOG: (&str, &str) = ("CAUSEWAY_LOG_MAX_BYTES", "4194304");
+/// The databases that the manual advises: 0 is local, 1 is a cache, and 2 is ordered with the majority setting.
+pub const LAYOUT: [(&str, &str); 3] = [caches::CACHE, ("CAUSEWAY_REDIS_ORDERED", "2"), ordered::MAJORITY];
 
 /// The only node of a cluster.
 pub struct RedisNode {

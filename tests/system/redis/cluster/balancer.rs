@@ -7,7 +7,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::process::Command;
 
 use causeway_testkit::init::InitDirectory;
-use causeway_testkit::redis::{Client, NO_FORWARDING, RedisNode, cluster, info};
+use causeway_testkit::redis::{Client, LAYOUT, NO_FORWARDING, RedisNode, cluster, info};
 use causeway_testkit::{HANG_TIMEOUT, KillOnDrop, free_ports, namespace, until};
 use tempfile::{NamedTempFile, TempDir};
 
@@ -123,7 +123,7 @@ async fn haproxy_sends_all_connections_to_one_serving_node() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs haproxy"]
 async fn haproxy_passes_clients_to_a_cluster_from_init() {
-    let (place, ports) = (InitDirectory::with(&["127.0.0.1"]), free_ports());
+    let (place, ports) = (InitDirectory::with(&["127.0.0.1", "--cache=1", "--ordered=2"]), free_ports());
     place.use_ports(ports);
     let token = place.shell("causeway token haproxy --scope status --add-to causeway-cluster/*/tokens").printed();
     // The name of the test's directory would need quotes.
@@ -167,7 +167,7 @@ async fn haproxy_starts_before_a_name_resolves() {
     if !namespace::enter() {
         return;
     }
-    let (node, dns) = (RedisNode::start(&[]).await, UdpSocket::bind("127.0.0.1:0").unwrap());
+    let (node, dns) = (RedisNode::start(&LAYOUT).await, UdpSocket::bind("127.0.0.1:0").unwrap());
     dns.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
     let own_dns = format!("nameserver test {}", dns.local_addr().unwrap());
     let addresses = [format!("late.test:{}", node.port), on_loopback(node.port), on_loopback(node.port)];
