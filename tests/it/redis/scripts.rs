@@ -22,8 +22,8 @@ fn read_only(command: &str) -> String {
 async fn the_script_of_the_docs_counts_hits() {
     let (_, example) = include_str!("../../../docs/redis/scripts.md").split_once("```lua").unwrap();
     let (script, _) = example.split_once("```").unwrap();
-    let node = RedisNode::start(&LAYOUT).await;
-    let mut client = node.client();
+    let (_cluster, ports) = cluster(&LAYOUT).await;
+    let mut client = Client::connect(ports[0]);
     for hits in 1..=2 {
         assert_eq!(client.ask(&[b"EVAL", script.as_bytes(), b"1", b"hits", b"9000"]), hits);
     }

@@ -169,5 +169,5 @@ fn planted_dead_links_are_found() {
     fs::write(&file, page).unwrap();
     let dead: Vec<_> = links(page).into_iter().filter(|link| !resolves(&file, link)).collect();
     assert_eq!(dead, ["gone.png", "#comment"]);
-    assert_eq!(named_pages("See docs/README.md#http. All of docs/ has more."), ["docs/README.md#http"]);
+    assert_eq!(named_pages("See docs/README.md#guides. All of docs/ has more."), ["docs/README.md#guides"]);
 }

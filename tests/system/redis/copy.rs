@@ -9,8 +9,8 @@ use std::process::Command;
 use causeway_testkit::pages::lines_to_type;
 use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, until_info, url};
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add};
-use causeway_testkit::redis::ordered::{MAJORITY, until_primary_among};
-use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode, cluster};
+use causeway_testkit::redis::ordered::until_primary_among;
+use causeway_testkit::redis::{BINARY, Client, EMPTY, LAYOUT, RealRedis, RedisNode, cluster};
 use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::{Authority, Cluster, Run, TlsFiles, causeway, free_ports, run_with_variables, until};
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ const END: u64 = 4_102_444_800_123;
 
 /// Starts nodes with the databases that the docs advise, and waits until they can be the source of a copy.
 pub(super) async fn layout_cluster() -> (Cluster, [u16; 3]) {
-    let (cluster, ports) = cluster(&[("CAUSEWAY_REDIS_CACHE", "1"), ("CAUSEWAY_REDIS_ORDERED", "2"), MAJORITY]).await;
+    let (cluster, ports) = cluster(&LAYOUT).await;
     until_primary_among(&cluster, &[0, 1, 2]).await;
     for port in ports {
         until_info(port, "causeway_peers", |peers| !peers.contains('?')).await;

@@ -4,7 +4,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
 use causeway_testkit::redis::RedisNode;
-use causeway_testkit::{Launch, ask};
+use causeway_testkit::{Launch, ask, until};
 use serde_json::Value;
 
 use super::alone;
@@ -34,6 +34,9 @@ async fn status_begins_with_the_findings_and_check_fails_for_any() {
     let checked = ask(port, &["status", "--check"]);
     assert_eq!((checked.code, &*checked.err), (Some(1), "causeway: the cluster has 1 finding: draining\n"));
     assert!(checked.out.starts_with(findings), "{checked:?}");
+    // The reports in `/cluster` may be a moment older than the findings.
+    let reports = async || node.api.get("/cluster").await.body;
+    until(async || reports().await.contains(r#""draining":true"#).then_some(()), reports).await;
     let json = ask(port, &["status", "--check", "--json"]);
     assert_eq!((json.code, json.err), (checked.code, checked.err));
     assert_eq!(serde_json::from_str::<Value>(&json.out).unwrap()["nodes"][0]["facts"]["draining"], true);

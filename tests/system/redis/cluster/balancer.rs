@@ -7,7 +7,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::process::Command;
 
 use causeway_testkit::init::InitDirectory;
-use causeway_testkit::redis::{Client, LAYOUT, NO_FORWARDING, RedisNode, cluster, info};
+use causeway_testkit::redis::{Client, NO_FORWARDING, RedisNode, cluster, info};
 use causeway_testkit::{HANG_TIMEOUT, KillOnDrop, free_ports, namespace, until};
 use tempfile::{NamedTempFile, TempDir};
 
@@ -167,7 +167,7 @@ async fn haproxy_starts_before_a_name_resolves() {
     if !namespace::enter() {
         return;
     }
-    let (node, dns) = (RedisNode::start(&LAYOUT).await, UdpSocket::bind("127.0.0.1:0").unwrap());
+    let (node, dns) = (RedisNode::start(&[]).await, UdpSocket::bind("127.0.0.1:0").unwrap());
     dns.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
     let own_dns = format!("nameserver test {}", dns.local_addr().unwrap());
     let addresses = [format!("late.test:{}", node.port), on_loopback(node.port), on_loopback(node.port)];
