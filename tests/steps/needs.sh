@@ -2,7 +2,8 @@
 # Tools, binaries and images that the steps of tests/run need.
 
 target=$(readlink -m "$target")
-PATH=$PATH:$target/tools
+# The pinned tools come first, because the machine may have an older redis-server.
+PATH=$target/tools:$PATH
 # The folder with third-party programs; docs/internals/testing.md says what belongs in it.
 shared=$(readlink -m "${CAUSEWAY_TEST_SHARED:-../shared}")
 export CAUSEWAY_TEST_SHARED=$shared CAUSEWAY_TEST_FULL_SIZE=1 PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
