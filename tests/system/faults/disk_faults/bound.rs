@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
-use causeway_testkit::{Api, Clocks, back_up, until_within};
+use causeway_testkit::{Api, Clocks, back_up, until_done, until_within};
 
 const MIB: u64 = 1 << 20;
 /// What a value counts besides its size, with a key of 8 bytes.
@@ -60,7 +60,11 @@ async fn space_comes_back_however_the_values_came() {
     cluster.api(0).until_trimmed(SHORT_LOG_BYTES).await;
     cluster.heal();
     for node in [1, 2] {
-        cluster.api(node).until_metric("causeway_keys", |keys| keys == KEYS as f64).await;
+        let api = cluster.api(node);
+        let progress = async || {
+            (api.metric("causeway_state_transfer_received_bytes_total").await, api.metric("causeway_keys").await)
+        };
+        until_done(progress, |(_, keys)| *keys == Some(KEYS as f64)).await;
     }
 
     let file = cluster.directory.path().join("all.backup");

@@ -19,8 +19,11 @@ async fn hot_keys_stay_beside_a_clock_that_is_ahead_and_the_log_names_its_node()
     for round in 0..200 {
         writer.call(&format!("{}; WAIT 2 0", (0..16).map(|key| format!("SET cold{round}-{key} {value}")).join("; ")));
         assert_eq!(reader.call(&read_hot_keys), 200, "in round {round}");
+        // If node 0 fell behind, its peers would evict, too. They don't know which keys are read.
+        for port in ports {
+            until_size(port, |bytes| bytes <= 1 << 20).await;
+        }
     }
-    until_size(ports[0], |bytes| bytes <= 1 << 20).await;
     for node in &cluster.nodes {
         node.until_logged("At node 1, the clock is ").await;
         node.api.until_finding_at("wrong-clock", &[1]).await;
