@@ -5,6 +5,9 @@
 //! compaction that the disk has no room for waits; commits then continue until there are too many tables. If many
 //! records are tombstones, which listings have to skip, all tables are compacted. [`table_gc`] runs when nothing
 //! else is to do.
+//!
+//! Another program can fill the disk in the middle of a flush or a compaction. That is no failure of the thread, which tries
+//! again each second. A writer that needs the result waits for one more try, and then gets the error.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,10 +21,12 @@ use itertools::Itertools;
 use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
 use lsm_tree::{AbstractTree, AnyTree};
 use parking_lot::{Condvar, Mutex};
+use rustix::io::Errno;
 
 use super::read_versions::ReadVersions;
 use super::table_gc::{self, DiskRoom, GcStep, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::tree_reader::table_error;
+use super::unfinished_tables::UnfinishedTables;
 use super::write_buffer::WriteBuffer;
 use crate::StorageError;
 use crate::damage::DamageTracker;
@@ -78,6 +83,9 @@ struct CompactorShared {
     changed: Condvar,
     /// Held to add a table to level 0. A rewritten table must not get above a newer one.
     level_0: Mutex<()>,
+    unfinished: UnfinishedTables,
+    /// Held during a flush, whose tables are in no list yet, but must not be removed.
+    flushing: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -97,6 +105,8 @@ struct CompactorState {
     /// Tombstones that the last full compaction could not drop, because a snapshot was older.
     kept_tombstones: u64,
     failure: Option<String>,
+    /// Counts the flushes and compactions that have found the disk full.
+    full_disk_tries: u64,
     /// The oldest first.
     sealed: VecDeque<SealedBuffer>,
     /// The position of the last checkpoint that was flushed.
@@ -129,8 +139,17 @@ impl Compactor {
     ) -> io::Result<Self> {
         let tables_version = tree.current_version().id();
         let state = Mutex::new(CompactorState { may_compact: true, tables_version, ..CompactorState::default() });
-        let (changed, level_0) = Default::default();
-        let shared = Arc::new(CompactorShared { tree, versions, damage, log_syncs, state, changed, level_0 });
+        let shared = Arc::new(CompactorShared {
+            tree,
+            versions,
+            damage,
+            log_syncs,
+            state,
+            changed: Condvar::new(),
+            level_0: Mutex::default(),
+            unfinished: UnfinishedTables::default(),
+            flushing: Mutex::default(),
+        });
         let mut compactor = Self { shared: shared.clone(), threads: Vec::new() };
         for (name, work) in
             [("flush", CompactorShared::flush as fn(&CompactorShared)), ("merge", CompactorShared::compact)]
@@ -172,7 +191,7 @@ impl Compactor {
             || (buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer))
     }
 
-    /// Whether the disk and level 0 have room for a flush that no commit needs. A flush that fails ends all commits.
+    /// Whether the disk and level 0 have room for a flush that no commit needs.
     pub(crate) fn has_room_for(&self, buffer: &WriteBuffer) -> bool {
         let sealed = self.shared.state.lock().sealed_bytes();
         sealed + buffer.memory_bytes() < self.shared.free_bytes()
@@ -196,7 +215,7 @@ impl Compactor {
         room.map_or(0, |room| room.free / 4)
     }
 
-    /// Waits until all sealed write buffers are flushed. Fails if they never will be.
+    /// Waits until all sealed write buffers are flushed. Fails if they never will be, or if the disk is full.
     pub(crate) fn wait_for_flush(&self) -> Result<(), StorageError> {
         self.wait_until(|_, state| state.sealed.is_empty())
     }
@@ -224,12 +243,16 @@ impl Compactor {
     fn wait_until(&self, condition: impl Fn(&AnyTree, &CompactorState) -> bool) -> Result<(), StorageError> {
         let CompactorShared { tree, changed, .. } = &*self.shared;
         let mut state = self.shared.state.lock();
+        let earlier_tries = state.full_disk_tries;
         loop {
             if let Some(failure) = &state.failure {
                 return Err(StorageError::Engine(failure.clone()));
             }
             if condition(tree, &state) {
                 return Ok(());
+            }
+            if state.full_disk_tries > earlier_tries {
+                return Err(table_error(tree, io::Error::from(Errno::NOSPC).into()));
             }
             changed.wait(&mut state);
         }
@@ -252,22 +275,56 @@ impl CompactorShared {
     fn flush(&self) {
         while self.wait_for_buffer() {
             let SealedBuffer { buffer, position } = self.state.lock().sealed[0].clone();
-            if self.attempt("write a table", move || {
+            let bytes = buffer.memory_bytes();
+            let is_written = self.attempt("write a table", move || {
                 // After a power cut, no table may have an op that the log lacks.
                 self.log_syncs.sync()?;
-                self.write_tables(&buffer).map_err(|error| table_error(&self.tree, error))
-            }) {
-                self.versions.remove_oldest_buffer();
-                let mut state = self.state.lock();
-                state.sealed.pop_front();
-                state.flushed_position = position.unwrap_or(state.flushed_position);
-                state.may_compact = true;
-                if self.tree.l0_run_count() >= MAX_L0_DEPTH_WITHOUT_COMPACTION {
-                    let cause = if state.is_stuck { "a table is damaged" } else { "the disk is too full" };
-                    state.failure = Some(format!("{cause}, and too many tables wait for compaction"));
-                }
-                self.changed.notify_all();
+                let _flushing = self.flushing.lock();
+                self.write_unless_full(|| self.write_tables(&buffer))
+            });
+            match is_written {
+                Some(true) => self.finish_flush(position),
+                Some(false) => self.wait_for_space(bytes),
+                None => return,
             }
+        }
+    }
+
+    fn finish_flush(&self, position: Option<u64>) {
+        self.versions.remove_oldest_buffer();
+        let mut state = self.state.lock();
+        state.sealed.pop_front();
+        state.flushed_position = position.unwrap_or(state.flushed_position);
+        state.may_compact = true;
+        if self.tree.l0_run_count() >= MAX_L0_DEPTH_WITHOUT_COMPACTION {
+            let cause = if state.is_stuck { "a table is damaged" } else { "the disk is too full" };
+            state.failure = Some(format!("{cause}, and too many tables wait for compaction"));
+        }
+        self.changed.notify_all();
+    }
+
+    /// Runs work that writes tables. Returns `false` if it has found the disk full.
+    fn write_unless_full(&self, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<bool, StorageError> {
+        let written = self.unfinished.track(&self.tree, work).map_err(|error| table_error(&self.tree, error))?;
+        if let Err(error) = &written {
+            tracing::warn!("the storage engine waits for disk space to write a table: {error}");
+            self.note_full_disk();
+        }
+        Ok(written.is_ok())
+    }
+
+    fn note_full_disk(&self) {
+        self.state.lock().full_disk_tries += 1;
+        self.changed.notify_all();
+    }
+
+    /// Waits until a flush of so many bytes fits, or the thread must end. A flush that does not fit would take the space of commits.
+    fn wait_for_space(&self, bytes: u64) {
+        while self.changed.wait_while_for(&mut self.state.lock(), |state| state.goes_on(), CHECK_INTERVAL).timed_out() {
+            if bytes < self.free_bytes() {
+                return;
+            }
+            self.note_full_disk();
         }
     }
 
@@ -288,7 +345,7 @@ impl CompactorShared {
         let mut table_gc = TableGc::default();
         while self.wait_for_tables() {
             self.attempt("compact tables", || {
-                let compacted = self.step(&mut table_gc).map_err(|error| table_error(&self.tree, error));
+                let compacted = self.write_unless_full(|| self.step(&mut table_gc)).map(drop);
                 match self.damage.track_damage(compacted) {
                     Err(StorageError::Damaged { problem, .. }) => {
                         self.stop_compaction(&problem);
@@ -311,6 +368,10 @@ impl CompactorShared {
         let Self { tree, versions, .. } = self;
         // By itself, the engine deletes replaced tables only at its next flush or compaction.
         tree.get_version_history_lock().maintenance(&tree.tree_config().path, versions.oldest_read())?;
+        if self.unfinished.exist() {
+            let _no_flush = self.flushing.lock();
+            self.unfinished.remove(tree)?;
+        }
         let free = self.free_bytes();
         let leveled = leveled(free);
         let needed = self.space_for(&leveled);
@@ -394,17 +455,17 @@ impl CompactorShared {
         state.goes_on() && !state.is_stuck
     }
 
-    /// Does something that may fail or, on a disk that returns nonsense, panic. Returns whether it went well.
-    fn attempt<T, E: fmt::Display>(&self, what: &str, work: impl FnOnce() -> Result<T, E>) -> bool {
+    /// Does something that may fail or, on a disk that returns nonsense, panic. Returns `None` if it did.
+    fn attempt<T, E: fmt::Display>(&self, what: &str, work: impl FnOnce() -> Result<T, E>) -> Option<T> {
         let problem = match catch_unwind(AssertUnwindSafe(work)) {
-            Ok(Ok(_)) => return true,
+            Ok(Ok(result)) => return Some(result),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "it panicked".to_owned(),
         };
         tracing::error!("the storage engine failed to {what}: {problem}");
         self.state.lock().failure = Some(format!("it failed to {what}: {problem}"));
         self.changed.notify_all();
-        false
+        None
     }
 }
 

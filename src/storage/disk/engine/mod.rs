@@ -11,6 +11,7 @@
 //! | `InternalValue` | flushing our own [`write_buffer`] |
 //! | `current_version`, `Table`, `TableId`, `KeyRange` | the tables of each level, with their sizes and ranges ([`table_runs`]) |
 //! | `get_version_history_lock` | deleting replaced tables early ([`compactor`]) |
+//! | `next_table_id`; failed work leaves the tree unchanged | repeating work after a full disk ([`unfinished_tables`]) |
 //! | `Choice` | the disk space that the next compaction needs |
 //! | `table::filter` | looking a key up in one table |
 //! | `table::block`, `Block`, `IndexBlock` | sampling the records of a table ([`survey`]) |
@@ -26,6 +27,7 @@ mod table_gc;
 mod table_runs;
 mod tables;
 pub(super) mod tree_reader;
+mod unfinished_tables;
 pub(super) mod write_buffer;
 
 use std::ops::Range;
@@ -201,7 +203,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Waits until there is room for a write. Fails if there never will be.
+    /// Waits until there is room for a write. Fails if there never will be, or if the disk is too full to make room.
     pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.compactor.wait_for_room(self.sealed_bytes)
     }
@@ -287,6 +289,20 @@ impl Engine {
     #[cfg(test)]
     pub(super) fn pinned_index_bytes(&self) -> usize {
         self.reader.tree.pinned_block_index_size()
+    }
+
+    /// Returns the file of the list of tables that comes so many after the present one.
+    #[cfg(all(test, target_os = "linux"))]
+    pub(super) fn list_path(&self, ahead: u64) -> std::path::PathBuf {
+        let tree = &self.reader.tree;
+        tree.tree_config().path.join(format!("v{}", tree.current_version().id() + ahead))
+    }
+
+    #[cfg(all(test, target_os = "linux"))]
+    pub(super) fn has_unlisted_tables(&self) -> bool {
+        let tree = &self.reader.tree;
+        let files = std::fs::read_dir(tree.tree_config().path.join(tables::TABLES)).expect("the folder exists");
+        files.count() > tree.table_count()
     }
 
     /// Writes a record to a table as it is.

@@ -44,6 +44,12 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
+/// Returns the number of the version that `current` names, if that file can be read.
+pub(super) fn stored_version(path: &Path) -> Option<u64> {
+    let current = fs::read(path.join("current")).ok()?;
+    Some(u64::from_le_bytes(*current.first_chunk()?))
+}
+
 /// Adds a file to an error of the engine in a directory: a table that may not be opened, or else the folder of the tables.
 pub(super) fn name_file(keys: &Path, error: io::Error) -> io::Error {
     let tables = keys.join(TABLES);

@@ -5,7 +5,7 @@ use super::*;
 const KEYS: u64 = 2_000;
 
 /// Writes or deletes many keys.
-fn put(store: &mut TestStore, value: Option<&str>) {
+pub(super) fn put(store: &mut TestStore, value: Option<&str>) {
     let names: Vec<String> = (0..KEYS).map(|key| format!("queue/{key}")).collect();
     for names in names.chunks(100) {
         let entries: Vec<_> = names.iter().map(|name| (&**name, value)).collect();

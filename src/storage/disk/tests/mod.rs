@@ -8,6 +8,8 @@ mod damage;
 mod directory_builder;
 mod elements;
 mod full_compaction;
+#[cfg(target_os = "linux")]
+mod full_disk;
 mod node;
 mod old_formats;
 mod out_of_line;

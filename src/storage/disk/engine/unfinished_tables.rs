@@ -1,0 +1,63 @@
+//! The tables of a flush or a compaction that found the disk full. The engine would delete them only at its next start.
+
+use std::{fs, io};
+
+use lsm_tree::{AbstractTree, AnyTree, TableId};
+use parking_lot::Mutex;
+
+use super::tables::{self, TABLES};
+
+#[derive(Default)]
+pub(super) struct UnfinishedTables {
+    /// No unfinished table has a lower id. `None` if there are none.
+    first: Mutex<Option<TableId>>,
+}
+
+impl UnfinishedTables {
+    /// Runs work that writes tables. Returns the inner error if the disk was full, and the work can be repeated.
+    pub(super) fn track(
+        &self,
+        tree: &AnyTree,
+        work: impl FnOnce() -> lsm_tree::Result<()>,
+    ) -> lsm_tree::Result<io::Result<()>> {
+        let first_of_work = tree.next_table_id();
+        match work() {
+            Err(lsm_tree::Error::Io(error)) if error.kind() == io::ErrorKind::StorageFull && knows_its_list(tree) => {
+                let mut first = self.first.lock();
+                *first = Some(first.map_or(first_of_work, |earlier| earlier.min(first_of_work)));
+                Ok(Err(error))
+            }
+            outcome => outcome.map(Ok),
+        }
+    }
+
+    pub(super) fn exist(&self) -> bool {
+        self.first.lock().is_some()
+    }
+
+    /// Deletes the unfinished tables. Call only while no table is written.
+    pub(super) fn remove(&self, tree: &AnyTree) -> io::Result<()> {
+        // A table that the newest list lacks may belong to an older list, which still has readers.
+        if tree.version_free_list_len() > 0 {
+            return Ok(());
+        }
+        let Some(first) = self.first.lock().take() else { return Ok(()) };
+        let version = tree.current_version();
+        for id in first..tree.next_table_id() {
+            let path = tree.tree_config().path.join(TABLES).join(id.to_string());
+            if version.iter_tables().all(|table| table.id() != id)
+                && let Err(error) = fs::remove_file(path)
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether the engine has the list of tables that a restart would load. It lacks that list if only the last sync of its work
+/// has failed. The new tables must then stay.
+fn knows_its_list(tree: &AnyTree) -> bool {
+    tables::stored_version(&tree.tree_config().path).is_some_and(|stored| stored <= tree.current_version().id())
+}
