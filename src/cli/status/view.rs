@@ -36,6 +36,7 @@ struct StatusNode {
 struct StatusReport {
     version: String,
     keys: u64,
+    conflicts: u64,
     disk_bytes: u64,
     read_only: bool,
     // Older versions do not report `twins`, `draining`, `is_removed`, `primary` and `ordered`.
@@ -105,8 +106,18 @@ impl fmt::Display for StatusAnswer {
 
 impl StatusAnswer {
     fn nodes(&self) -> Table {
-        let head =
-            ["NODE", "STATE", "VERSION", "KEYS", "DISK", "AWAITING EARLIER", "AWAITING DISK", "REPORTED", "ADDRESS"];
+        let head = [
+            "NODE",
+            "STATE",
+            "VERSION",
+            "KEYS",
+            "CONFLICTS",
+            "DISK",
+            "AWAITING EARLIER",
+            "AWAITING DISK",
+            "REPORTED",
+            "ADDRESS",
+        ];
         let mut table = Table::new(&head);
         for node in &self.nodes {
             let fact = |fact: fn(&StatusReport) -> String| Cell::from(node.facts.as_ref().map_or("-".to_owned(), fact));
@@ -116,9 +127,10 @@ impl StatusAnswer {
                 self.node_state(node),
                 fact(|facts| shown(&facts.version)),
                 fact(|facts| facts.keys.to_string()),
+                fact(|facts| facts.conflicts.to_string()),
                 fact(|facts| bytes(facts.disk_bytes)),
                 fact(|facts| counted(facts.delivery_buffer, "write")),
-                fact(|facts| counted(facts.waiting_requests, "write")),
+                fact(|facts| facts.waiting_requests.to_string()),
                 age(node.age_ms).into(),
                 shown(address).into(),
             ]);

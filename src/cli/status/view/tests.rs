@@ -61,10 +61,10 @@ fn status_has_one_line_per_node_and_link() {
     let expected = [
         "cluster 'causeway' as node 0 knows it, 2026-11-24T14:10:00.000Z",
         "",
-        "NODE|STATE|VERSION|KEYS|DISK|AWAITING EARLIER|AWAITING DISK|REPORTED|ADDRESS",
-        "0|up|0.1.0|12|1.5 MiB|0 writes|0 writes|now|(this one)",
-        "1|away 37 s|0.1.0|12|1.5 MiB|0 writes|0 writes|37 s ago|http://node1:7000",
-        "?|away 37 s|-|-|-|-|-|never|http://node2:7000",
+        "NODE|STATE|VERSION|KEYS|CONFLICTS|DISK|AWAITING EARLIER|AWAITING DISK|REPORTED|ADDRESS",
+        "0|up|0.1.0|12|1|1.5 MiB|0 writes|0|now|(this one)",
+        "1|away 37 s|0.1.0|12|1|1.5 MiB|0 writes|0|37 s ago|http://node1:7000",
+        "?|away 37 s|-|-|-|-|-|-|never|http://node2:7000",
         "",
         "FROM|TO|STATE|UNDELIVERED|OLDEST|LATENCY p50 / p99|REPORTED|WHY",
         "0|1|away 37 s|12 writes, 23.4 KiB|5 min|-|now|refused",
@@ -77,7 +77,7 @@ fn status_has_one_line_per_node_and_link() {
 #[test]
 fn one_way_cut_is_shown() {
     let shown = tables(Some("2026-11-24T14:09:23.000Z"));
-    assert_eq!(shown[4], "1|up|0.1.0|12|1.5 MiB|0 writes|0 writes|now|http://node1:7000");
+    assert_eq!(shown[4], "1|up|0.1.0|12|1|1.5 MiB|0 writes|0|now|http://node1:7000");
     assert_eq!(shown[8], "0|1|up, one way|-|-|1.2 / 3.5 ms|now");
     assert_eq!(shown[10], "1|0|away 37 s|12 writes, 23.4 KiB|5 min|-|now|refused");
 }

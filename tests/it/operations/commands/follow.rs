@@ -78,7 +78,7 @@ async fn status_shows_every_node_and_link() {
     let nodes = rows(&text, "NODE");
     assert_eq!(nodes.len(), 3, "{text}");
     for node in nodes {
-        assert_eq!((&*node[1], &*node[3]), ("up", "1"), "{text}");
+        assert_eq!((&*node[1], &*node[3], &*node[4]), ("up", "1", "0"), "{text}");
     }
     let json: Value = serde_json::from_str(&ask(ports[1], &["status", "--json"]).printed()).unwrap();
     assert_eq!((&json["node"], json["nodes"].as_array().unwrap().len()), (&1.into(), 3));
