@@ -128,7 +128,7 @@ impl Roles {
         let fitness = match self.health.fitness() {
             _ if self.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
             Fitness::Serving if is_unavailable => Fitness::Local,
-            _ if is_unavailable => Fitness::Unfit,
+            Fitness::ReadOnly if is_unavailable => Fitness::LocalReadOnly,
             fitness => fitness,
         };
         choice.decide(now, fitness);

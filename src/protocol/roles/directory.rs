@@ -4,7 +4,7 @@
 //! when it stops naming itself. They may come back, sent by a node that has not noticed the change. So it dismisses them
 //! again a moment after the last node has stopped naming it.
 
-use super::{PeerRole, RoleView};
+use super::{Fitness, PeerRole, RoleView};
 use crate::format::role::{ClientAddress, RoleReport, SentinelDemand};
 use crate::replica::MonoMs;
 
@@ -20,7 +20,7 @@ pub struct Directory {
     pub own: Option<ClientAddress>,
     /// Whether this node serves, or is read-only while no other node serves.
     pub is_available: bool,
-    /// Whether this node takes the writes of local databases and caches. It does so without a majority, too.
+    /// Whether the clients of local databases and caches should use this node. They need no majority.
     pub serves_locally: bool,
     /// The peer that stands for `nearest` while this node is not available.
     pub substitute: Option<ClientAddress>,
@@ -71,13 +71,19 @@ impl Announcer {
         Self { directory, referrers: vec![true; peers], followers: 0, dismiss_at: None, remind_at: None }
     }
 
-    pub(super) fn update(&mut self, now: MonoMs, view: &RoleView, serves_locally: bool) {
+    pub(super) fn update(&mut self, now: MonoMs, view: &RoleView, fitness: Fitness) {
         let is_available = view.is_available(&view.own);
+        let substitute = if is_available { None } else { self.substitute(view) };
+        let serves_locally = match fitness {
+            Fitness::Local => true,
+            Fitness::LocalReadOnly => substitute.is_none(),
+            Fitness::Serving | Fitness::ReadOnly | Fitness::Unfit => is_available,
+        };
         let mut next = Directory {
             own: view.own.address.clone(),
             is_available,
-            serves_locally: serves_locally || is_available,
-            substitute: if is_available { None } else { self.substitute(view) },
+            serves_locally,
+            substitute,
             primary: self.primary(view),
             peers: view.peers.iter().filter_map(listed).collect(),
             demand: view.own.demand,

@@ -46,6 +46,8 @@ pub enum Fitness {
     ReadOnly,
     /// The node serves, but refuses the writes of ordered databases.
     Local,
+    /// Both of these. The node stands for the name `local` only if no peer is available.
+    LocalReadOnly,
     /// The node catches up, drains or stops.
     Unfit,
 }
@@ -232,7 +234,7 @@ impl RoleChoice {
         } else if self.view.own.takes_part() {
             self.choose_primary(now);
         }
-        self.announcer.update(now, &self.view, fitness == Fitness::Local);
+        self.announcer.update(now, &self.view, fitness);
     }
 
     /// Whether this node names the group's primary. It does not if it has Sentinel clients to serve and that primary has no address.

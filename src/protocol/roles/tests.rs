@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Fitness::{ReadOnly, Serving, Unfit};
+use super::Fitness::{LocalReadOnly, ReadOnly, Serving, Unfit};
 use super::network::{Network, address, pairs};
 use crate::format::role::SentinelDemand;
 
@@ -138,6 +138,17 @@ fn read_only_nodes_stand_in_until_one_serves() {
         assert_eq!(network.settle(), [Some(2); 3]);
         assert_eq!(network.nodes[1].directory().substitute, Some(address(2)));
         network.assert_clients_at(2);
+    }
+}
+
+#[test]
+fn read_only_node_without_a_majority_stands_for_local_until_a_peer_serves() {
+    let mut network = Network::new(3, 0);
+    for (peer, serves_locally) in [(Unfit, true), (Serving, false)] {
+        network.fitness = vec![LocalReadOnly, peer, Unfit];
+        network.settle();
+        let directory = network.nodes[0].directory();
+        assert_eq!((directory.is_available, directory.serves_locally), (false, serves_locally));
     }
 }
 
