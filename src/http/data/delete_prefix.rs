@@ -39,6 +39,10 @@ struct DeletedPrefix<'a> {
     #[serde(skip_serializing_if = "<[usize]>::is_empty")]
     #[schema(required = false)]
     spared_databases: &'a [usize],
+    /// A sentence for people; only if the request has deleted a key of an ordered database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    warning: Option<&'static str>,
 }
 
 refusals!(Refusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem::OF_WRITE);
@@ -102,7 +106,15 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
             Replaces::Held => held.text.clone(),
             Replaces::Seen(context) => context::encode(context),
         };
-        let answer = DeletedPrefix { dot: None, context, durable_on: &[], deleted, more, spared_databases: &spared };
+        let answer = DeletedPrefix {
+            dot: None,
+            context,
+            durable_on: &[],
+            deleted,
+            more,
+            spared_databases: &spared,
+            warning: None,
+        };
         return Ok(view::json_with_context(&answer, context));
     }
     let held = body::hold_entries(&state.options, entries.len(), entries.iter().map(|(key, _)| key.len()).sum())?;
@@ -116,6 +128,7 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
         deleted,
         more,
         spared_databases: &spared,
+        warning: outcome.warning,
     }))
 }
 

@@ -143,7 +143,7 @@ pub(super) struct WriteOutcome {
     replayed: bool,
     results: Option<Arc<WriteResults>>,
     has_touches: bool,
-    warning: Option<&'static str>,
+    pub(super) warning: Option<&'static str>,
 }
 
 /// A write that is durable on this node.

@@ -63,13 +63,14 @@ async fn layout_is_healthy_until_an_operator_interferes() {
     let writer = cluster.api(1);
     for write in [
         writer.patch("", &json!({"db2/lock": "stolen", "local": "value"})),
+        writer.request(Method::DELETE, "/keys?prefix=db2/lock"),
         writer.request(Method::PUT, "/keys/db2/lock").body("stolen"),
         writer.request(Method::DELETE, "/keys/db2/lock"),
     ] {
         let answer = send_ok(write).await;
         assert!(answer.json()["warning"].as_str().is_some_and(|text| text.contains("ordered")), "{answer:?}");
     }
-    assert_about(&writer.until_finding("http-write-to-ordered").await, 2, &["db2/lock"], 3);
+    assert_about(&writer.until_finding("http-write-to-ordered").await, 2, &["db2/lock"], 4);
     assert_eq!(cluster.api(0).until_finding_at("http-write-to-ordered", &[1]).await["keys"], json!(["db2/lock"]));
 
     cluster.nodes[1..].iter_mut().for_each(|node| node.crash());
