@@ -112,3 +112,19 @@ impl Inspector {
         symptoms
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finding_names_five_different_keys_of_up_to_512_bytes() {
+        let longest = "k".repeat(512);
+        let too_long = "k".repeat(513);
+        let mut keys = Vec::new();
+        for key in ["a", &too_long, &longest, "a", "b", "c", "d", "e"] {
+            add_key(&mut keys, key);
+        }
+        assert_eq!(keys, ["a", &longest, "b", "c", "d"]);
+    }
+}

@@ -81,4 +81,17 @@ mod tests {
         assert!(is_low(9, 100, 50) && !is_low(10, 100, 50));
         assert!(is_low(5, 100, 5) && !is_low(5, 100, 4));
     }
+
+    #[test]
+    fn clock_is_skewed_beyond_a_second_and_wrong_beyond_a_minute() {
+        let skewed = Some("clock-skew");
+        for (skew_ms, kind) in [(1_000, None), (1_001, skewed), (60_000, skewed), (60_001, Some("wrong-clock"))] {
+            for sign in [1, -1] {
+                let mut view = View::default();
+                view.time.is_agreed = true;
+                view.time.own_skew_ms = sign * skew_ms;
+                assert_eq!(clock(0, &view).map(|symptom| symptom.kind).as_deref(), kind, "{skew_ms}");
+            }
+        }
+    }
 }

@@ -42,9 +42,9 @@ impl SymptomRules {
         }
         let expires = gauge(metrics, "causeway_tls_certificate_expires_timestamp_seconds");
         let seconds_left = expires - wall_now().0 as f64 / 1e3;
-        if expires > 0.0 && seconds_left < CERTIFICATE_NOTICE_SECONDS {
-            let text =
-                if seconds_left > 0.0 { "a certificate expires within a week" } else { "a certificate has expired" };
+        if expires > 0.0
+            && let Some(text) = certificate_notice(seconds_left)
+        {
             symptoms.push(FindingKind::CertificateExpires.at(own, text));
         }
         if !self.increases(metrics, "causeway_spans_lost_total").is_empty() {
@@ -105,10 +105,27 @@ impl SymptomRules {
     }
 }
 
+fn certificate_notice(seconds_left: f64) -> Option<&'static str> {
+    let text = if seconds_left > 0.0 { "a certificate expires within a week" } else { "a certificate has expired" };
+    (seconds_left < CERTIFICATE_NOTICE_SECONDS).then_some(text)
+}
+
 fn series<'a>(metrics: &'a [MetricFamily], name: &str) -> &'a [Metric] {
     metrics.iter().find(|family| family.name() == name).map_or(&[], MetricFamily::get_metric)
 }
 
 fn gauge(metrics: &[MetricFamily], name: &str) -> f64 {
     series(metrics, name).first().map_or(0.0, |metric| metric.get_gauge().get_value())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_gets_a_notice_from_its_last_week_on() {
+        let soon = Some("a certificate expires within a week");
+        let notices = [604_800.0, 604_799.0, 1.0, 0.0].map(certificate_notice);
+        assert_eq!(notices, [None, soon, soon, Some("a certificate has expired")]);
+    }
 }

@@ -184,7 +184,9 @@ async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
     until_size(ports[0], |bytes| bytes == 3_000 << 10).await;
     connect(ports[0]).expect("CONFIG GET maxmemory; DBSIZE", json!([["maxmemory", "1073741824"], 3_000]));
     cluster.heal();
-    cluster.api(0).until_finding_says("settings-differ", "CAUSEWAY_REDIS_CACHE_MAX_BYTES").await;
+    let difference = "CAUSEWAY_REDIS_CACHE_MAX_BYTES differs: 1048576 at node 0; 1073741824 at nodes 1";
+    cluster.api(0).until_finding_says("settings-differ", difference).await;
+    cluster.nodes[0].until_finding_logged("settings-differ", 1).await;
 
     cluster.cut_off(0);
     cluster.restart(1).await;

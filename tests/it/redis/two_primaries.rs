@@ -64,7 +64,7 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     // The key that the node has written apart counts towards the limit of its minute.
     assert!((99..=100).contains(&cluster.nodes[2].times_logged("wrote this key")));
     until_status_prints(&cluster, 0, "wrote-apart, 2 times").await;
-    until_status_prints(&cluster, 0, "concurrent-ordered-writes, ").await;
+    until_status_prints(&cluster, 0, "concurrent-ordered-writes, 2 times").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,6 +156,7 @@ async fn different_settings_are_reported_until_they_agree() {
     }
     until_status_prints(&cluster, 2, "At nodes 0 and 1, no group decides the writes").await;
     assert_eq!(cluster.api(2).status().await["ordered"]["group"], Value::Null);
+    cluster.nodes[2].until_logged("CAUSEWAY_REDIS_ORDERED differs: 0,2 at node").await;
     cluster.nodes[2].crash();
     cluster.nodes[2] = with_all(cluster.launches[2].clone(), &[ORDERED]).start_ready().await;
     until_status_prints(&cluster, 0, "_MAJORITY differs: 0 at nodes 0 and 2; 1 at node 1.").await;
