@@ -94,6 +94,32 @@ async fn last_disk_of_three_founds_a_new_group() {
     bed.assert_linearizable().await;
 }
 
+/// Follows "Half of the nodes or more are lost" in docs/redis/recovery.md.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
+async fn two_lost_hosts_are_replaced_under_new_ids() {
+    let Some(mut bed) = Testbed::start(&THREE, &EXACT).await else { return };
+    let history = bed.histories.begin();
+    bed.histories.client(redis_port(0)).take_ids(history, 10).await;
+    bed.client(0).call("SET lock holder NX");
+    bed.until_converged().await;
+    let survivor = (bed.primary_among(&THREE).await + 1) % 3;
+    let lost = without(&THREE, &[survivor]);
+    bed.wipe(&lost);
+    bed.until_cut_off(survivor).await;
+
+    lost.iter().for_each(|id| bed.remove(*id));
+    bed.list.extend([3, 4]);
+    bed.restart(survivor).await;
+    bed.run(&[3, 4]).await;
+    bed.until_all_vote().await;
+    bed.settle().await;
+    assert!(bed.node(survivor).log_of_this_start().contains("founds a group"));
+    bed.client(3).expect("SET lock other NX; GET lock", json!([null, "holder"]));
+    bed.histories.client(redis_port(4)).take_ids(history, 10).await;
+    bed.assert_linearizable().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn three_nodes_shrink_to_two_without_their_primary() {
