@@ -155,7 +155,7 @@ fn eviction_policy(info: &ServerInfo) -> Option<&str> {
 
 fn missing_commands(counts: &ServerInfo, known: &[Vec<u8>]) -> BTreeSet<String> {
     let called = counts.fields().filter(|(_, value)| pairs(value).all(|pair| pair != ("calls", "0")));
-    // A subcommand follows a bar.
+    // A subcommand follows a bar. It is not compared, so a missing one, such as `CLIENT PAUSE`, gives no warning.
     let names = called.filter_map(|(field, _)| field.strip_prefix("cmdstat_")?.split('|').next());
     let is_missing = |name: &&str| {
         !known.iter().any(|known| known == name.as_bytes()) && !ADMINISTRATION.split(' ').any(|other| other == *name)

@@ -117,7 +117,8 @@ fn rights_of(grant: &Grant) -> ForwardedRights {
     }
 }
 
-/// Returns the steps and the session of a forwarded batch; `None` if the batch is malformed.
+/// Returns the steps and the session of a forwarded batch; `None` if the batch is malformed. Only the client's node
+/// checks its token, so the primary trusts the rights that the batch names.
 pub(super) fn decode(batch: ForwardedBatch) -> Option<(Vec<Step>, ClientSession)> {
     let steps = batch.steps.into_iter().map(decode_step).collect::<Option<Vec<_>>>().filter(|it| !it.is_empty())?;
     let keys = batch.watched.iter().map(|watched| (watched.key.as_str().into(), watched.version())).collect();

@@ -4,6 +4,10 @@ require "sidekiq"
 # Debian's Sidekiq is older than its Redis library.
 Redis.silence_deprecations = true
 
+# As docs/redis/programs.md advises.
+Sidekiq.configure_server { |config| config.redis = { network_timeout: 7 } }
+Sidekiq.configure_client { |config| config.redis = { network_timeout: 7 } }
+
 class Record
   include Sidekiq::Worker
 
