@@ -24,7 +24,7 @@ pub(super) fn client(call: &mut Call) -> Result<Reply> {
         (b"getname", 0) => Ok(call.session.name.as_deref().into()),
         (b"info", 0) => describe(call, "client|info", call.server.clients.find(id)),
         (b"list", _) => selected(call).and_then(|entries| describe(call, "client|list", entries)),
-        (b"setname", 1) => set_name(call).map(|()| OK),
+        (b"setname", 1) => take_name(call).map(|name| call.session.name = name).map(|()| OK),
         (b"setinfo", 2) => set_library(call).map(|()| OK),
         (b"reply", 1) => set_reply_mode(call),
         (b"no-evict", 1) => switch(call).map(|is_on| call.session.has_no_evict = is_on).map(|()| OK),
@@ -138,7 +138,8 @@ fn of_type(mut clients: Vec<Arc<ClientEntry>>, name: &[u8]) -> Result<Vec<Arc<Cl
     Ok(clients)
 }
 
-pub(super) fn set_name(call: &mut Call) -> Result<()> {
+/// Takes a client's name from the arguments. An empty name means none.
+pub(super) fn take_name(call: &mut Call) -> Result<Option<Arc<str>>> {
     let name = call.bytes()?;
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(error("Client names cannot contain spaces, newlines or special characters."));
@@ -146,8 +147,7 @@ pub(super) fn set_name(call: &mut Call) -> Result<()> {
     if name.len() > MAX_NAME_BYTES {
         return Err(format!("a client name may have {MAX_NAME_BYTES} bytes").into());
     }
-    call.session.name = (!name.is_empty()).then(|| String::from_utf8_lossy(name).into());
-    Ok(())
+    Ok((!name.is_empty()).then(|| String::from_utf8_lossy(name).into()))
 }
 
 /// `CLIENT SETINFO`. Accepts any value, because libraries send the command while they connect. Replaces blanks and line

@@ -4,7 +4,7 @@ use std::sync::Once;
 
 use tracing::warn;
 
-use super::client::set_name;
+use super::client::take_name;
 use super::replication::role_in_hello;
 use crate::call::{Call, ClientSession};
 use crate::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
@@ -14,6 +14,7 @@ use crate::reply::{OK, Reply, Resp};
 /// redis-py refuses to cache with an older server, and asks only `HELLO`. Libraries that choose commands by the version ask `INFO`.
 const VERSION_IN_HELLO: &str = "7.4.0";
 
+/// Changes nothing if it fails.
 pub(super) fn hello(call: &mut Call) -> Result<Reply> {
     let resp = match call.args.next().map(integer) {
         None => call.session.resp,
@@ -22,12 +23,17 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
         Some(Some(_)) => return Err(coded("NOPROTO", "unsupported protocol version")),
         Some(None) => return Err(error("Protocol version is not an integer or out of range")),
     };
+    let mut password = None;
+    let mut name = call.session.name.clone();
     while let Some(option) = call.args.next() {
         match (&option.to_ascii_lowercase()[..], call.args.len()) {
-            (b"auth", 2..) => call.bytes().and_then(|_user| authenticate(call))?,
-            (b"setname", 1..) => set_name(call)?,
+            (b"auth", 2..) => password = Some(password_after_user(call)?),
+            (b"setname", 1..) => name = take_name(call)?,
             _ => return Err(format!("Syntax error in HELLO option '{}'", shown(option)).into()),
         }
+    }
+    if let Some(password) = password {
+        authenticate(call, password)?;
     }
     if !call.session.is_authenticated {
         return Err(coded(
@@ -36,6 +42,7 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
              can be used to authenticate the client and select the RESP protocol version at the same time",
         ));
     }
+    call.session.name = name;
     call.session.resp = resp;
     let mut fields: Vec<(&str, Reply)> = vec![
         ("server", "redis".into()),
@@ -52,23 +59,29 @@ pub(super) fn hello(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn auth(call: &mut Call) -> Result<Reply> {
-    match call.args.len() {
+    let password = match call.args.len() {
         1 if call.server.options.clients.tokens().is_none() => {
             warn_of_unchecked_password();
-            Err(error(
+            return Err(error(
                 "AUTH <password> called without any password configured for the default user. Are you sure your \
                  configuration is correct?",
-            ))
+            ));
         }
-        1 => authenticate(call).map(|()| OK),
-        2 => call.bytes().and_then(|_user| authenticate(call)).map(|()| OK),
-        _ => Err(SYNTAX),
-    }
+        1 => call.bytes()?,
+        2 => password_after_user(call)?,
+        _ => return Err(SYNTAX),
+    };
+    authenticate(call, password).map(|()| OK)
 }
 
-/// Takes a password. A node without tokens accepts any, so that clients can get theirs before the nodes do.
-fn authenticate(call: &mut Call) -> Result<()> {
-    let password = String::from_utf8_lossy(call.bytes()?);
+fn password_after_user<'a>(call: &mut Call<'a, '_>) -> Result<&'a [u8]> {
+    let _user = call.bytes()?;
+    call.bytes()
+}
+
+/// A node without tokens accepts any password, so that clients can get theirs before the nodes do.
+fn authenticate(call: &mut Call, password: &[u8]) -> Result<()> {
+    let password = String::from_utf8_lossy(password);
     let Some(tokens) = call.server.options.clients.tokens() else {
         warn_of_unchecked_password();
         return Ok(());

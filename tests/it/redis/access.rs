@@ -35,6 +35,24 @@ async fn every_command_needs_a_valid_token() {
 }
 
 #[tokio::test]
+async fn failed_hello_neither_logs_in_nor_names_the_client() {
+    let (node, [reader]) = RedisNode::with_tokens(["reader --scope read"]).await;
+    let token = &reader.token;
+    let mut client = node.client();
+    for (options, error) in [
+        ("SETNAME n".to_owned(), "-NOAUTH"),
+        ("SETNAME n AUTH default wrong".to_owned(), "-WRONGPASS"),
+        (format!("SETNAME n AUTH default {token} nothing"), "Syntax error"),
+        (format!("AUTH default {token} SETNAME é"), "special characters"),
+    ] {
+        client.expect_error(&format!("HELLO 3 {options}"), error);
+        client.expect_error("PING", "-NOAUTH");
+    }
+    assert_eq!(client.call(&format!("AUTH {token}; CLIENT GETNAME")), json!(null));
+    assert_eq!(client.call(&format!("HELLO 2 SETNAME n AUTH default {token}; HELLO 2; CLIENT GETNAME")), "n");
+}
+
+#[tokio::test]
 async fn a_password_at_a_node_without_tokens_gets_one_warning() {
     for command in ["AUTH private", "AUTH default private", "HELLO 3 AUTH default private"] {
         let mut node = RedisNode::start(&[]).await;
