@@ -171,8 +171,15 @@ def container_fault(fault: str, node: int) -> Iterator[None]:
         "pause": (["docker", "pause", f"node{node}"], ["docker", "unpause", f"node{node}"]),
         "drain": (drain, [*drain, "--undo"]),
     }[fault]
+
+    def has_begun() -> bool | None:
+        result = subprocess.run(begin, stderr=subprocess.PIPE, text=True, timeout=TIMEOUT_SECONDS)
+        # On a busy machine, Docker can give a pause up. The container then runs on.
+        assert result.returncode == 0 or "unable to freeze" in result.stderr, result
+        return result.returncode == 0 or None
+
     try:
-        subprocess.run(begin, check=True, timeout=TIMEOUT_SECONDS)
+        until(has_begun)
         yield
     finally:
         subprocess.run(end, check=True, timeout=TIMEOUT_SECONDS)

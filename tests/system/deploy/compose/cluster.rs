@@ -110,6 +110,18 @@ impl Cluster {
         cluster
     }
 
+    /// Runs `docker kill`, `stop` or `pause`. With version 1 of control groups, Docker soon gives a pause up if a thread does not
+    /// freeze, as on a busy disk. The container then runs on, so the pause is repeated.
+    pub(super) async fn interrupt(&self, node: usize, command: &str) {
+        let is_interrupted = async || {
+            let output = Command::new("docker").args([command, NODES[node]]).output().unwrap();
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success() || error.contains("unable to freeze"), "docker {command}: {error}");
+            output.status.success().then_some(())
+        };
+        until(is_interrupted, async || format!("Docker can't freeze {}", NODES[node])).await;
+    }
+
     pub(super) fn disconnect(&self, node: usize) {
         docker(&["network", "disconnect", "replication", NODES[node]]);
     }

@@ -36,7 +36,7 @@ async fn container_histories_pass_the_checker() {
         recorder.node(*node, What::Down);
         // Kills or pauses a node for some time.
         let (down, up) = [("kill", "start"), ("pause", "unpause")][round % 2];
-        docker(&[down, NODES[victim]]);
+        cluster.interrupt(victim, down).await;
         moment(&mut random).await;
         docker(&[up, NODES[victim]]);
         api.until_ready().await;

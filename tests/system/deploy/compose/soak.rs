@@ -138,7 +138,7 @@ impl Faults {
                 docker(&["start", name]);
             }
             _ => {
-                docker(&[kind, name]);
+                self.cluster.interrupt(node, kind).await;
                 self.moment(self.longest / 3).await;
                 docker(&[if kind == "pause" { "unpause" } else { "start" }, name]);
             }
