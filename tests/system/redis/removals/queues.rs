@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::{BusyClient, Client, cluster, expect_everywhere, strings};
-use causeway_testkit::{Api, Process, scaled, until_within};
+use causeway_testkit::{Api, Process, WORK_TIMEOUT, scaled, until_within};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -55,7 +55,7 @@ async fn until_space_returns(api: &Api) {
         (1..MAX_DISK_BYTES).contains(&disk_bytes(api).await).then_some(())
     };
     let describe = async || format!("{} uses {} bytes", api.url(""), disk_bytes(api).await);
-    until_within(Duration::from_secs(300), is_small, describe).await;
+    until_within(WORK_TIMEOUT, is_small, describe).await;
 }
 
 /// `removal` must remove all that its node has seen, except for the first `kept` jobs.
