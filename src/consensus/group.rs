@@ -149,7 +149,7 @@ impl ConsensusGroup {
         self.member().is_some_and(is_needed) || !self.direct.is_idle()
     }
 
-    /// Answers a request that another node has made through its [`GroupNetwork`].
+    /// Answers a request that another node has made through its [`GroupNetwork`](crate::GroupNetwork).
     pub async fn answer(&self, request: Vec<u8>) -> Result<Vec<u8>, FormatError> {
         let request = compute(request.len(), move || calls::decode_request(&request)).await?;
         let answer = self.take(request).await.unwrap_or(GroupAnswer::Declined);
