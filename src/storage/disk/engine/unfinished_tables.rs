@@ -1,11 +1,12 @@
 //! The tables of a flush or a compaction that found the disk full. The engine would delete them only at its next start.
 
-use std::{fs, io};
+use std::io;
 
 use lsm_tree::{AbstractTree, AnyTree, TableId};
 use parking_lot::Mutex;
 
 use super::tables::{self, TABLES};
+use crate::files;
 
 #[derive(Default)]
 pub(super) struct UnfinishedTables {
@@ -45,11 +46,8 @@ impl UnfinishedTables {
         let version = tree.current_version();
         for id in first..tree.next_table_id() {
             let path = tree.tree_config().path.join(TABLES).join(id.to_string());
-            if version.iter_tables().all(|table| table.id() != id)
-                && let Err(error) = fs::remove_file(path)
-                && error.kind() != io::ErrorKind::NotFound
-            {
-                return Err(error);
+            if version.iter_tables().all(|table| table.id() != id) {
+                files::remove_file(&path)?;
             }
         }
         Ok(())
