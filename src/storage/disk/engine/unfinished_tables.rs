@@ -38,8 +38,8 @@ impl UnfinishedTables {
 
     /// Deletes the unfinished tables. Call only while no table is written.
     pub(super) fn remove(&self, tree: &AnyTree) -> io::Result<()> {
-        // A table that the newest list lacks may belong to an older list, which still has readers.
-        if tree.version_free_list_len() > 0 {
+        // A table that the newest list lacks may belong to an older list, which still has readers, or to the one on disk.
+        if tree.version_free_list_len() > 0 || !knows_its_list(tree) {
             return Ok(());
         }
         let Some(first) = self.first.lock().take() else { return Ok(()) };
