@@ -26,13 +26,8 @@ class ChatClient:
 
     def hear(self) -> list[str]:
         """Waits for packets, and returns the texts in them."""
-        for _ in range(2):
-            packets = get(self.url).raise_for_status().text.split("\x1e")
-            if "2" in packets:
-                self.send("3")
-            if texts := [json.loads(packet[2:])[1] for packet in packets if packet.startswith("42")]:
-                return texts
-        raise TimeoutError("the server sends only pings")
+        packets = get(self.url).raise_for_status().text.split("\x1e")
+        return [json.loads(packet[2:])[1] for packet in packets if packet.startswith("42")]
 
 
 def test_socketio_servers_hear_each_other(cluster: Cluster) -> None:
