@@ -18,6 +18,7 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
         symptoms.extend(reported::symptoms(report, made));
         lists.push(member_list(report, made));
     }
+    symptoms.retain(|symptom| !is_lag_of_transfer(symptom, current));
     let mut findings = merge(&symptoms);
     findings.extend(unreachable(current));
     findings.extend(own.links.iter().filter_map(|link| missing_report(link, current)));
@@ -27,6 +28,12 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
     let versions = Vec::from_iter(current.iter().map(|report| (report.node, report.version.clone())));
     findings.extend(difference(FindingKind::VersionsDiffer, "The release", &versions));
     findings
+}
+
+/// All peers see a node lag while it receives a state. The transfer has its own finding, with another remedy.
+fn is_lag_of_transfer(symptom: &Symptom, current: &[&NodeReport]) -> bool {
+    symptom.kind == FindingKind::ReplicationLags.name()
+        && current.iter().any(|report| report.node == symptom.node && report.incoming_transfer.is_some())
 }
 
 fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
@@ -172,4 +179,27 @@ fn several_primaries(current: &[&NodeReport]) -> Option<Finding> {
     let ids = Vec::from_iter(primaries.map(|report| report.node));
     let message = format!("Each of the {} acts as the primary.", nodes(&ids));
     (ids.len() > 1).then(|| Finding::new(FindingKind::TwoPrimaries, ids, message))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use causeway_protocol::format::report::TransferReport;
+
+    use super::*;
+
+    #[test]
+    fn state_transfer_explains_only_the_lag_of_its_receiver() {
+        let lagging = |to| LinkReport { to: Some(to), oldest_waiting_ms: Some(0), ..LinkReport::default() };
+        let own = NodeReport { node: 0, links: vec![lagging(1), lagging(2)], ..NodeReport::default() };
+        let sender = NodeReport { node: 1, ..NodeReport::default() };
+        let transfer = TransferReport { peer: 1, began_ms: 0, keys: 0, bytes: 0, all_keys: 1, left_ms: None };
+        let receiver = NodeReport { node: 2, incoming_transfer: Some(transfer), ..NodeReport::default() };
+
+        let findings = judge(&own, &[&own, &sender, &receiver], WallMs(60_000));
+        let nodes_with = |kind| findings.iter().find(|finding| finding.kind == kind).unwrap().nodes.clone();
+        assert_eq!(nodes_with(FindingKind::CatchingUp), [2]);
+        assert_eq!(nodes_with(FindingKind::ReplicationLags), [1]);
+    }
 }
