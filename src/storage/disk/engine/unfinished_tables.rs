@@ -59,3 +59,46 @@ impl UnfinishedTables {
 fn knows_its_list(tree: &AnyTree) -> bool {
     tables::stored_version(&tree.tree_config().path).is_some_and(|stored| stored <= tree.current_version().id())
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::path::Path;
+
+    use lsm_tree::{Config, InternalValue, SeqNo, SequenceNumberCounter, Table, ValueType};
+
+    use super::*;
+
+    fn open(path: &Path) -> AnyTree {
+        Config::new(path, SequenceNumberCounter::default(), SequenceNumberCounter::default()).open().unwrap()
+    }
+
+    fn write_table(tree: &AnyTree) -> Vec<Table> {
+        let record = InternalValue::from_components("k", "v", 0, ValueType::Value);
+        tree.flush_to_tables([Ok(record)].into_iter()).unwrap().unwrap().0
+    }
+
+    fn full_disk() -> lsm_tree::Result<()> {
+        Err(io::Error::from(io::ErrorKind::StorageFull).into())
+    }
+
+    #[test]
+    fn table_stays_if_only_the_list_on_disk_names_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let tree = open(directory.path());
+        // A list that this one stores is unknown to `tree`, as after a failed last sync.
+        let other_handle = open(directory.path());
+        let unfinished = UnfinishedTables::default();
+        assert!(matches!(unfinished.track(&tree, full_disk), Ok(Err(_))), "the first try can be repeated");
+
+        let second_try = unfinished.track(&tree, || {
+            other_handle.register_tables(&write_table(&tree), None, None, &[], 0).unwrap();
+            full_disk()
+        });
+        assert!(second_try.is_err(), "a third try would overwrite the stored list");
+        unfinished.remove(&tree).unwrap();
+
+        assert_eq!(open(directory.path()).get("k", SeqNo::MAX).unwrap().unwrap(), "v");
+    }
+}
