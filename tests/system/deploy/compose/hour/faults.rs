@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{docker, until};
+use causeway_testkit::{WORK_TIMEOUT, docker, until_within};
 use reqwest::Method;
 use tokio::time::{sleep, sleep_until};
 
@@ -11,6 +11,7 @@ use super::super::cluster::{ALL, Cluster, NODES, assert_never_crashed};
 use super::CACHE;
 use super::site::Site;
 
+#[derive(Debug)]
 enum SiteFault {
     Cut,
     Kill,
@@ -38,6 +39,7 @@ pub(super) async fn inject_all(cluster: &Cluster, sites: &[Arc<Site>], start: In
         sleep_until((start + index * interval + interval / 4).into()).await;
         // A restart by the test makes Docker forget earlier ones.
         assert_never_crashed(node);
+        let began = Instant::now();
         match fault {
             SiteFault::Cut => {
                 cluster.disconnect(node);
@@ -59,6 +61,14 @@ pub(super) async fn inject_all(cluster: &Cluster, sites: &[Arc<Site>], start: In
                 start_node(cluster, node).await;
             }
         }
+        // The next fault could end a stall, and so hide it.
+        for node in ALL {
+            until_peers_have_all(cluster, node).await;
+        }
+        for site in sites {
+            site.until_steps_end().await;
+        }
+        eprintln!("{fault:?} at node {node}: the fault and the recovery took {:.1?}", began.elapsed());
     }
 }
 
@@ -66,7 +76,7 @@ async fn start_node(cluster: &Cluster, node: usize) {
     docker(&["start", NODES[node]]);
     let is_ready =
         async || cluster.apis[node].request(Method::GET, "/readyz/strict").send().await.ok()?.error_for_status().ok();
-    until(is_ready, async || format!("node{node} is not ready")).await;
+    until_within(WORK_TIMEOUT, is_ready, async || format!("node{node} is not ready")).await;
 }
 
 /// Waits until all nodes have what this one has at the call.
@@ -75,7 +85,7 @@ pub(super) async fn until_peers_have_all(cluster: &Cluster, node: usize) {
     let context = read(node).send().await.unwrap().headers()["causal-context"].clone();
     for peer in ALL {
         let status = async || read(peer).header("causal-context", &context).send().await.unwrap().status();
-        until(async || (status().await == 404).then_some(()), async || format!("node{peer} lacks ops of node{node}"))
-            .await;
+        let has_all = async || (status().await == 404).then_some(());
+        until_within(WORK_TIMEOUT, has_all, async || format!("node{peer} lacks ops of node{node}")).await;
     }
 }

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{HANG_TIMEOUT, Random};
+use causeway_testkit::{HANG_TIMEOUT, Random, WORK_TIMEOUT};
 use redis::{Connection, FromRedisValue, Pipeline, RedisResult};
 use tokio::sync::RwLock;
 
 use super::super::cluster::REDIS_PORTS;
+use super::ORDERED;
 use super::applications::Application;
 
 /// The mean time between two steps of a client.
@@ -37,10 +38,16 @@ impl Site {
     pub(super) fn connect(self: &Arc<Self>, database: u8) -> RedisResult<SiteClient> {
         let client = redis::Client::open(format!("redis://127.0.0.1:{}", REDIS_PORTS[self.node]))?;
         let mut connection = client.get_connection_with_timeout(HANG_TIMEOUT)?;
-        connection.set_read_timeout(Some(HANG_TIMEOUT))?;
+        // A node holds ordered writes back until it has caught up, which takes as long as the machine needs.
+        connection.set_read_timeout(Some(if database == ORDERED { WORK_TIMEOUT } else { HANG_TIMEOUT }))?;
         // With the database in the URL, the library would report a broken connection as a refusal.
         redis::cmd("SELECT").arg(database).exec(&mut connection)?;
         Ok(SiteClient { site: self.clone(), connection, place: format!("node{}, database {database}", self.node) })
+    }
+
+    /// Waits until each client has ended the step that it has begun.
+    pub(super) async fn until_steps_end(&self) {
+        drop(self.gate.write().await);
     }
 
     /// Starts a client that works until `end`. Its connection may break, but no command may be refused or hang.
