@@ -8,6 +8,9 @@ use causeway_simulation::coverage::Coverage;
 use causeway_simulation::{Suite, shrink};
 use clap::{Parser, Subcommand};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Simulates whole clusters, each from one seed, and checks what their clients saw.
 #[derive(Parser)]
 struct Arguments {

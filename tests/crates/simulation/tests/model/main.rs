@@ -21,6 +21,9 @@ use causeway_protocol::causality::{CausalContext, NodeId};
 use state::{Client, EventBudget, Names, OpSet, Process, State, VolumeContents};
 use stateright::{Model, Property};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Deliberate mistakes in the model. The properties must detect each.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Variant {
