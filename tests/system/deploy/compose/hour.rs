@@ -42,21 +42,21 @@ async fn applications_lose_nothing_and_resources_stay_flat() {
     }
     cluster.until_equal().await;
 
-    let began = Instant::now();
     let mut clients = Vec::new();
     for (site, (database, application)) in itertools::iproduct!(&sites, &applications) {
-        clients.push(site.spawn(*database, application.clone(), seeds.number(), began + 4 * quarter));
+        clients.push(site.spawn(*database, application.clone(), seeds.number()));
     }
     let mut quarters = Vec::new();
     for index in 0..4 {
         assert!(!clients.iter().any(|client| client.is_finished()), "a client has failed");
-        let start = began + index * quarter;
+        let start = Instant::now();
         let sampler = tokio::spawn(usage::measure(sites.clone(), start + quarter));
         faults::inject_all(&cluster, &sites, start, quarter).await;
         let used = sampler.await.unwrap();
         eprintln!("quarter {}: {used}", index + 1);
         quarters.push(used);
     }
+    sites.iter().for_each(|site| site.close());
     clients.into_iter().for_each(|client| client.join().unwrap());
 
     for site in &sites {

@@ -10,8 +10,11 @@ use super::super::cluster::ALL;
 use super::applications::{Application, USERS_PER_STEP};
 use super::site::SiteClient;
 
-/// Workers must keep up although several may take the same job.
-const TAKEN_PER_STEP: usize = 3 * USERS_PER_STEP / 2;
+/// In a local database, all workers may take the same jobs. So each must take more than all sites produce.
+const TAKEN_PER_STEP: usize = (ALL.len() + 1) * USERS_PER_STEP;
+/// The stream has room for the jobs of five minutes.
+const STREAM_CAP: usize = 45_000;
+const AUDITED_PER_READ: usize = 5_000;
 
 #[derive(Default)]
 struct JobAccount {
@@ -76,7 +79,7 @@ impl Application for ListQueue {
     }
 }
 
-/// A capped stream with one group. It has room for the jobs of five minutes.
+/// A capped stream with one group.
 #[derive(Default)]
 pub(super) struct StreamQueue(JobAccount);
 
@@ -109,13 +112,16 @@ impl Application for StreamQueue {
 
     fn step(&self, client: &mut SiteClient, random: &mut Random) -> RedisResult<()> {
         self.0.produce(client, random, |commands, job| {
-            commands.cmd("XADD").arg(("events", "MAXLEN", "~", 45_000, "*", "job", job))
+            commands.cmd("XADD").arg(("events", "MAXLEN", "~", STREAM_CAP, "*", "job", job))
         })?;
         self.work(client, client.node(), TAKEN_PER_STEP)
     }
 
     fn audit(&self, client: &mut SiteClient) -> RedisResult<()> {
-        ALL.into_iter().try_for_each(|worker| self.work(client, worker, 10_000))?;
+        let length: usize = client.call("XLEN events")?;
+        for _ in 0..length.div_ceil(AUDITED_PER_READ) {
+            ALL.into_iter().try_for_each(|worker| self.work(client, worker, AUDITED_PER_READ))?;
+        }
         // An entry that is stored, but that the group does not deliver, counts as lost.
         self.0.audit(client, &BTreeSet::new());
         Ok(())

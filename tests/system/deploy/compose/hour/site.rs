@@ -1,7 +1,7 @@
 //! The clients of one node. They use the library redis-rs, and connect again after a failure.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,7 @@ pub(super) struct Site {
     /// Each step of a client shares it, so a writer pauses the site.
     pub(super) gate: RwLock<()>,
     pub(super) answered_commands: AtomicU64,
+    is_closed: AtomicBool,
 }
 
 pub(super) struct SiteClient {
@@ -32,7 +33,12 @@ pub(super) struct SiteClient {
 
 impl Site {
     pub(super) fn new(node: usize) -> Self {
-        Self { node, gate: RwLock::default(), answered_commands: AtomicU64::default() }
+        Self {
+            node,
+            gate: RwLock::default(),
+            answered_commands: AtomicU64::default(),
+            is_closed: AtomicBool::default(),
+        }
     }
 
     pub(super) fn connect(self: &Arc<Self>, database: u8) -> RedisResult<SiteClient> {
@@ -50,19 +56,22 @@ impl Site {
         drop(self.gate.write().await);
     }
 
-    /// Starts a client that works until `end`. Its connection may break, but no command may be refused or hang.
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Starts a client that works until the site closes. Its connection may break, but no command may be refused or hang.
     pub(super) fn spawn(
         self: &Arc<Self>,
         database: u8,
         application: Arc<dyn Application>,
         seed: u64,
-        end: Instant,
     ) -> JoinHandle<()> {
         let site = self.clone();
         thread::spawn(move || {
             let mut random = Random::new(seed);
             let mut open = None;
-            while Instant::now() < end {
+            while !site.is_closed.load(Ordering::Relaxed) {
                 let next = Instant::now() + Duration::from_millis(STEP_MS / 2 + random.below(STEP_MS));
                 let gate = site.gate.blocking_read();
                 let connected = open.take().map_or_else(|| site.connect(database), Ok);
