@@ -7,6 +7,7 @@
 //! | has a primary | `Led` | go to the primary, once the node has caught up |
 //! | knows of no group, and a peer lacks the setting | `Unordered` | are local |
 //! | has been awake for less than five seconds without a primary | `Searching` | wait |
+//! | still searches, needs no majority, and has just reached a node that has a primary | `Searching` | wait for up to a second |
 //! | needs a majority, has never caught up, or reaches a node that has a primary | `CutOff` | are refused |
 //! | otherwise | `Apart` | run at the writer of its [side](super::side) |
 //!
@@ -21,6 +22,8 @@ use crate::reports::VoterReports;
 use crate::view::{LeaderId, WriteRoute};
 
 pub(super) const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
+/// When a cut heals, the primary's first call can come this long after the first report of a peer.
+const FIRST_CALL: Duration = Duration::from_secs(1);
 
 /// What the reports don't say about this node.
 #[derive(Clone, Copy, Default)]
@@ -35,6 +38,8 @@ pub(crate) struct OwnCondition {
 pub(crate) struct StandingRule {
     standing: Standing,
     without_primary: Duration,
+    /// For how long the node has reached a node that has a primary.
+    reaching_order: Duration,
     behind: Duration,
 }
 
@@ -47,6 +52,8 @@ impl StandingRule {
         // When a cut heals, the primary's call is on its way. So the writes of that side wait, and are not refused.
         let is_healed = self.standing == Standing::Apart && reaches_order;
         let waited = if is_healed { Duration::ZERO } else { self.without_primary + awake };
+        self.reaching_order = if reaches_order { self.reaching_order + awake } else { Duration::ZERO };
+        let has_just_healed = self.standing == Standing::Searching && reaches_order && self.reaching_order < FIRST_CALL;
         self.standing = if condition.is_removed {
             Standing::CutOff
         } else if is_outside && reports.options.peers.is_empty() {
@@ -55,7 +62,7 @@ impl StandingRule {
             Standing::Led
         } else if !knows_group && reports.lists_outsider {
             Standing::Unordered
-        } else if waited < CUT_OFF_AFTER {
+        } else if waited < CUT_OFF_AFTER || (has_just_healed && !reports.options.needs_majority) {
             Standing::Searching
         } else if reports.options.needs_majority || condition.is_joining || reaches_order {
             Standing::CutOff

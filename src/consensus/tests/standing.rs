@@ -51,3 +51,19 @@ fn writes_wait_again_when_a_cut_heals() {
     standings(&mut rule, &Scene::with(|s| s.away = vec![1, 2]), OwnCondition::default());
     assert_eq!(standings(&mut rule, &Scene::well(), OwnCondition::default()), [Searching; 2]);
 }
+
+#[test]
+fn cut_that_heals_at_the_last_moment_leaves_time_for_the_call_of_the_primary() {
+    for (needs_majority, expected) in [(false, [Searching, CutOff]), (true, [CutOff; 2])] {
+        let mut rule = StandingRule::default();
+        let mut standing_after = |ms, away: &[_]| {
+            let scene = Scene::with(|s| {
+                s.needs_majority = needs_majority;
+                s.away = away.to_vec();
+            });
+            scene.judge(|reports| rule.update(Duration::from_millis(ms), OwnCondition::default(), reports))
+        };
+        assert_eq!(standing_after(4_999, &[1, 2]), Searching);
+        assert_eq!([standing_after(999, &[]), standing_after(1, &[])], expected);
+    }
+}

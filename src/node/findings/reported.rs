@@ -51,7 +51,7 @@ fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
 
 fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
     let of_standing = match group.standing {
-        // A search ends within five seconds, with a primary or with another standing.
+        // A search ends within six seconds, with a primary or with another standing.
         Standing::Led | Standing::Alone | Standing::Searching => None,
         Standing::CutOff => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
         Standing::Apart => Some(FindingKind::WritingApart.at(node, "ordered writes run without a majority")),
