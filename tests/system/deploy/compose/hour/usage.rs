@@ -31,6 +31,8 @@ struct NodeSamples {
 pub(super) async fn measure(sites: [Arc<Site>; 3], end: Instant) -> QuarterUsage {
     let apis = PORTS.map(Api::new);
     let mut usage = QuarterUsage::default();
+    // The faults of the quarter before may have outlasted its samples.
+    sites.iter().for_each(|site| site.answered_commands.store(0, Ordering::Relaxed));
     while Instant::now() < end {
         for (api, samples) in apis.iter().zip(&mut usage.nodes) {
             let Ok(page) = send(api.request(reqwest::Method::GET, "/metrics")).await else { continue };
@@ -41,7 +43,7 @@ pub(super) async fn measure(sites: [Arc<Site>; 3], end: Instant) -> QuarterUsage
         }
         tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
-    usage.commands = sites.iter().map(|site| site.answered_commands.swap(0, Ordering::Relaxed)).sum();
+    usage.commands = sites.iter().map(|site| site.answered_commands.load(Ordering::Relaxed)).sum();
     usage
 }
 
