@@ -45,6 +45,8 @@ step_seeds() {
   local simulator_seconds=1200 suite
   yield_processors
   need_build
+  # Checks only that each planted bug still has its place in the source.
+  cargo test --locked --test planted
   simulate run 200 --few
   for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
   for suite in types hyperloglogs streams invalidations; do simulate run 500 --few "--$suite"; done

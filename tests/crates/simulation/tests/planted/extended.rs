@@ -13,7 +13,7 @@ pub(crate) const EXTENDED_BUGS: &[Bug] = &[
     // Cluster time.
     bug("time-by-the-own-clock", CLUSTER_CLOCK).replace("«agreeing[(agreeing.len() - 1) / 2]»", "own"),
     bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«largest_agreeing_group(&clocks)»", "&clocks[..]"),
-    bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«agreeing[(agreeing.len() - 1) / 2]»", "self.median"),
+    bug("time-by-the-median-of-two", CLUSTER_CLOCK).replace("«agreeing[(agreeing.len() - 1) / 2]»", "median"),
     bug("end-by-the-own-clock", OWN_OPS).replace("now: «cluster_time»", "wall"),
     bug("removal-by-the-own-clock", REMOVAL)
         .replace("Horizon::new(«time.at(*moment)»,", "WallMs(now.wall.0 - now.mono.since(*moment))"),
