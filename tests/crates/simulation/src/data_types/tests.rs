@@ -7,7 +7,7 @@ use causeway_protocol::types::{KeyStates, NameRange};
 
 use super::scenario::Move::DeliverEverywhere;
 use super::scenario::{Forms, KeyCall, KeyCommand, Layout, Move, TypesScenario};
-use super::{SmallCluster, play};
+use super::{MONTH_MS, SmallCluster, play};
 use crate::Suite;
 
 const A: usize = 0;
@@ -146,4 +146,17 @@ fn numbers_have_few_siblings_after_many_restarts() {
         assert_eq!((record.len(), record.unpacked_len()), (3, 20));
     }
     cluster.finish().expect("the oracle agrees");
+}
+
+#[test]
+fn node_with_a_busy_link_hears_its_peer_again() {
+    let layout = Layout { nodes: 2, keys: 1, size_limit: 2, forms: Forms::New, has_cache: false };
+    let mut cluster = SmallCluster::new(&TypesScenario { seed: 0, layout, moves: Vec::new() }, false);
+    for round in 0..20 {
+        cluster.make(&on_one_key(A, &[IncrBy(1 << round), Expire(PAUSE_MS)])).expect("the oracle agrees");
+    }
+    cluster.hear_peers(A, None, true).expect("the oracle agrees");
+    cluster.time += MONTH_MS;
+    cluster.hear_and_remove(A, None, true).expect("the oracle agrees");
+    assert!(cluster.nodes[A].volume.is_empty());
 }
