@@ -143,7 +143,10 @@ impl View {
     /// feeds the keys that it finds, and [`Input::Searched`](super::Input::Searched).
     pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
         let Suspects { flushed, merged } = &self.suspects;
-        let is_visible = flushed.values().chain(merged).all(|ops| self.includes(ops));
+        // A flush is the next op after its suspects. Without it, the search would also find the keys that the flush deletes, and
+        // the node could remove what clients write to them afterwards.
+        let has_flush = |before: &VersionVector| self.includes(before) && self.vector != *before;
+        let is_visible = flushed.values().all(has_flush) && merged.iter().all(|ops| self.includes(ops));
         let search =
             SuspectSearch { suspects: &self.suspects, caches: self.undisputed_caches, own, ancestry: &self.ancestry };
         (is_visible && search.databases().next().is_some()).then_some(search)

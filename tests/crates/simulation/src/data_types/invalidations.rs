@@ -50,14 +50,7 @@ pub fn generate(seed: u64) -> TypesScenario {
 
 /// `only` has the indices of the moves to make.
 pub fn play(scenario: &TypesScenario, only: Option<&[usize]>, traced: bool) -> (Record, Report) {
-    let mut run = CacheRun {
-        cluster: SmallCluster::new(scenario, traced),
-        oracle: CacheOracle::default(),
-        ops: Vec::new(),
-        requests: Vec::new(),
-        writers: Vec::new(),
-        searches: BTreeMap::new(),
-    };
+    let mut run = CacheRun::new(scenario, traced);
     let violation = violation_of(|| run.play(scenario, only));
     let checked = [("stale tokens", run.oracle.stale_tokens), ("tokens that must stay", run.oracle.kept_tokens)].into();
     (run.cluster.record, Report { violations: violation.into_iter().collect(), checked })
@@ -89,6 +82,17 @@ struct CacheRun {
 }
 
 impl CacheRun {
+    fn new(scenario: &TypesScenario, traced: bool) -> Self {
+        Self {
+            cluster: SmallCluster::new(scenario, traced),
+            oracle: CacheOracle::default(),
+            ops: Vec::new(),
+            requests: Vec::new(),
+            writers: Vec::new(),
+            searches: BTreeMap::new(),
+        }
+    }
+
     fn play(&mut self, scenario: &TypesScenario, only: Option<&[usize]>) -> Judgement {
         let mut rng = Rng::with_seed(scenario.seed);
         let hot_key = rng.usize(0..KEYS.len());
@@ -376,4 +380,27 @@ fn tokens(records: &dyn KeyStates, key: &str) -> BTreeSet<Token> {
         }
     }
     tokens
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_types::scenario::Layout;
+
+    #[test]
+    fn search_during_the_commit_of_a_flush_spares_a_later_hash() -> Judgement {
+        let layout = Layout { nodes: 2, keys: 0, size_limit: 2, forms: Forms::New, has_cache: true };
+        let mut run = CacheRun::new(&TypesScenario { seed: 0, layout, moves: Vec::new() }, false);
+        (0..2).for_each(|node| run.hear_a_peer(node));
+        run.request(1, &[CacheCommand::Extend(HASH)]);
+        run.cluster.commit(1)?;
+        run.install(0)?;
+        run.request(1, &[CacheCommand::Flush(None)]);
+        run.cluster.commit(1)?;
+        run.deliver(1, 0, usize::MAX);
+        run.search(0);
+        run.request(1, &[CacheCommand::Extend(HASH)]);
+        run.deliver_everywhere()?;
+        run.finish()
+    }
 }
