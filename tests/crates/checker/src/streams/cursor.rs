@@ -30,10 +30,6 @@ impl GroupCursor {
         Self { creations, least_moves: least_moves + 1, most_moves: most_moves + 1, ..Self::default() }
     }
 
-    pub(super) fn has_several_creations(&self) -> bool {
-        self.creations.len() > 1
-    }
-
     pub(super) fn skip(&mut self, fact: usize) {
         self.may_skip.insert(fact);
         self.must_skip.insert(fact);
@@ -63,6 +59,11 @@ impl HeldFacts<'_> {
             cursors.retain(|(cursor, _)| cursor.creations.iter().any(|number| self.is_possible(self.get(*number))));
         }
         cursors
+    }
+
+    /// A creation counts even if its cursor loses against a `SETID`.
+    pub(super) fn has_several_creations(self, group: u8) -> bool {
+        BTreeSet::from_iter(self.cursors(group).into_iter().flat_map(|(cursor, _)| cursor.creations)).len() > 1
     }
 
     /// Merges the concurrent cursors of a group.

@@ -218,7 +218,7 @@ impl StreamServer<'_> {
         }
         if batch.entries.is_empty() {
             // The read may have passed removed entries, and so have written the group.
-            if cursor.has_several_creations() {
+            if self.facts().has_several_creations(group) {
                 let is_cursor =
                     |it: &_| matches!(it, StreamFact::InGroup(name, GroupFact::Cursor(_)) if *name == group);
                 self.log.doubt(self.execution, is_cursor);

@@ -169,3 +169,38 @@ impl StreamCluster {
         outcome.map_err(|violation| located(violation, node, "the stream"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use causeway_checker::streams::GroupCommand;
+    use causeway_checker::streams::StreamCommand::{Add, CreateGroup, InGroup};
+
+    use super::*;
+    use crate::data_types::scenario::{Forms, Layout};
+
+    /// A `SETID` wins against the read of a concurrently created group. That lasts although its own creation is destroyed.
+    #[test]
+    fn empty_read_may_merge_groups_of_which_one_was_moved() {
+        let request = |node, commands: &[_]| StreamMove::Request { node, commands: commands.to_vec(), commits: true };
+        let deliver = |from, to| StreamMove::Cluster(Move::Deliver { from, to, choice: None });
+        let read = InGroup(0, GroupCommand::Read { consumer: 0, count: 1, needs_ack: true });
+        let moves = [
+            request(0, &[Add(None, 1)]),
+            deliver(0, 1),
+            request(1, &[Add(None, 2), CreateGroup(0, None)]),
+            deliver(1, 2),
+            request(1, &[InGroup(0, GroupCommand::SetId(None))]),
+            request(0, &[CreateGroup(0, None), Add(None, 3), read]),
+            request(2, &[InGroup(0, GroupCommand::Destroy)]),
+            deliver(0, 1),
+            request(1, &[read]),
+        ];
+        let scenario = StreamScenario {
+            seed: 0,
+            layout: Layout { nodes: 3, keys: 0, size_limit: 10_000, forms: Forms::New, has_cache: false },
+            limits: DeliveryLimits { skipped: 1, ..port::UNLIMITED },
+            moves: (BEGIN_MS..).zip(moves).collect(),
+        };
+        assert_eq!(play(&scenario, None, false).1.violations, []);
+    }
+}
