@@ -34,6 +34,8 @@ pub(crate) const INVALIDATION_BUGS: &[Bug] = &[
     bug("elements-are-not-searched", INVALIDATION).replace("«self.suspects.merged.is_some()» && !siblings", "false"),
     bug("new-collection-goes-with-a-found-one", INVALIDATION)
         .replace("«search.may_hide_suspect(&siblings)» ||", "!siblings.tally.is_empty()"),
+    // Only a search before the flush finds a key that has no stale write, and so must stay.
+    bug("new-collection-goes-with-a-found-one", INVALIDATION).replace("«self.vector != *before»", "true"),
     bug("search-ends-a-later-flush", INVALIDATION)
         .replace("«walked.flushed.get(database) != Some(ops)»", "!walked.flushed.contains_key(database)"),
     bug("restart-forgets-suspects", LOG).replace("suspects: «self.suspects.clone()»", "Suspects::default()"),
