@@ -29,7 +29,7 @@ class UseNodes {
 
     Written added = first.set(new SetRequest().putAddItem("java/n", 2L), null, null, null, null, null);
     same(added.getValues().get("java/n"), "2");
-    same(first.deletePrefix("java/", null, null, null, null).getDeleted(), 2L);
+    same(first.deletePrefix("java/", null, null, null, null, 0L).getDeleted(), 2L);
 
     try {
       first.set(new SetRequest(), null, null, null, null, null);

@@ -70,6 +70,9 @@ def before_call(context, case, kwargs):
         return
     if case.path == "/set" and isinstance(case.body, dict):
         complete_write(case.body)
+    # The prefix of a delete must fit its database.
+    if case.path == "/keys" and case.method == "DELETE" and (database := int(case.query.get("database", 0))):
+        case.query["prefix"] = f"db{database}/{case.query['prefix']}"
     if case.path == "/watch" and "key" in (case.query or {}):
         case.query.pop("prefix", None)
     if case.path == "/elements" and "after" in (case.query or {}):
