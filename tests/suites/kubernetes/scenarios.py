@@ -151,6 +151,10 @@ def scaling(new_shell: NewShell) -> None:
     shell.install()
     clients = Clients(shell).seeded()
     grow_and_shrink(shell, clients)
+    with clients.under_load():
+        shell.follow("Scaling", 2)
+    grow_and_shrink(shell, clients)
+    # The README of 0.5.0 takes the id out of `removed` and sets `joining` in one command.
     shell.run(f"{UPGRADE} --set-json 'removed=[]' --set joining=1 --wait")
     shell.refused("kubectl exec causeway-2 -- /causeway members", "node 3 has never answered")
     with clients.watching():

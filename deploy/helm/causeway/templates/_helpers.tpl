@@ -58,6 +58,22 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{ join " " $ids }}
 {{- end }}
 
+{{/*
+Not empty if the running nodes name a member as removed. All of them must restart before it joins: it would not become ready while one
+refuses it, and the update would wait for it.
+*/}}
+{{- define "causeway.hasReturningMember" -}}
+{{- $members := include "causeway.members" . | splitList " " }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "causeway.name" .) }}
+{{- range dig "spec" "template" "spec" "containers" list $set }}
+{{- range .env }}
+{{- if eq .name "CAUSEWAY_REMOVED" }}
+{{- range default "" .value | splitList "," }}{{ if has . $members }}true{{ end }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The variables of all nodes. */}}
 {{- define "causeway.settings" -}}
 {{- $name := include "causeway.name" . }}

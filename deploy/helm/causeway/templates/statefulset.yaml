@@ -26,7 +26,7 @@ spec:
     type: OnDelete
     {{- else }}
     type: RollingUpdate
-    {{- if or .Values.canary .Values.joining }}
+    {{- if or .Values.canary (and .Values.joining (not (include "causeway.hasReturningMember" .))) }}
     # Only the last pod is updated. If nodes are joining, it sends them their data, and the others keep their majority meanwhile.
     rollingUpdate:
       partition: {{ sub .Values.replicas 1 | max 0 }}
