@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use causeway_testkit::redis::caches::{CACHE, connect};
 use causeway_testkit::redis::{Client, SHORT_LOG, cluster, cluster_with, heal_by_state_transfer, is_error, with_all};
-use causeway_testkit::{Cluster, Random, sized, until};
+use causeway_testkit::{Cluster, Random, sized, until, until_done};
 use serde_json::{Value, json};
 
 /// Writes one key of each kind that has rules of its own.
@@ -177,8 +177,7 @@ impl SourceOfTruth {
 
     async fn until_more_requests(&self, count: u64) {
         let wanted = self.requests.load(Relaxed) + count;
-        let are_made = async || (self.requests.load(Relaxed) >= wanted).then_some(());
-        until(are_made, async || "the clients are stuck".into()).await;
+        until_done(async || self.requests.load(Relaxed), |made| *made >= wanted).await;
     }
 
     fn stale_keys(&self, port: u16) -> Vec<usize> {
