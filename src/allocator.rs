@@ -5,6 +5,8 @@
 #![allow(unsafe_code)]
 
 use std::ffi::{c_int, c_long};
+use std::time::Duration;
+use std::{io, thread};
 
 /// One thread often frees memory that another thread allocated. With the system's allocator, this costs a sixth of all
 /// CPU time.
@@ -14,11 +16,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The number of `mi_option_purge_delay` in mimalloc.h.
 const PURGE_DELAY: c_int = 15;
 const PURGE_DELAY_MS: c_long = 10;
+const DELAYS_PER_FORCED_PURGE: u32 = 10;
 
-// SAFETY: these are the signatures of mimalloc.h. Both functions check the number of the option, and take no pointers.
+// SAFETY: these are the signatures of mimalloc.h. The functions take no pointers, and check the number of an option.
 unsafe extern "C" {
     safe fn mi_option_set_default(option: c_int, value: c_long);
     safe fn mi_option_get(option: c_int) -> c_long;
+    safe fn mi_thread_init();
+    safe fn mi_collect(force: bool);
 }
 
 /// Call this before any thread starts, because mimalloc has no lock for its options.
@@ -28,6 +33,24 @@ pub(super) fn tune() {
         // If a sandbox forbids the call, the node only needs more memory.
         let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
+}
+
+/// Starts a thread that regularly gives freed memory back to the kernel.
+///
+/// mimalloc 3.3 loses its timer for this if one thread frees memory while another ends a purge (`mi_arenas_try_purge`). From then
+/// on it keeps all freed memory, and a busy node outgrows its limit. A forced purge needs no timer, and lets it run again.
+pub(super) fn keep_purging() -> io::Result<()> {
+    // With other values, mimalloc purges at once, or never.
+    let Ok(delay_ms @ 1..) = u64::try_from(purge_delay_ms()) else { return Ok(()) };
+    let purge = move || {
+        // Without this, `mi_collect` does nothing on a thread that has not allocated.
+        mi_thread_init();
+        loop {
+            thread::sleep(DELAYS_PER_FORCED_PURGE * Duration::from_millis(delay_ms));
+            mi_collect(true);
+        }
+    };
+    thread::Builder::new().name("purger".to_owned()).spawn(purge).map(drop)
 }
 
 pub(super) fn purge_delay_ms() -> c_long {

@@ -106,6 +106,9 @@ fn run(config: Config, changes: ConfigWatch) -> ExitCode {
     if let Err(error) = secrets::keep_out_of_core_dumps() {
         warn!(%error, "a core dump of this process may have secrets in it");
     }
+    if let Err(error) = allocator::keep_purging() {
+        warn!(%error, "can't start the thread that gives freed memory back: this node may exceed its memory");
+    }
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
     let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry));
     // Nobody needs the remaining tasks any more, and they must not delay the exit.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{Api, HANG_TIMEOUT, Launch, Run, free_ports, run, run_with_variables, send, send_ok};
+use causeway_testkit::{Api, HANG_TIMEOUT, Launch, Run, free_ports, run, run_with_variables, send, send_ok, until};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
@@ -253,5 +253,10 @@ async fn allocator_frees_soon_and_without_huge_pages_unless_its_variables_differ
         let node = launch.start_ready().await;
         node.until_logged(&format!(r#""purge_delay_ms":{delay_ms},"#)).await;
         assert_eq!(huge_pages(&node.id().to_string()), has_huge_pages);
+        let threads = || {
+            let tasks = std::fs::read_dir(format!("/proc/{}/task", node.id())).unwrap();
+            String::from_iter(tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok()))
+        };
+        until(async || threads().contains("purger").then_some(()), async || threads()).await;
     }
 }
