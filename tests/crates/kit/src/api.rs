@@ -59,7 +59,7 @@ impl Answer {
 pub fn client(authorities: &[String]) -> ClientBuilder {
     // This fails if another call installed the provider already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    trusting(Client::builder().no_proxy(), authorities)
+    trusting(Client::builder().no_proxy().timeout(HANG_TIMEOUT), authorities)
 }
 
 #[cfg(feature = "tls")]
@@ -92,7 +92,7 @@ impl Api {
 
     /// Creates a client for a base URL.
     pub fn at(base: String, client: ClientBuilder) -> Self {
-        Self { base, client: client.timeout(HANG_TIMEOUT).build().unwrap() }
+        Self { base, client: client.build().unwrap() }
     }
 
     pub fn url(&self, path: &str) -> String {
@@ -130,6 +130,14 @@ impl Api {
     /// Sends a `GET` request and accepts any status.
     pub async fn get(&self, path: &str) -> Answer {
         send(self.request(Method::GET, path)).await.unwrap()
+    }
+
+    /// Sends a `GET` request to a server that may not run yet. Gives up early enough for [`until`] to try again.
+    ///
+    /// Docker's port of a starting container accepts a connection and closes it at once. In a race with that, hyper can lose the
+    /// request without an error: <https://github.com/hyperium/hyper/issues/4122>.
+    pub async fn probe(&self, path: &str) -> Option<Answer> {
+        send(self.request(Method::GET, path).timeout(HANG_TIMEOUT / 3)).await.ok()
     }
 
     /// Opens a stream of server-sent events.
@@ -231,7 +239,7 @@ impl Api {
 
     /// Returns whether the node is ready for requests.
     pub async fn is_ready(&self) -> bool {
-        send(self.request(Method::GET, "/readyz")).await.is_ok_and(|answer| answer.status == 200)
+        self.probe("/readyz").await.is_some_and(|answer| answer.status == 200)
     }
 
     pub async fn until_reads(&self, key: &str, value: &str) {

@@ -26,10 +26,8 @@ pub use self::server::*;
 
 use std::path::Path;
 
-use reqwest::Method;
 use serde_json::Value;
 
-use crate::api::send;
 use crate::cluster::Cluster;
 use crate::command::{back_up, restore};
 use crate::process::{Launch, Process};
@@ -111,7 +109,7 @@ impl RedisNode {
 /// Starts a node that finds its disk full. It never becomes ready, so this waits only until it is live.
 pub async fn start_with_full_disk(launch: &Launch) -> Process {
     let process = launch.clone().with("CAUSEWAY_MIN_FREE_BYTES", &(1_u64 << 44).to_string()).start();
-    let live = async || send(process.api.request(Method::GET, "/livez")).await.ok();
+    let live = async || process.api.probe("/livez").await;
     until(live, async || process.log()).await;
     process
 }

@@ -6,8 +6,7 @@ use std::process::{Command, Stdio};
 
 use causeway_testkit::namespace::enter;
 use causeway_testkit::otlp::WHOLE;
-use causeway_testkit::{Api, Cluster, KillOnDrop, send, setting, succeed, until};
-use reqwest::Method;
+use causeway_testkit::{Api, Cluster, KillOnDrop, setting, succeed, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -28,7 +27,7 @@ fn start_jaeger(directory: &Path) -> KillOnDrop {
 
 /// Returns (service, span, Jaeger's warnings) for each span that the trace has so far.
 async fn shown(jaeger: &Api) -> Option<Vec<(String, String, Value)>> {
-    let answer = send(jaeger.request(Method::GET, TRACES)).await.ok()?;
+    let answer = jaeger.probe(TRACES).await?;
     // There is no trace until the first span arrives.
     let trace = serde_json::from_str::<Value>(&answer.body).ok()?["data"].get(0)?.clone();
     let spans = trace["spans"].as_array()?.iter().map(|span| {
@@ -49,7 +48,7 @@ async fn jaeger_shows_a_whole_trace_without_writer_warnings() {
     let directory = TempDir::new().unwrap();
     let _process = start_jaeger(directory.path());
     let (health, jaeger) = (Api::new(13133), Api::new(16686));
-    let ready = async || send(health.request(Method::GET, "/status")).await.ok().filter(|answer| answer.status == 200);
+    let ready = async || health.probe("/status").await.filter(|answer| answer.status == 200);
     until(ready, async || fs::read_to_string(directory.path().join("log")).unwrap()).await;
     let mut cluster = Cluster::mesh_with(|id, launch| {
         launch

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{Api, HANG_TIMEOUT, client, docker, setting, succeed, until, until_equal};
+use causeway_testkit::{Api, HANG_TIMEOUT, docker, setting, succeed, until, until_equal};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
@@ -193,9 +193,9 @@ pub(super) fn until_healthy() {
 
 /// Waits until Jaeger's answer for this path contains `wanted`.
 pub(super) async fn until_jaeger_has(path: &str, wanted: &str) {
-    let http = client(&[]).build().unwrap();
-    let url = format!("http://127.0.0.1:16686{path}");
-    let ask = async || http.get(&url).send().await.ok()?.text().await.ok();
+    let jaeger = Api::new(16686);
+    let url = jaeger.url(path);
+    let ask = async || jaeger.probe(path).await.map(|answer| answer.body);
     let answers = async || ask().await.filter(|text| text.contains(wanted)).map(drop);
     until(answers, async || format!("{url} has no {wanted}: {:.500}", ask().await.unwrap_or_default())).await;
 }

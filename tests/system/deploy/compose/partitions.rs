@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use causeway_testkit::{docker, send_ok, until};
-use reqwest::Method;
 use serde_json::json;
 
 use super::cluster::{ALL, Cluster, NODES, address, iptables, median};
@@ -163,7 +162,7 @@ async fn killed_node_recovers_acknowledged_writes_alone() {
         acknowledged.extend(writer.await.unwrap());
     }
     docker(&["start", "node0"]);
-    let answers = async || cluster.apis[0].request(Method::GET, "/readyz").send().await.ok();
+    let answers = async || cluster.apis[0].probe("/readyz").await;
     until(answers, async || "node0 doesn't answer".into()).await;
     assert!(!acknowledged.is_empty());
     for key in &acknowledged {

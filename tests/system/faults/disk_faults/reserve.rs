@@ -252,7 +252,7 @@ async fn deleting_a_part_makes_room_also_after_a_restart() {
     small.disks[0].leave(&small.ballast(0), 85 * MIB);
     let node = small.cluster.launches[0].start();
     let is_full = async || {
-        let answer = send(node.api.request(Method::GET, "/readyz")).await.ok()?;
+        let answer = node.api.probe("/readyz").await?;
         // If the kill has interrupted a compaction, the start has freed the space of its files.
         if answer.status != 507 {
             small.disks[0].leave(&small.ballast(0), 85 * MIB);

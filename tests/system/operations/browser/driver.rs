@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use causeway_testkit::{KillOnDrop, Process, client, free_ports, until};
+use causeway_testkit::{KillOnDrop, Process, WORK_TIMEOUT, client, free_ports, until};
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -62,7 +62,8 @@ impl Browser {
             "goog:chromeOptions": { "args": arguments },
             "goog:loggingPrefs": { "browser": "ALL", "performance": "ALL" },
         });
-        let client = client(&[]).build().unwrap();
+        // The first request starts the browser, which takes long on a busy machine.
+        let client = client(&[]).timeout(WORK_TIMEOUT).build().unwrap();
         let mut browser = Self { client, port, session: String::new(), _driver: driver };
         let made = browser.call(Method::POST, "/session", json!({ "capabilities": { "alwaysMatch": options } })).await;
         browser.session = made["sessionId"].as_str().unwrap().to_owned();

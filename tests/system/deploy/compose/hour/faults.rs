@@ -74,8 +74,7 @@ pub(super) async fn inject_all(cluster: &Cluster, sites: &[Arc<Site>], start: In
 
 async fn start_node(cluster: &Cluster, node: usize) {
     docker(&["start", NODES[node]]);
-    let is_ready =
-        async || cluster.apis[node].request(Method::GET, "/readyz/strict").send().await.ok()?.error_for_status().ok();
+    let is_ready = async || cluster.apis[node].probe("/readyz/strict").await.filter(|answer| answer.status == 200);
     until_within(WORK_TIMEOUT, is_ready, async || format!("node{node} is not ready")).await;
 }
 
