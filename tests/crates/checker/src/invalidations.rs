@@ -9,6 +9,8 @@
 //! The nodes may remove a key as a whole if any write to it was concurrent with such a delete. They may also remove the keys that a
 //! node has written, if that node then installs a state or loses ops. A request that rewrites another node's string has read it,
 //! like a client that gets a value and sets it again: it answers only for its own token.
+//!
+//! If a node does not name the cache, a delete at another node may win, but need not. Nothing else may then remove a token.
 
 use std::collections::BTreeSet;
 
@@ -45,6 +47,8 @@ pub struct CacheOracle {
     pub copied: BTreeSet<Token>,
     /// The nodes that have installed a state or lost durable ops.
     pub disturbed: BTreeSet<usize>,
+    /// The node whose settings lack the cache.
+    pub disputing_node: Option<usize>,
     /// How many tokens had to go only because a delete wins, and how many had to stay.
     pub stale_tokens: u64,
     pub kept_tokens: u64,
@@ -94,18 +98,23 @@ impl CacheOracle {
             let replaces = |other: &&KeyStep<'_>| !matches!(other.step, CacheStep::Extend(_) | CacheStep::LateFlush);
             steps.iter().filter(replaces).any(|other| other.knows(write))
         };
-        let invalidations = || steps.iter().filter(|step| is_cache && step.is_invalidation());
+        let disputing_node = self.disputing_node;
+        let is_agreed = is_cache && disputing_node.is_none();
+        let may_win =
+            |step: &&KeyStep<'_>| is_cache && step.is_invalidation() && Some(step.request.node) != disputing_node;
+        let invalidations = || steps.iter().filter(may_win);
         let is_missed_by = |write: &KeyStep<'_>, delete: &KeyStep<'_>| {
             !write.knows(delete) && (!delete.knows(write) || delete.step == CacheStep::LateFlush)
         };
         let writes = || steps.iter().filter(|step| step.token().is_some());
         let may_go_whole = writes().any(|write| {
             invalidations().any(|delete| is_missed_by(write, delete))
-                || (is_cache && self.disturbed.contains(&write.request.node))
+                || (is_agreed && self.disturbed.contains(&write.request.node))
         });
         for write in writes() {
             let token = write.token().expect("it is a write");
-            let is_stale = invalidations().any(|delete| !write.knows(delete)) && !self.copied.contains(&token);
+            let is_stale =
+                is_agreed && invalidations().any(|delete| !write.knows(delete)) && !self.copied.contains(&token);
             let must_stay = !is_replaced(write) && !may_go_whole;
             self.stale_tokens += u64::from(is_stale && !is_replaced(write));
             self.kept_tokens += u64::from(must_stay);

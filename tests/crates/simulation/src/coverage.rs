@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::Suite;
-use crate::data_types::{invalidations, streams};
+use crate::data_types::{mixed, streams};
 
 /// Every situation that must occur in a run of many schedules.
 pub const EXPECTED: &[&str] = &[
@@ -215,7 +215,7 @@ pub struct Coverage(BTreeMap<&'static str, u64>);
 impl Coverage {
     pub fn count(&mut self, what: &'static str) {
         debug_assert!(
-            [TYPES, streams::SITUATIONS, invalidations::SITUATIONS, EXPECTED, EXTENDED, MESSAGES, CACHES]
+            [TYPES, streams::SITUATIONS, mixed::CACHE_SITUATIONS, EXPECTED, EXTENDED, MESSAGES, CACHES]
                 .iter()
                 .any(|list| list.contains(&what)),
             "'{what}' is not in the list"
@@ -246,10 +246,13 @@ impl Coverage {
             Suite::Plain => &[EXPECTED],
             Suite::Extended => &[EXPECTED, EXTENDED],
             Suite::Messages => &[EXPECTED, EXTENDED, MESSAGES],
-            Suite::Caches => &[CACHES, &["split", "sync error", "log trimmed", "state installed"]],
+            Suite::Caches => {
+                &[CACHES, &["split", "sync error", "log trimmed", "state installed", "clean-up after a peer's op"]]
+            }
             Suite::Types => &[TYPES],
             Suite::HyperLogLogs => &[&["states with conflicts merged", "staged ops lost", "volume replaced"]],
-            Suite::Invalidations => &[invalidations::SITUATIONS],
+            Suite::Invalidations => &[mixed::CACHE_SITUATIONS],
+            Suite::Mixed => &[mixed::CACHE_SITUATIONS, mixed::SITUATIONS],
             Suite::Streams => &[streams::SITUATIONS],
         };
         lists.concat().into_iter().map(|what| (what, self.0.get(what).copied().unwrap_or(0)))

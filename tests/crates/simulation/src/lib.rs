@@ -6,7 +6,7 @@
 //! - [`schedule`]: client steps and faults with their times, all generated from the seed before the simulation starts.
 //! - [`world`]: carries out a schedule, event by event; [`machine`], [`volume`], [`network`] and [`session`] are its
 //!   parts.
-//! - [`data_types`]: a second, smaller simulation for counters and collections, with its own schedules.
+//! - [`data_types`]: a second, smaller simulation for counters, collections and caches, with its own schedules.
 //! - [`recorder`]: the history for the checker, the trace for people, and which faults and rare situations occurred.
 //! - [`shrink`]: finds a small part of a schedule that still fails.
 //!
@@ -31,7 +31,7 @@ use std::any::Any;
 
 use causeway_checker::{Report, Violation, check, values};
 use causeway_protocol::types::Change;
-use data_types::{hyperloglogs, invalidations};
+use data_types::{hyperloglogs, mixed};
 
 /// Microseconds of simulated time.
 pub type Micros = u64;
@@ -47,6 +47,7 @@ pub enum Suite {
     HyperLogLogs,
     Streams,
     Invalidations,
+    Mixed,
 }
 
 impl Suite {
@@ -58,7 +59,8 @@ impl Suite {
             Self::Messages => schedule::generate_with_messages(seed).steps.len(),
             Self::Caches => schedule::generate_with_caches(seed).steps.len(),
             Self::HyperLogLogs => hyperloglogs::generate(seed).moves.len(),
-            Self::Invalidations => invalidations::generate(seed).moves.len(),
+            Self::Invalidations => mixed::generate_invalidations(seed).steps(),
+            Self::Mixed => mixed::generate(seed).steps(),
             Self::Types => data_types::scenario::generate(seed).moves.len(),
             Self::Streams => data_types::streams::generate(seed).moves.len(),
         }
@@ -73,7 +75,8 @@ impl Suite {
             Self::Caches => schedule::generate_with_caches(seed),
             Self::Streams => return data_types::streams::play(&data_types::streams::generate(seed), only, traced),
             Self::HyperLogLogs => return hyperloglogs::play(&hyperloglogs::generate(seed), only, traced),
-            Self::Invalidations => return invalidations::play(&invalidations::generate(seed), only, traced),
+            Self::Invalidations => return mixed::play(&mixed::generate_invalidations(seed), only, traced),
+            Self::Mixed => return mixed::play(&mixed::generate(seed), only, traced),
             Self::Types => {
                 let mut scenario = data_types::scenario::generate(seed);
                 only.inspect(|places| scenario.keep_only(places));

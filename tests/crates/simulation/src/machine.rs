@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
-use causeway_protocol::replica::{Append, CacheSettings, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
+use causeway_protocol::replica::{Append, MonoMs, Now, Replica, ReplicaOptions, RequestId, Seed};
 use fastrand::Rng;
 
 use crate::Micros;
 use crate::network::OpenAttempt;
-use crate::schedule::{CACHES, CacheNodes, Settings};
+use crate::schedule::Settings;
 use crate::volume::{Commit, Volume};
 use crate::world::WorldEvent;
 use crate::world::state_transfer::{IncomingTransfer, Installation, OutgoingTransfer, PendingPush};
@@ -135,11 +135,7 @@ impl Machine {
         options.max_waiting_ops = settings.waiting_ops;
         options.max_siblings = settings.siblings;
         options.digests_per_interval = settings.digests_per_interval;
-        if settings.caches == CacheNodes::All || (settings.caches == CacheNodes::AllButFirst && index > 0) {
-            // Without a limit, its peers take the node for one of release 0.5.0, and make no clean-ups. The checker of these
-            // schedules knows only the ops of clients.
-            options.caches = CacheSettings { databases: CACHES, max_bytes: 0 };
-        }
+        options.caches = settings.caches.settings_of(self.node);
         let seed = Seed { boot, random: self.rng.u64(..) };
         // The cache hides many reads of the store, so only some processes have it.
         options.dot_cache_bytes = (seed.random % 2) << 18;

@@ -37,6 +37,9 @@ struct Arguments {
     /// Play short schedules with deletes, flushes and evictions in a cache, and judge what stays.
     #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams", "caches"])]
     invalidations: bool,
+    /// Play short schedules that mix data types, a cache, power cuts, differing settings and replaced disks.
+    #[arg(long, global = true, conflicts_with_all = ["extended", "types", "messages", "hyperloglogs", "streams", "caches", "invalidations"])]
+    mixed: bool,
 }
 
 #[derive(Subcommand)]
@@ -70,7 +73,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, extended, types, messages, hyperloglogs, streams, caches, invalidations } =
+    let Arguments { command, extended, types, messages, hyperloglogs, streams, caches, invalidations, mixed } =
         Arguments::parse();
     let suite = match (extended, types, messages) {
         (true, ..) => Suite::Extended,
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
         (.., true) => Suite::Messages,
         _ if caches => Suite::Caches,
         _ if invalidations => Suite::Invalidations,
+        _ if mixed => Suite::Mixed,
         _ if streams => Suite::Streams,
         _ if hyperloglogs => Suite::HyperLogLogs,
         _ => Suite::Plain,

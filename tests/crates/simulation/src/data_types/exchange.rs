@@ -8,7 +8,7 @@ use causeway_protocol::replica::{Effect, Input, PeerState, Push, Replaces, Reque
 use causeway_protocol::types::Change;
 
 use super::clients::Submission;
-use super::{Judgement, SmallCluster, bits, rare_paths};
+use super::{BEGIN_MS, Judgement, SmallCluster, bits, rare_paths};
 use crate::volume::StateBuilder;
 
 impl SmallCluster {
@@ -41,7 +41,12 @@ impl SmallCluster {
             sender.pushes[sender.link_to(to).0].clone().expect("a replica sends digests at its start");
         let carried = bits(ops).map(|number| self.ops[number].0.clone()).collect();
         let push = Push { ops: carried, sender: Statement { clock: None, ..digest.sender }, echo: None, ..digest };
-        self.receive(to, Input::Push { request: RequestId(0), push })
+        let has_own_op = push.ops.iter().any(|op| op.dot.origin.node == NodeId(to as u32));
+        self.record.coverage.count_if(has_own_op, "own op came back");
+        let known = self.ops.len();
+        self.receive(to, Input::Push { request: RequestId(0), push })?;
+        self.record.coverage.count_if(self.ops.len() > known, "clean-up after a peer's op");
+        Ok(())
     }
 
     /// Lets a node do one slice of its deferred work, if it has any.
@@ -59,8 +64,8 @@ impl SmallCluster {
         Ok(())
     }
 
-    /// Gives a node an input that may let it stage ops of its peers. Its appends tell which ops it then holds.
-    fn receive(&mut self, node: usize, input: Input) -> Judgement {
+    /// Gives a node an input that may let it stage ops of its peers, or make ops for a cache. Its appends tell which ops it then holds.
+    pub(super) fn receive(&mut self, node: usize, input: Input) -> Judgement {
         let receiver = &mut self.nodes[node];
         let held = receiver.held;
         let before = receiver.replica.view().double_pops;
@@ -68,9 +73,16 @@ impl SmallCluster {
         receiver.feed(input, self.time);
         let mut ops: OpMask = 0;
         for append in &receiver.staged[staged..] {
+            let past = held | ops;
             // An earlier op with this dot was lost in a restart.
             let number = self.ops.iter().rposition(|(op, _)| op.dot == append.op.dot);
-            ops |= 1 << number.expect("a node has accepted the op");
+            ops |= 1 << number.unwrap_or(self.ops.len());
+            if number.is_none() {
+                let is_for_types = append.op.entries.iter().any(|entry| self.keys.contains(&entry.key));
+                assert!(!is_for_types, "no client has asked for {:?}", append.op);
+                self.record.say((self.time - BEGIN_MS) * 1_000, || format!("node{node} makes {:?}", append.op));
+                self.ops.push((append.op.clone(), past));
+            }
         }
         receiver.held |= ops;
         let double_pops = receiver.replica.view().double_pops - before;
@@ -83,10 +95,15 @@ impl SmallCluster {
     }
 
     pub(super) fn deliver_everywhere(&mut self) -> Judgement {
+        let known = self.ops.len();
         (0..self.nodes.len()).try_for_each(|node| self.finish_deferred(node))?;
         (0..self.nodes.len()).try_for_each(|node| self.commit(node))?;
         (1..self.nodes.len()).try_for_each(|node| self.deliver(node, 0, None))?;
         (1..self.nodes.len()).try_for_each(|node| self.deliver(0, node, None))?;
+        if self.ops.len() > known {
+            // The deliveries have caused clean-ups.
+            return self.deliver_everywhere();
+        }
         assert!(self.nodes.iter().all(|node| node.durable == self.nodes[0].durable), "a node has not staged all ops");
         Ok(())
     }
@@ -110,6 +127,20 @@ impl SmallCluster {
             };
             self.nodes[node].feed(Input::Answered { link, carried, answer }, self.time);
         }
+    }
+
+    /// Lets two nodes exchange their ops and statements, and remove what is due.
+    pub(super) fn meet(&mut self, one: usize, other: usize) -> Judgement {
+        let directions = [(one, other), (other, one)];
+        for (from, to) in directions {
+            self.commit(from)?;
+            self.deliver(from, to, None)?;
+        }
+        for (node, peer) in directions {
+            self.hear(node, peer);
+        }
+        self.remove_due(one, None)?;
+        self.remove_due(other, None)
     }
 
     pub(super) fn hear_and_remove(&mut self, node: usize, away: Option<usize>, gets_ops: bool) -> Judgement {
@@ -180,6 +211,7 @@ impl SmallCluster {
         let is_behind = builder.position() < member.volume.checkpoint().position;
         self.record.coverage.count_if(has_scores && is_behind, "ops replayed over a score index");
         let installed = member.volume.install(builder);
+        member.synced = None;
         (member.durable, member.held) = (member.durable | ops, member.held | ops);
         self.receive(node, Input::Installed(installed.into()))?;
         self.observe(node)

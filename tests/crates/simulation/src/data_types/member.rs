@@ -3,14 +3,13 @@
 use causeway_checker::data_types::{Millis, OpMask, Release};
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::replica::{
-    Append, CacheSettings, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, Seed, SendOrder,
+    Append, Checkpoint, Effect, Input, LinkId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder,
 };
 use causeway_protocol::types::{KeyStates, Keyspace, NamingBudget};
 
 use super::ports::LIMITS;
 use super::scenario::Layout;
 use crate::machine::replica_options;
-use crate::schedule::CACHES;
 use crate::volume::{Commit, StateBuilder, Volume};
 
 pub(super) struct SimulatedMember {
@@ -22,8 +21,11 @@ pub(super) struct SimulatedMember {
     /// The ops that it has accepted since its start.
     pub(super) own: OpMask,
     pub(super) staged: Vec<Append>,
-    /// The checkpoint of a commit that has begun, and the ops that are durable after it.
-    running: Option<(Checkpoint, OpMask)>,
+    running: Option<RunningCommit>,
+    /// The volume and the ops that a power cut would leave; `None` if all commits are synced.
+    pub(super) synced: Option<(Volume, OpMask)>,
+    /// Whether the volume was replaced since the last start, so that it lacks the peers' reports of their caches.
+    is_replaced: bool,
     /// For each link, the replica's last push, and whether it waits for the answer.
     pub(super) pushes: Vec<Option<(SendOrder, bool)>>,
     /// A peer's state that is merged but not installed, with its ops.
@@ -35,17 +37,27 @@ pub(super) struct SimulatedMember {
     started: Millis,
 }
 
+/// A commit that has begun.
+struct RunningCommit {
+    checkpoint: Checkpoint,
+    /// The ops on the volume after the commit.
+    durable: OpMask,
+    needs_sync: bool,
+}
+
 impl SimulatedMember {
     pub(super) fn new(index: usize, layout: Layout, seed: Seed, time: Millis) -> Self {
         let id = NodeId(index as u32);
         let mut node = Self {
-            replica: replica(id, layout, seed, Recovered::default()),
+            replica: Replica::new(options(id, layout, seed), seed, Recovered::default()),
             volume: Volume::default(),
             durable: 0,
             held: 0,
             own: 0,
             staged: Vec::new(),
             running: None,
+            synced: None,
+            is_replaced: false,
             pushes: vec![None; layout.nodes - 1],
             incoming: None,
             copy: (Volume::default(), 0),
@@ -58,9 +70,20 @@ impl SimulatedMember {
         node
     }
 
+    /// Replaces the volume with its copy. A restart must follow.
+    pub(super) fn restore(&mut self) {
+        (self.volume, self.durable) = self.copy.clone();
+        self.is_replaced = true;
+    }
+
     /// Loses the staged ops, and starts from the volume.
     pub(super) fn restart(&mut self, layout: Layout, seed: Seed, time: Millis) {
-        self.replica = replica(self.id, layout, seed, self.volume.recover());
+        let mut options = options(self.id, layout, seed);
+        if !std::mem::take(&mut self.is_replaced) {
+            options.caches_of_peers = self.replica.view().links.iter().map(|link| link.caches).collect();
+        }
+        self.replica = Replica::new(options, seed, self.volume.recover());
+        self.synced = None;
         (self.held, self.incoming, self.started) = (self.durable, None, time);
         (self.own, self.running) = (0, None);
         self.staged.clear();
@@ -104,31 +127,41 @@ impl SimulatedMember {
 
     /// Begins a commit of all staged ops. It takes the place of one that has begun before.
     pub(super) fn begin_commit(&mut self) {
-        self.running = (!self.staged.is_empty()).then(|| (self.replica.checkpoint(), self.held));
+        self.running = (!self.staged.is_empty()).then(|| RunningCommit {
+            checkpoint: self.replica.checkpoint(),
+            durable: self.held,
+            needs_sync: self.replica.needs_sync(),
+        });
     }
 
     /// Makes the ops of the commit that has begun durable, and returns the answers that waited for this.
     pub(super) fn finish_commit(&mut self, time: Millis) -> Vec<Effect> {
-        let Some((checkpoint, durable)) = self.running.take() else { return Vec::new() };
+        let Some(RunningCommit { checkpoint, durable, needs_sync }) = self.running.take() else { return Vec::new() };
         let appends = self.staged.extract_if(.., |append| append.position <= checkpoint.position).collect();
         let commit = Commit::new(appends, checkpoint);
+        if needs_sync {
+            self.synced = None;
+        } else {
+            self.synced.get_or_insert_with(|| (self.volume.clone(), self.durable));
+        }
         self.volume.apply(&commit, time);
         self.durable = durable;
-        self.feed(Input::Persisted { through: commit.through }, time)
+        let through = commit.through;
+        self.feed(if needs_sync { Input::Persisted { through } } else { Input::Stored { through } }, time)
     }
 }
 
-fn replica(id: NodeId, layout: Layout, seed: Seed, recovered: Recovered) -> Replica {
+fn options(id: NodeId, layout: Layout, seed: Seed) -> ReplicaOptions {
     let mut options = replica_options(id, layout.nodes);
-    let limit = layout.size_limit;
+    let surplus = if layout.has_uneven_limits { id.0 as usize } else { 0 };
+    let limit = layout.size_limit + surplus;
+    options.min_packed_parts += surplus;
     options.removal_budgets.small = NamingBudget { elements: limit as u64, bytes: 100 * limit };
     options.max_trimmed_elements = limit as u64 - 1;
     options.scan_slice_records = limit;
     // The scenario decides when a peer answers, so a digest must always be under way.
     options.digest_interval_ms = 0;
     options.dot_cache_bytes = (seed.random % 2) << 18;
-    if layout.has_cache {
-        options.caches = CacheSettings { databases: CACHES, max_bytes: 1 << 20 };
-    }
-    Replica::new(options, seed, recovered)
+    options.caches = layout.caches.settings_of(id);
+    options
 }

@@ -7,8 +7,8 @@
 mod clients;
 mod exchange;
 pub mod hyperloglogs;
-pub mod invalidations;
 mod member;
+pub mod mixed;
 mod old_forms;
 pub(crate) mod ports;
 mod ranked;
@@ -136,7 +136,7 @@ impl SmallCluster {
             Move::Restore(node) => {
                 self.record.coverage.count("volume replaced");
                 self.durable.clear();
-                (self.nodes[node].volume, self.nodes[node].durable) = self.nodes[node].copy.clone();
+                self.nodes[node].restore();
                 self.restart(node)?;
             }
             Move::Clock(node, skew_ms) => {

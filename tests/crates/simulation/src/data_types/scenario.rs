@@ -12,7 +12,7 @@ use fastrand::Rng;
 pub use moves::{KeyCall, KeyCommand, Move};
 use ranked::RankedClients;
 
-use crate::schedule::{other_than, pick};
+use crate::schedule::{CacheNodes, other_than, pick};
 
 const MINUTE: Millis = 60_000;
 const DAY: Millis = 24 * 60 * MINUTE;
@@ -41,8 +41,16 @@ pub struct Layout {
     /// The value of every limit that counts elements. The oracle does not know it.
     pub size_limit: usize,
     pub forms: Forms,
-    /// Whether database 1 is a cache.
-    pub has_cache: bool,
+    /// The nodes that name database 1 as a cache.
+    pub caches: CacheNodes,
+    /// Whether each node has other limits: they grow with its id.
+    pub has_uneven_limits: bool,
+}
+
+impl Default for Layout {
+    fn default() -> Self {
+        Self { nodes: 2, keys: 2, size_limit: 2, forms: Forms::New, caches: CacheNodes::None, has_uneven_limits: false }
+    }
 }
 
 /// Which forms the nodes write.
@@ -208,7 +216,7 @@ impl ScenarioGenerator {
             },
         );
         let limit_choice = rng.usize(0..SIZE_LIMITS.len());
-        let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms, has_cache: false };
+        let layout = Layout { nodes, keys, size_limit: SIZE_LIMITS[limit_choice], forms, ..Layout::default() };
         let usages: &[_] = match types {
             Types::Unranked => {
                 &[String, Counter, Counter, Counter, Hash, HashOfCounters, HashOfCounters, Set, Mixed, Mixed]

@@ -32,7 +32,7 @@ fn add_member(name: usize) -> RedisCommand {
 }
 
 fn broken_property(forms: Forms, moves: &[Move]) -> Option<&'static str> {
-    let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms, has_cache: false };
+    let layout = Layout { forms, ..Layout::default() };
     let moves = moves.iter().map(|next| (PAUSE_MS, next.clone())).collect();
     let (_, report) = play(&TypesScenario { seed: 0, layout, moves }, false);
     report.violations.first().map(|violation| violation.property)
@@ -54,6 +54,7 @@ fn generated_scenarios_pass() {
     assert_schedules_pass(Suite::Types, 60);
     assert_schedules_pass(Suite::HyperLogLogs, 20);
     assert_schedules_pass(Suite::Invalidations, 60);
+    assert_schedules_pass(Suite::Mixed, 60);
 }
 
 /// Mutation testing relies on this batch.
@@ -64,6 +65,7 @@ fn more_generated_scenarios_pass() {
     assert_schedules_pass(Suite::Types, count);
     assert_schedules_pass(Suite::HyperLogLogs, 100);
     assert_schedules_pass(Suite::Invalidations, 300);
+    assert_schedules_pass(Suite::Mixed, 300);
 }
 
 #[test]
@@ -131,7 +133,7 @@ fn copied_element_does_not_hide_another_of_the_same_op() {
 /// An increment reads and writes its whole record, so the record must not grow with the restarts.
 #[test]
 fn numbers_have_few_siblings_after_many_restarts() {
-    let layout = Layout { nodes: 2, keys: 2, size_limit: 2, forms: Forms::New, has_cache: false };
+    let layout = Layout::default();
     let mut cluster = SmallCluster::new(&TypesScenario { seed: 0, layout, moves: Vec::new() }, false);
     for round in 0..20 {
         let node = round % 2;
@@ -150,7 +152,7 @@ fn numbers_have_few_siblings_after_many_restarts() {
 
 #[test]
 fn node_with_a_busy_link_hears_its_peer_again() {
-    let layout = Layout { nodes: 2, keys: 1, size_limit: 2, forms: Forms::New, has_cache: false };
+    let layout = Layout { keys: 1, ..Layout::default() };
     let mut cluster = SmallCluster::new(&TypesScenario { seed: 0, layout, moves: Vec::new() }, false);
     for round in 0..20 {
         cluster.make(&on_one_key(A, &[IncrBy(1 << round), Expire(PAUSE_MS)])).expect("the oracle agrees");

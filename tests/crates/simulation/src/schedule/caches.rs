@@ -1,9 +1,10 @@
 //! Schedules with caches: plain ones in which half of the keys belong to a cache database, and machines lose their power.
 //!
-//! A machine that loses its power keeps any first part of its unsynced commits. The clients' deletes stand for evictions, and the
-//! nodes make no clean-ups.
+//! A machine that loses its power keeps any first part of its unsynced commits. The clients' deletes stand for evictions. A node
+//! cleans up its values that come back from a peer.
 
-use causeway_protocol::replica::CacheDatabases;
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{CacheDatabases, CacheSettings};
 use fastrand::Rng;
 
 use super::{Action, Fault, SECOND, Schedule, TransferFault, generate, push};
@@ -18,6 +19,15 @@ pub enum CacheNodes {
     All,
     /// The nodes disagree, so no commit may skip its sync.
     AllButFirst,
+}
+
+impl CacheNodes {
+    pub fn settings_of(self, node: NodeId) -> CacheSettings {
+        match (self, node) {
+            (Self::None, _) | (Self::AllButFirst, NodeId(0)) => CacheSettings::default(),
+            _ => CacheSettings { databases: CACHES, max_bytes: 1 << 20 },
+        }
+    }
 }
 
 pub fn generate_with_caches(seed: u64) -> Schedule {

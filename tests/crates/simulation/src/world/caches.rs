@@ -3,8 +3,8 @@
 //! The checker takes a power cut for a restore from an older copy. What such a copy must have is judged here: the volume that a
 //! power cut would leave has every write that waited for the disk, and every op that a peer counts on.
 
-use causeway_checker::history::Volume as VolumeOf;
-use causeway_protocol::replica::{AcceptedWrite, Input, SyncedOps};
+use causeway_checker::history::{self, Call, Event, Outcome, Replaces, Volume as VolumeOf};
+use causeway_protocol::replica::{AcceptedWrite, Append, Effect, Input, SyncedOps};
 
 use super::{ProcessEvent, World};
 use crate::Micros;
@@ -67,6 +67,31 @@ impl World {
             if waits_for_peers {
                 self.wake_after(1, machine, ProcessEvent::Hurry);
             }
+        }
+    }
+
+    /// Tells the checker of each op that a node has made by itself, as a delete whose client got no answer. Such an op may only
+    /// delete keys of a cache that all nodes name.
+    pub(super) fn record_clean_ups(&mut self, machine: usize, is_write: bool, effects: &[Effect]) {
+        for effect in effects {
+            let Effect::Append(Append { op, .. }) = effect else { continue };
+            if !self.made_ops.insert(op.dot) || is_write {
+                continue;
+            }
+            let is_clean_up = op.entries.iter().all(|entry| entry.is_delete() && CACHES.has_key(&entry.key));
+            assert!(is_clean_up && self.settings.caches == CacheNodes::All, "no client has asked for {op:?}");
+            self.record.coverage.count("clean-up after a peer's op");
+            self.next_value += 1;
+            let deletes = op.entries.iter().map(|entry| entry.key.clone()).collect();
+            self.record.history.push(Event::Request(history::Request {
+                session: self.sessions.len() as u32,
+                node: machine as u32,
+                start: self.now,
+                end: self.now,
+                context: None,
+                call: Call::Write { value: self.next_value, keys: Vec::new(), deletes, replaces: Replaces::Held },
+                outcome: Outcome::Lost,
+            }));
         }
     }
 

@@ -23,7 +23,7 @@ use std::rc::Rc;
 
 use causeway_checker::history::{Outcome, Volume as VolumeOf, What};
 use causeway_checker::values::journal::{Fact, MessageId};
-use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::causality::{Dot, NodeId, VersionVector};
 use causeway_protocol::format::state_transfer::TransferChunk;
 use causeway_protocol::replica::{Effect, Input, InstalledState, PushAnswer, SyncedOps, TICK_MS};
 use causeway_protocol::types::{Change, Key};
@@ -106,6 +106,8 @@ pub struct World {
     requests: Vec<Request>,
     next_try: u64,
     next_value: u64,
+    /// All ops that nodes have staged, in schedules with caches.
+    made_ops: BTreeSet<Dot>,
     last_message: MessageId,
     keys: Vec<Key>,
     clients: fastrand::Rng,
@@ -172,6 +174,7 @@ impl World {
             requests: Vec::new(),
             next_try: 0,
             next_value: 0,
+            made_ops: BTreeSet::new(),
             last_message: 0,
             keys: (0..settings.keys).map(key).collect(),
             clients: fastrand::Rng::with_seed(seed ^ 0x0063_6c69),
@@ -303,7 +306,11 @@ impl World {
         };
         let is_commit = matches!(input, Input::Persisted { .. });
         let is_answer = matches!(input, Input::Answered { .. });
+        let is_write = matches!(input, Input::Write { .. });
         let effects = process.replica.handle(now, input, volume);
+        if self.settings.caches != CacheNodes::None {
+            self.record_clean_ups(machine, is_write, &effects);
+        }
         if is_answer && self.settings.caches != CacheNodes::None {
             self.check_links(machine);
         }

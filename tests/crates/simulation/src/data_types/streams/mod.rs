@@ -197,7 +197,7 @@ mod tests {
         ];
         let scenario = StreamScenario {
             seed: 0,
-            layout: Layout { nodes: 3, keys: 0, size_limit: 10_000, forms: Forms::New, has_cache: false },
+            layout: Layout { nodes: 3, keys: 0, size_limit: 10_000, forms: Forms::New, ..Layout::default() },
             limits: DeliveryLimits { skipped: 1, ..port::UNLIMITED },
             moves: (BEGIN_MS..).zip(moves).collect(),
         };

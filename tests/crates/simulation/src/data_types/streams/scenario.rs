@@ -54,7 +54,7 @@ pub fn generate(seed: u64) -> StreamScenario {
         keys: 0,
         size_limit: *pick(&mut rng, &[1, 2, 3, 10_000]),
         forms: Forms::New,
-        has_cache: false,
+        ..Layout::default()
     };
     let limits = DeliveryLimits {
         bytes: *pick(&mut rng, &[20, usize::MAX, usize::MAX]),

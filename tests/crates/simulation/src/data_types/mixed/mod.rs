@@ -1,0 +1,279 @@
+//! Plays scenarios that mix the data types with a cache, with settings that differ between nodes, and with lost disks.
+//!
+//! The keys of the data types keep their oracle, which judges each state. The cache has keys and an oracle of its own, which judges
+//! what stays when all nodes have met.
+
+mod cache_commands;
+mod scenario;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cache_commands::{CACHED_KEYS, COUNTER, CacheCommand, HASH, KEYS, MAX_TOKENS, execute, tokens, tokens_of_value};
+use causeway_checker::invalidations::{CacheOracle, CacheRequest, Token};
+use causeway_checker::{Report, Violation};
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::replica::{Input, RequestId, Suspects, Write};
+use causeway_protocol::types::key_name::database_of;
+use causeway_protocol::types::{Change, Key, KeyCause};
+use scenario::MixedMove;
+pub use scenario::{MixedScenario, generate, generate_invalidations};
+
+use super::ports::READABLE;
+use super::scenario::{Move, TypesScenario};
+use super::{Judgement, SmallCluster, violation_of};
+use crate::recorder::Record;
+use crate::schedule::CacheNodes;
+
+/// How often the nodes may have to meet until none has a search left.
+const LAST_ROUNDS: usize = 8;
+
+/// The situations that must occur in scenarios with a cache.
+pub const CACHE_SITUATIONS: &[&str] = &[
+    "clean-up after a peer's op",
+    "clean-up after a client's write",
+    "clean-up after a search",
+    "restart with suspects",
+    "own op came back",
+    "volume replaced",
+];
+
+/// The further situations that must occur in mixed scenarios.
+pub const SITUATIONS: &[&str] =
+    &["all unsynced commits lost", "spent tombstone removed", "states with conflicts merged", "double pop"];
+
+/// `only` has the indices of the moves to make.
+pub fn play(scenario: &MixedScenario, only: Option<&[usize]>, traced: bool) -> (Record, Report) {
+    let mut run = MixedRun::new(scenario, traced);
+    let violation = violation_of(|| run.play(scenario, only));
+    let checked = [
+        ("states, by all rules", run.cluster.oracles.iter().map(|oracle| oracle.exact_states).sum()),
+        ("stale tokens", run.oracle.stale_tokens),
+        ("tokens that must stay", run.oracle.kept_tokens),
+    ];
+    (run.cluster.record, Report { violations: violation.into_iter().collect(), checked: checked.into() })
+}
+
+struct MixedRun {
+    cluster: SmallCluster,
+    oracle: CacheOracle,
+    /// For each request of the oracle, the number of its op.
+    requests: Vec<usize>,
+    /// The node that has written each token.
+    writers: Vec<usize>,
+    /// By node, the result of a search that its replica has not got yet.
+    searches: BTreeMap<usize, (Vec<Key>, Suspects)>,
+}
+
+impl MixedRun {
+    fn new(scenario: &MixedScenario, traced: bool) -> Self {
+        let MixedScenario { seed, layout, .. } = *scenario;
+        let mut cluster = SmallCluster::new(&TypesScenario { seed, layout, moves: Vec::new() }, traced);
+        if scenario.has_types_in_disputed_cache {
+            cluster.keys.iter_mut().for_each(|key| *key = format!("db1/{key}").into());
+        }
+        let disputing_node = (layout.caches == CacheNodes::AllButFirst).then_some(0);
+        let oracle = CacheOracle { disputing_node, ..CacheOracle::default() };
+        Self { cluster, oracle, requests: Vec::new(), writers: Vec::new(), searches: BTreeMap::new() }
+    }
+
+    fn play(&mut self, scenario: &MixedScenario, only: Option<&[usize]>) -> Judgement {
+        self.cluster.say(|| format!("{:?}", scenario.layout));
+        self.hear_everywhere()?;
+        for (place, (pause, next)) in scenario.moves.iter().enumerate() {
+            self.cluster.time += pause;
+            self.cluster.record.length += pause * 1_000;
+            if only.is_none_or(|places| places.contains(&place)) {
+                self.make(next)?;
+            }
+        }
+        self.judge_cache()?;
+        self.delete_cache()?;
+        self.cluster.finish()
+    }
+
+    fn make(&mut self, next: &MixedMove) -> Judgement {
+        if !matches!(next, MixedMove::Cluster(_)) {
+            self.cluster.record.events += 1;
+            self.cluster.say(|| format!("--- {next:?}"));
+        }
+        match *next {
+            MixedMove::Cluster(ref next) => self.make_in_cluster(next),
+            MixedMove::CacheRequest { node, ref commands, commits } => {
+                self.request(node, commands)?;
+                if commits { self.cluster.commit(node) } else { Ok(()) }
+            }
+            MixedMove::Meet(one, other) => {
+                self.cluster.meet(one, other)?;
+                self.search(one)?;
+                self.search(other)
+            }
+            MixedMove::Search(node) => self.search(node),
+            MixedMove::Wipe(node) => {
+                // A later move may still restore the copy, and bring back ops that no other node has.
+                let copy = std::mem::take(&mut self.cluster.nodes[node].copy);
+                self.make_in_cluster(&Move::Restore(node))?;
+                self.cluster.nodes[node].copy = copy;
+                Ok(())
+            }
+            MixedMove::PowerCut(node) => {
+                let member = &mut self.cluster.nodes[node];
+                if let Some(synced) = member.synced.take() {
+                    (member.volume, member.durable) = synced;
+                    self.oracle.disturbed.insert(node);
+                    self.cluster.record.coverage.count("all unsynced commits lost");
+                }
+                self.make_in_cluster(&Move::Restart(node))
+            }
+        }
+    }
+
+    fn make_in_cluster(&mut self, next: &Move) -> Judgement {
+        self.cluster.make(next)?;
+        if let Move::Install(node) | Move::Restore(node) = *next {
+            self.oracle.disturbed.insert(node);
+        }
+        if let Move::Restart(node) | Move::Restore(node) = *next {
+            self.searches.remove(&node);
+            let has_suspects = !self.cluster.nodes[node].replica.view().suspects.is_empty();
+            self.cluster.record.coverage.count_if(has_suspects, "restart with suspects");
+        }
+        Ok(())
+    }
+
+    fn hear_everywhere(&mut self) -> Judgement {
+        (0..self.cluster.nodes.len()).try_for_each(|node| self.cluster.hear_peers(node, None, false))
+    }
+
+    /// Gives a node an input. Returns how many ops the node has made.
+    fn feed(&mut self, node: usize, input: Input) -> Result<usize, Violation> {
+        let known = self.cluster.ops.len();
+        self.cluster.receive(node, input)?;
+        Ok(self.cluster.ops.len() - known)
+    }
+
+    /// Returns the numbers of the requests that a node has staged.
+    fn requests_at(&self, node: usize) -> BTreeSet<usize> {
+        let held = self.cluster.nodes[node].held;
+        (0..self.requests.len()).filter(|number| held >> self.requests[*number] & 1 == 1).collect()
+    }
+
+    fn search(&mut self, node: usize) -> Judgement {
+        if let Some((keys, suspects)) = self.searches.remove(&node) {
+            let made = self.feed(node, Input::FoundSuspects(keys))?;
+            self.cluster.record.coverage.count_if(made > 0, "clean-up after a search");
+            return self.cluster.receive(node, Input::Searched(suspects));
+        }
+        let member = &self.cluster.nodes[node];
+        let view = member.replica.view();
+        let Some(search) = view.suspect_search(NodeId(node as u32)) else { return Ok(()) };
+        let found = member.volume.states().filter(|(key, siblings)| {
+            search.databases().any(|database| database == database_of(key))
+                && search.finds(key, siblings, &member.volume).expect(READABLE)
+        });
+        self.searches.insert(node, (found.map(|(key, _)| key.clone()).collect(), view.suspects.clone()));
+        Ok(())
+    }
+
+    fn request(&mut self, node: usize, commands: &[CacheCommand]) -> Judgement {
+        if self.writers.len() + commands.len() > MAX_TOKENS as usize {
+            return Ok(());
+        }
+        let past = self.requests_at(node);
+        self.cluster.say(|| format!("node{node} has the requests {past:?}"));
+        self.cluster.record.requests += 1;
+        let Self { cluster, oracle, writers, .. } = self;
+        let mut steps = Vec::new();
+        let entries = cluster.nodes[node].transact(cluster.time, |mut keys| {
+            for command in commands {
+                if let CacheCommand::Extend(key) = *command
+                    && ![COUNTER, HASH].contains(&key)
+                {
+                    let old = keys.string(KEYS[key])?.map(|item| tokens_of_value(&item.value)).unwrap_or_default();
+                    oracle.copied.extend(old.into_iter().filter(|token| writers[*token as usize] != node));
+                }
+                steps.extend(execute(&mut keys, *command, writers.len() as Token)?);
+                writers.push(node);
+            }
+            keys.into_changes()
+        });
+        let mut entries = entries.expect("the commands are valid and small");
+        if let [CacheCommand::Evict(key)] = *commands {
+            entries = vec![(KEYS[key].into(), Change::Caused(KeyCause::Evict, Change::Delete.into()))];
+        }
+        if entries.is_empty() {
+            return Ok(());
+        }
+        self.requests.push(self.cluster.ops.len());
+        self.oracle.requests.push(CacheRequest { node, steps, past });
+        self.write(node, entries)
+    }
+
+    fn write(&mut self, node: usize, entries: Vec<(Key, Change)>) -> Judgement {
+        let write = Write { may_skip_sync: true, ..Write::new(entries) };
+        let made = self.feed(node, Input::Write { request: RequestId(0), write })?;
+        assert!(made > 0, "the write is valid, and has no context that could defer it");
+        self.cluster.record.coverage.count_if(made > 1, "clean-up after a client's write");
+        Ok(())
+    }
+
+    /// Lets all nodes meet until they have come to rest, and judges the keys of the cache's clients.
+    fn judge_cache(&mut self) -> Judgement {
+        self.cluster.say(|| "--- all nodes meet".to_owned());
+        self.come_to_rest()?;
+        let kept = self.requests_at(0);
+        for member in &self.cluster.nodes {
+            for (number, key) in KEYS.into_iter().enumerate() {
+                self.oracle.judge(number, number < CACHED_KEYS, &kept, &tokens(&member.volume, key))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn come_to_rest(&mut self) -> Judgement {
+        let nodes = 0..self.cluster.nodes.len();
+        for _ in 0..LAST_ROUNDS {
+            self.cluster.deliver_everywhere()?;
+            self.hear_everywhere()?;
+            // In a disputed cache, suspects stay due.
+            let is_clean = |node: usize| self.cluster.nodes[node].replica.view().suspects.is_empty();
+            let may_rest =
+                self.searches.is_empty() && (self.oracle.disputing_node.is_some() || nodes.clone().all(is_clean));
+            nodes.clone().try_for_each(|node| self.search(node))?;
+            if may_rest && self.searches.is_empty() {
+                return Ok(());
+            }
+        }
+        let message = "the nodes have not come to rest".to_owned();
+        Err(Violation { property: "clean-ups-end", events: Vec::new(), message })
+    }
+
+    /// Deletes the keys of the cache's clients, so that the nodes must end without records.
+    fn delete_cache(&mut self) -> Judgement {
+        self.write(0, KEYS.map(|key| (key.into(), Change::Delete)).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_types::scenario::Layout;
+
+    #[test]
+    fn search_during_the_commit_of_a_flush_spares_a_later_hash() {
+        let request = |command| MixedMove::CacheRequest { node: 1, commands: vec![command], commits: true };
+        let moves = [
+            request(CacheCommand::Extend(HASH)),
+            MixedMove::Cluster(Move::Remove { node: 0, away: None, gets_ops: false }),
+            MixedMove::Cluster(Move::Install(0)),
+            request(CacheCommand::Flush(None)),
+            MixedMove::Cluster(Move::BeginDelivery { from: 1, to: 0 }),
+            MixedMove::Search(0),
+            request(CacheCommand::Extend(HASH)),
+        ];
+        let layout = Layout { keys: 0, caches: CacheNodes::All, ..Layout::default() };
+        let moves = moves.map(|next| (100, next)).into();
+        let (_, report) =
+            play(&MixedScenario { seed: 0, layout, has_types_in_disputed_cache: false, moves }, None, false);
+        assert!(report.violations.is_empty(), "{:?}", report.violations);
+    }
+}

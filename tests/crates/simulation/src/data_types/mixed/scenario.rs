@@ -1,0 +1,168 @@
+//! Mixed scenarios. Each begins as a scenario for data types, and its seed draws which other features join them.
+
+use causeway_checker::data_types::Millis;
+use fastrand::Rng;
+
+use super::cache_commands::{CacheCommand, KEYS, any_commands};
+use crate::data_types::scenario::{Forms, Layout, Move, Types, TypesScenario, generate_with};
+use crate::schedule::{CacheNodes, pick};
+
+#[derive(Clone, Debug)]
+pub struct MixedScenario {
+    pub(super) seed: u64,
+    pub(super) layout: Layout,
+    /// Whether the keys of the data types are in a database that only some nodes call a cache. All their rules must hold there.
+    pub(super) has_types_in_disputed_cache: bool,
+    /// Each move, after the milliseconds that pass before it.
+    pub(super) moves: Vec<(Millis, MixedMove)>,
+}
+
+impl MixedScenario {
+    pub fn steps(&self) -> usize {
+        self.moves.len()
+    }
+}
+
+/// Numbers are nodes.
+#[derive(Clone, Debug)]
+pub(super) enum MixedMove {
+    Cluster(Move),
+    CacheRequest {
+        node: usize,
+        commands: Vec<CacheCommand>,
+        commits: bool,
+    },
+    /// Two nodes exchange their ops and statements. Each then does its background work.
+    Meet(usize, usize),
+    /// Ends the node's search for suspects, or else begins one.
+    Search(usize),
+    Wipe(usize),
+    /// Takes the commits that the node has not synced.
+    PowerCut(usize),
+}
+
+struct Features {
+    types: Types,
+    caches: CacheNodes,
+    /// How many of four requests go to the cache.
+    cache_requests: u8,
+    has_uneven_limits: bool,
+    has_meetings: bool,
+    has_power_cuts: bool,
+    /// How many disks are replaced while another member is away.
+    replaced_disks: usize,
+}
+
+pub fn generate(seed: u64) -> MixedScenario {
+    let mut rng = Rng::with_seed(seed ^ 0x006d_6978_6564);
+    let caches = *pick(&mut rng, &[CacheNodes::None, CacheNodes::All, CacheNodes::All, CacheNodes::AllButFirst]);
+    let features = Features {
+        types: *pick(&mut rng, &[Types::Unranked, Types::Unranked, Types::Ranked, Types::Bulk, Types::Copied]),
+        caches,
+        cache_requests: if caches == CacheNodes::None { 0 } else { rng.u8(0..4) },
+        has_uneven_limits: rng.bool(),
+        has_meetings: rng.bool(),
+        has_power_cuts: rng.bool(),
+        replaced_disks: rng.usize(0..4),
+    };
+    Mixer::new(features, rng).mix(seed)
+}
+
+/// Generates a scenario whose clients use only a cache, on which all nodes agree.
+pub fn generate_invalidations(seed: u64) -> MixedScenario {
+    let features = Features {
+        types: Types::Unranked,
+        caches: CacheNodes::All,
+        cache_requests: 4,
+        has_uneven_limits: false,
+        has_meetings: seed % 2 == 1,
+        has_power_cuts: false,
+        replaced_disks: 0,
+    };
+    let mut scenario = Mixer::new(features, Rng::with_seed(seed)).mix(seed);
+    scenario.layout.keys = 0;
+    scenario
+}
+
+struct Mixer {
+    features: Features,
+    /// The key of half of the commands for the cache.
+    hot_key: usize,
+    rng: Rng,
+}
+
+impl Mixer {
+    fn new(features: Features, mut rng: Rng) -> Self {
+        Self { features, hot_key: rng.usize(0..KEYS.len()), rng }
+    }
+
+    fn mix(mut self, seed: u64) -> MixedScenario {
+        let Features { types, caches, cache_requests, has_uneven_limits, replaced_disks, .. } = self.features;
+        let TypesScenario { layout, moves: plain, .. } = generate_with(seed, Forms::New, types);
+        let mut moves = Vec::new();
+        for (pause, next) in plain {
+            let sequel = self.sequel(&next);
+            moves.push((pause, self.varied(next)));
+            moves.extend(sequel.map(|sequel| (0, sequel)));
+        }
+        for _ in (0..replaced_disks).filter(|_| layout.nodes >= 3) {
+            let place = self.rng.usize(moves.len() / 4..=moves.len());
+            moves.splice(place..place, self.replace_a_disk(layout.nodes).into_iter().map(|next| (100, next)));
+        }
+        MixedScenario {
+            seed,
+            layout: Layout { caches, has_uneven_limits, ..layout },
+            has_types_in_disputed_cache: caches == CacheNodes::AllButFirst && cache_requests == 0,
+            moves,
+        }
+    }
+
+    fn varied(&mut self, next: Move) -> MixedMove {
+        match next {
+            Move::Request { node, commits, .. } if self.rng.u8(0..4) < self.features.cache_requests => {
+                self.cache_request(node, commits)
+            }
+            Move::Deliver { from, to, choice: None } if self.features.has_meetings => MixedMove::Meet(from, to),
+            _ => MixedMove::Cluster(next),
+        }
+    }
+
+    /// Returns a move that follows this one at once.
+    fn sequel(&mut self, next: &Move) -> Option<MixedMove> {
+        match *next {
+            Move::Remove { node, .. } | Move::ReadContext(node) => Some(MixedMove::Search(node)),
+            Move::Deliver { from, .. } if self.features.has_power_cuts && self.rng.u8(0..4) == 0 => {
+                Some(MixedMove::PowerCut(from))
+            }
+            _ => None,
+        }
+    }
+
+    fn cache_request(&mut self, node: usize, commits: bool) -> MixedMove {
+        MixedMove::CacheRequest { node, commands: any_commands(&mut self.rng, self.hot_key), commits }
+    }
+
+    /// One node goes `away`, perhaps with the last writes of a `replaced` disk. The new disk gets its data from a `third` node.
+    fn replace_a_disk(&mut self, nodes: usize) -> Vec<MixedMove> {
+        let mut order = Vec::from_iter(0..nodes);
+        self.rng.shuffle(&mut order);
+        let [replaced, away, third] = [order[0], order[1], order[2]];
+        let mut moves = vec![MixedMove::Meet(third, away), MixedMove::Meet(replaced, away)];
+        moves.retain(|_| self.rng.u8(0..4) > 0);
+        moves.push(if self.rng.bool() {
+            MixedMove::Wipe(replaced)
+        } else {
+            MixedMove::Cluster(Move::Restore(replaced))
+        });
+        if self.rng.u8(0..3) == 0 {
+            let transfer = [Move::BeginTransfer { from: third, to: replaced }, Move::Install(replaced)];
+            moves.extend(transfer.map(MixedMove::Cluster));
+        }
+        moves.push(MixedMove::Meet(replaced, third));
+        if self.features.cache_requests > 0 {
+            moves.extend([away, replaced].map(|node| self.cache_request(node, true)));
+        }
+        moves.push(MixedMove::Search(replaced));
+        moves
+    }
+}
