@@ -71,6 +71,9 @@ async fn expect_stored_data(release: Release, api: &Api, mut client: Client) {
         client.expect("XLEN stream; PFCOUNT seen; GET float", json!([2, 4, "1.75"]));
         client.expect("XPENDING stream workers", json!([[1, "1-1", "1-1", [["one", "1"]]]]));
     }
+    if release >= 6 {
+        client.expect("GET starts; SELECT 1; KEYS *", json!(["6", "+OK", ["page"]]));
+    }
 }
 
 /// Returns the commands that write on top of the stored data, and reads with their replies afterwards.
@@ -80,6 +83,7 @@ fn later_writes(release: Release) -> (String, String, Vec<serde_json::Value>) {
         (2, ("HINCRBY hash count 1; INCR sum; COPY sum copy", "MGET sum copy", json!(["112", "112"]))),
         (3, ("ZINCRBY scores 1 a; LPOP list; RPUSH list e", "LRANGE list 0 -1", json!(["c", "d", "e"]))),
         (4, ("XREADGROUP GROUP workers two STREAMS stream >; PFADD seen e", "PFCOUNT seen", json!(5))),
+        (6, ("INCR starts", "GET starts", json!("7"))),
     ]);
     let steps = || by_first_release.range(..=release).map(|(_, step)| step);
     let writes = Vec::from_iter(steps().map(|(writes, ..)| *writes)).join("; ");
@@ -157,6 +161,11 @@ async fn data_of_0_5_0_opens() {
     check(5).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_0_6_0_opens() {
+    check(6).await;
+}
+
 /// The first write goes to the node that lags, which must not continue from its own data.
 async fn check_ordered(name: &str) {
     let fixture = unpack(name);
@@ -179,4 +188,9 @@ async fn ordered_cluster_of_0_4_0_forms_a_group() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ordered_cluster_of_0_5_0_continues_its_group() {
     check_ordered("0.5.0-ordered").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_cluster_of_0_6_0_continues_its_group() {
+    check_ordered("0.6.0-ordered").await;
 }
