@@ -28,7 +28,7 @@ pub struct ForwardedBatch {
     /// How many bytes of replies the client's node has room for.
     #[n(6)]
     pub reply_bytes: usize,
-    /// Always true. If it were false, a node of release 0.5.0 that writes apart would return a slow batch instead of running it.
+    /// Always true. Release 0.6.0 can't decode a batch without this field.
     #[n(7)]
     pub may_wait: bool,
     #[n(8)]
@@ -43,7 +43,10 @@ impl ForwardedBatch {
     pub fn size(&self) -> usize {
         const PART_BYTES: usize = 16;
         let commands = self.steps.iter().flat_map(ForwardedStep::commands).chain(&self.scripts).map(|it| it.len());
-        let watched = self.watched.iter().map(|it| it.key.len() + size_of_val(&it.version[..]));
+        let watched = self
+            .watched
+            .iter()
+            .map(|it| it.key.len() + size_of_val(&it.stored[..]) + it.unpacked.as_deref().map_or(0, size_of_val));
         let prefixes = self.rights.iter().flat_map(|rights| rights.prefixes.iter().flatten()).map(String::len);
         size_of::<Self>() + commands.chain(watched).chain(prefixes).map(|bytes| PART_BYTES + bytes).sum::<usize>()
     }
@@ -54,17 +57,24 @@ pub struct WatchedKey {
     #[n(0)]
     pub key: String,
     #[n(1)]
-    version: Vec<(Dot, Option<Expiry>)>,
+    stored: Vec<(Dot, Option<Expiry>)>,
+    #[n(2)]
+    unpacked: Option<Vec<(Dot, Option<Expiry>)>>,
 }
 
 impl WatchedKey {
     pub fn new(key: &str, version: &KeyVersion) -> Self {
-        let version = version.iter().map(|(dot, expiry)| (*dot, expiry.is_set().then_some(*expiry))).collect();
-        Self { key: key.to_owned(), version }
+        let write = |siblings: &[(Dot, Expiry)]| {
+            siblings.iter().map(|(dot, expiry)| (*dot, expiry.is_set().then_some(*expiry))).collect()
+        };
+        Self { key: key.to_owned(), stored: write(&version.stored), unpacked: version.unpacked.as_deref().map(write) }
     }
 
     pub fn version(&self) -> KeyVersion {
-        self.version.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect()
+        let read = |siblings: &[(Dot, Option<Expiry>)]| {
+            siblings.iter().map(|(dot, expiry)| (*dot, expiry.unwrap_or(Expiry::UNSET))).collect()
+        };
+        KeyVersion { stored: read(&self.stored), unpacked: self.unpacked.as_deref().map(read) }
     }
 }
 

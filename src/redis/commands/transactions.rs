@@ -20,7 +20,7 @@ pub(super) fn watch(call: &mut Call) -> Result<Reply> {
     for key in keys {
         if !watched.keys.contains_key(&*key) {
             let version = call.keys.version(&key)?.unwrap_or_default();
-            watched.memory_bytes += WATCH_BYTES + key.len() + size_of_val(&version[..]);
+            watched.memory_bytes += WATCH_BYTES + key.len() + version.memory_bytes();
             watched.keys.insert(key.into(), version);
         }
     }

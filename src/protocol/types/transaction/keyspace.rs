@@ -8,13 +8,14 @@ use super::causes::in_order_of_commands;
 use super::collection_draft::ELEMENT_BYTES;
 use super::draft::{Draft, Edit, Item, Outline};
 use super::elements::NewElement;
+use super::key_version::KeyVersion;
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
 use super::list_search::SearchedLists;
 use super::meter::{OpSize, Supervisor};
 use super::ranks::LastCounts;
-use crate::causality::{Dot, WallMs};
+use crate::causality::WallMs;
 use crate::types::record::key_name::counted_bytes;
-use crate::types::record::{CollectionType, Expiry, Key, KeyCause, KeyStates, Message, Siblings, Ttl};
+use crate::types::record::{CollectionType, Key, KeyCause, KeyStates, Message, Siblings, Ttl};
 use crate::types::view::{ShownValue, heads, values};
 use crate::types::write::{Add, Change, ExpiryChange};
 
@@ -25,9 +26,6 @@ const FULL_RECORDS: u64 = 4_096;
 /// The most weight, and the most records of deleted collections, in a [light](Keyspace::is_light) keyspace.
 const LIGHT_BYTES: usize = 16 << 10;
 const LIGHT_RECORDS: u64 = 64;
-
-/// The siblings of a key and their expiries. A transaction can compare them with those of an earlier read.
-pub type KeyVersion = Vec<(Dot, Expiry)>;
 
 /// How often a key was looked up and had a value, or had none.
 #[derive(Clone, Copy, Default)]
@@ -193,12 +191,9 @@ impl<'a> Keyspace<'a> {
     /// Returns the key's version; `None` if this transaction has written the key. All keys without a value have the same version.
     pub fn version(&self, key: &str) -> Result<Option<KeyVersion>> {
         if self.outline(key)?.is_none() {
-            return Ok(Some(KeyVersion::new()));
+            return Ok(Some(KeyVersion::default()));
         }
-        let stored = self.stored(key)?;
-        let members = values::on_http(&stored, self.now).flat_map(|value| value.members);
-        let mut version: KeyVersion = members.map(|member| (member.dot, member.expiry)).collect();
-        version.sort_unstable();
+        let version = KeyVersion::of(&self.stored(key)?, self.now);
         Ok((!self.drafts.contains_key(key)).then_some(version))
     }
 

@@ -10,6 +10,7 @@ mod collection_draft;
 mod counter;
 mod draft;
 mod elements;
+mod key_version;
 mod keyspace;
 mod limits;
 mod list;
@@ -23,7 +24,8 @@ mod stream;
 mod string;
 
 pub use draft::{Item, Outline};
-pub use keyspace::{KeyVersion, Keyspace, Lookups};
+pub use key_version::KeyVersion;
+pub use keyspace::{Keyspace, Lookups};
 pub use limits::{Interruption, KeyspaceError, KeyspaceLimits, Limit, OpSettings};
 pub use meter::{OpSize, Supervisor};
 pub use redis_order::{MAX_SORTED_ELEMENTS, sort_in_redis_order};

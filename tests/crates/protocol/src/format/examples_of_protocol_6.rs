@@ -16,7 +16,7 @@ use causeway_protocol::format::group::{
 use causeway_protocol::format::op;
 use causeway_protocol::format::report::{NodeReport, TwoPrimariesReport, UsageReport};
 use causeway_protocol::format::role::RoleReport;
-use causeway_protocol::types::Expiry;
+use causeway_protocol::types::{Expiry, KeyVersion};
 
 use super::examples::{self, dot};
 use super::examples_of_protocol_5::role_report_with_peers;
@@ -68,7 +68,10 @@ fn batch() -> ForwardedBatch {
         database: 2,
         speaks_resp3: true,
         rights: Some(ForwardedRights { name: "shop".to_owned(), scopes: vec!["write".to_owned()], prefixes }),
-        watched: vec![WatchedKey::new("n", &vec![(dot(4, 5, 7), Expiry::UNSET)])],
+        watched: vec![WatchedKey::new(
+            "n",
+            &KeyVersion { stored: vec![(dot(4, 5, 7), Expiry::UNSET)], unpacked: None },
+        )],
         scripts: vec![b"return 1".to_vec().into()],
         reply_bytes: 32_768,
         may_wait: false,
