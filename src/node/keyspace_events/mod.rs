@@ -213,6 +213,9 @@ impl EventState {
             let mut changed = Vec::new();
             for (entry, update) in op.entries.iter().zip(states) {
                 let events = commit.of_entry(op, entry, update)?;
+                if entry.removes_only_tombstones() {
+                    continue;
+                }
                 // Such a delete removes a value whose expiry was announced, or it flushes.
                 let is_silent_delete = events.is_empty() && update.siblings.value_count() == 0;
                 changed.extend(trackers.filter(|_| !is_silent_delete).map(|_| update.key.clone()));

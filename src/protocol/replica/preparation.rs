@@ -119,7 +119,7 @@ impl Preparation<'_> {
                 continue;
             };
             prepared.removals += u64::from(is_removal && before.summary.values > 0 && !entry.replaces.is_empty());
-            prepared.entries.push(Entry { cause, invalidation, ..entry });
+            prepared.entries.push(Entry { cause: cause.or(entry.cause), invalidation, ..entry });
             prepared.before.keys.push(before);
         }
         Ok(prepared)

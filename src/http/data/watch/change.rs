@@ -241,9 +241,9 @@ impl LoggedChange {
         Ok((!views.is_empty()).then(|| self.encode(views)))
     }
 
-    /// Iterates over the entries that are no touches, each with its index in the op.
+    /// Iterates over the entries that may change a value, each with its index in the op.
     fn changes(&self) -> impl Iterator<Item = (u32, &Entry)> {
-        (0..).zip(&self.op.entries).filter(|(_, entry)| !entry.is_touch())
+        (0..).zip(&self.op.entries).filter(|(_, entry)| !entry.is_touch() && !entry.removes_only_tombstones())
     }
 
     fn watched(&self, keys: &WatchedKeys) -> impl Iterator<Item = (u32, &Entry)> {

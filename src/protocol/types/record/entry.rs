@@ -92,7 +92,7 @@ pub enum Cause {
 /// node notice lost updates. Applying an entry does not depend on it. Ops store these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyCause {
-    /// A `SET` of the present bytes, which has become a touch; or of a HyperLogLog.
+    /// A `SET` of the present bytes, which has become a touch; or of a HyperLogLog. On a delete, see [`Self::TOMBSTONES`].
     Set = 0,
     /// A removal of the last elements, as opposed to a delete of their key.
     LastRemoval = 1,
@@ -126,6 +126,9 @@ pub enum KeyCause {
 }
 
 impl KeyCause {
+    /// The cause of a delete that removes only tombstones. Release 0.6.0 would refuse a new number, and no other delete has this one.
+    pub(crate) const TOMBSTONES: Self = Self::Set;
+
     pub fn of_number(number: u8) -> Option<Self> {
         use KeyCause::*;
         #[rustfmt::skip]
@@ -197,6 +200,11 @@ impl Entry {
     /// Whether the entry only removes.
     pub fn is_delete(&self) -> bool {
         self.value.as_ref().is_none_or(Value::is_tombstone) && !self.expiry.is_set()
+    }
+
+    /// Whether the entry changes nothing that a client can see, so that no client must hear of it.
+    pub fn removes_only_tombstones(&self) -> bool {
+        self.cause == Some(KeyCause::TOMBSTONES) && self.is_delete()
     }
 
     /// Returns the type of the collection that the entry writes or renews.

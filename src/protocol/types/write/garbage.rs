@@ -3,7 +3,10 @@
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::next_op::Replacement;
 use super::{legacy, removal};
-use crate::types::record::{CollectionType, Horizon, Name, RecordClass, Sibling, Unreadable, Value};
+use crate::causality::Dot;
+use crate::types::record::{
+    CollectionType, Horizon, KeyCause, Name, RecordClass, Sibling, Siblings, Unreadable, Value,
+};
 use crate::types::view::legacy::needs_tombstones;
 use crate::types::view::{DueGarbage, StableOps};
 
@@ -50,7 +53,7 @@ pub(super) fn remove(
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);
     }
-    Ok(Some(entry.finish_removal(replacement)))
+    Ok(Some(finish(entry, replacement)))
 }
 
 /// Removes the spent tombstones among these elements, and those of the key if no record of an element is left. Returns `None` if
@@ -74,7 +77,19 @@ pub(super) fn remove_spent(
         replacement.dots.extend(key.iter().filter(|sibling| stable.is_spent(key, sibling)).map(|sibling| sibling.dot));
     }
     let is_idle = replacement.dots.is_empty() && entry.elements.is_empty();
-    Ok((!is_idle).then(|| entry.finish_removal(replacement)))
+    Ok((!is_idle).then(|| finish(entry, replacement)))
+}
+
+/// Finishes the entry, and marks it if it [removes only tombstones](crate::types::Entry::removes_only_tombstones).
+fn finish(entry: EntryBuilder<'_>, replacement: Replacement) -> PreparedEntry {
+    let takes_value = |record: &Siblings, dots: &[Dot]| record.deletable().any(|dot| dots.contains(&dot));
+    let mut elements = entry.elements.iter().zip(&entry.before);
+    let takes_values = !entry.removals.is_empty()
+        || takes_value(entry.siblings, &replacement.dots)
+        || elements.any(|(element, record)| takes_value(record, &element.replaces));
+    let mut prepared = entry.finish_removal(replacement);
+    prepared.entry.cause = (!takes_values).then_some(KeyCause::TOMBSTONES);
+    prepared
 }
 
 fn remove_element(entry: &mut EntryBuilder<'_>, garbage: &DueGarbage, name: Name) -> Result<(), Unreadable> {

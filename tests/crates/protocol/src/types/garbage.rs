@@ -17,11 +17,15 @@ fn removal(node: &TestNode) -> Option<Entry> {
     removal_among(node, node.records.elements.keys().cloned().collect())
 }
 
-/// A node without peers, on a copy of the disk, has its own time as its horizon.
 fn removal_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
-    let mut copy = TestNode { now: at(LATER.0), ..TestNode::on(node.image(), options(2, 0), 0) };
+    removal_at(LATER, node, found)
+}
+
+/// A node without peers, on a copy of the disk, has its own time as its horizon.
+fn removal_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> {
+    let mut copy = TestNode { now: at(time.0), ..TestNode::on(node.image(), options(2, 0), 0) };
     copy.feed(Input::Tick);
-    assert_eq!(copy.replica.view().horizon, Some(Horizon { majority: LATER, all: LATER }));
+    assert_eq!(copy.replica.view().horizon, Some(Horizon { majority: time, all: time }));
     let write = Write::new(vec![(KEY.into(), Change::RemoveExpired(found))]);
     copy.feed(Input::Write { request: RequestId(0), write });
     Some(copy.staged.first()?.op.entries[0].clone())
@@ -119,4 +123,17 @@ fn notes_of_a_stream_stay_for_an_entry_that_the_search_missed() {
     a.run(|keys| add(keys, 3).and(keys.remove_element(KEY, Stream, found[0].short().unwrap())));
     assert!(!takes_note(removal_among(a, found)));
     assert!(takes_note(removal(a)));
+}
+
+#[test]
+fn removal_is_marked_if_it_takes_only_tombstones() {
+    const NEXT_MONTH: WallMs = WallMs(30 * 86_400_000);
+    for (ttl, is_marked) in [(Ttl::Unlimited, true), (SHORT, false)] {
+        let [a, b] = &mut pair();
+        a.run(|keys| keys.add_to_field(KEY, b"removed", 1).and(keys.add_to_field(KEY, b"other", 1)));
+        b.receive(a);
+        b.run(|keys| keys.remove_element(KEY, Hash, b"removed").and(keys.renew(KEY, ttl)));
+        let entry = removal_at(NEXT_MONTH, b, b.records.elements.keys().cloned().collect()).unwrap();
+        assert_eq!(entry.removes_only_tombstones(), is_marked);
+    }
 }

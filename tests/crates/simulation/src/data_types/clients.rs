@@ -7,7 +7,7 @@ use causeway_checker::data_types::{
 };
 use causeway_protocol::format;
 use causeway_protocol::replica::{Append, Effect, Input, Replaces, RequestId, Write, WriteError};
-use causeway_protocol::types::{Add, Change, ExpiryChange, Key, Value};
+use causeway_protocol::types::{Add, Change, Entry, ExpiryChange, Key, Value};
 
 use super::member::SimulatedMember;
 use super::old_forms::OldWrite;
@@ -127,6 +127,8 @@ impl SmallCluster {
         let release = if self.layout.forms.is_secret() { Release::Current } else { release };
         let clocks = ClockBounds::of(&self.oracles, past);
         let append = self.write(node, entries, replaces);
+        let is_silent = append.iter().flat_map(|append| &append.op.entries).any(Entry::removes_only_tombstones);
+        assert!(is_removal || !is_silent, "watches would miss the write of a client");
         if append.is_some() && !is_old {
             rare_paths::count_last_op(&mut self.record.coverage, &self.nodes[node].staged);
         }
