@@ -78,14 +78,15 @@ impl DrainStage {
     fn next(&self, view: &View, writes_under_way: usize) -> Option<Self> {
         match self {
             Self::Writing if writes_under_way > 0 => None,
-            Self::Writing if view.undisputed_caches.is_empty() => Some(Self::Ending(view.vector.clone())),
+            Self::Writing if view.cache_agreement.undisputed.is_empty() => Some(Self::Ending(view.vector.clone())),
             Self::Writing => Some(Self::Sending(view.vector.clone())),
             Self::Sending(ops) => {
                 let of_peers = view.links.iter().filter_map(|link| link.vector.clone());
                 view.all_have(ops).then(|| Self::CleaningUp(of_peers.collect()))
             }
             Self::CleaningUp(of_peers) => {
-                let is_clean = of_peers.iter().all(|ops| view.includes(ops)) && view.suspects.is_empty();
+                let is_clean = of_peers.iter().all(|ops| view.includes(ops))
+                    && !view.suspects.concern(view.cache_agreement.undisputed);
                 (is_clean || view.read_only).then(|| Self::Ending(view.vector.clone()))
             }
             Self::Ending(_) => None,
@@ -138,7 +139,7 @@ impl WriteGate {
         let mut writes_under_way = self.writes.load(Ordering::SeqCst);
         // The view is read after the count, so it includes all writes answered by then.
         let view = views.latest().clone();
-        if !view.undisputed_caches.is_empty() {
+        if !view.cache_agreement.undisputed.is_empty() {
             // The peers then sync their last writes to caches at once.
             views.hurry();
         }

@@ -115,7 +115,7 @@ async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool 
     is_full && has_removed
 }
 
-pub(super) async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) -> Result<(), SubmitError> {
+async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) -> Result<(), SubmitError> {
     let Some(proposal) = proposal else { return node.write(write).await.map(drop) };
     let drafted = proposal.draft(move |draft| (draft.write(write), None)).await;
     drafted.ok_or(SubmitError::Stopping)?.map(drop).map_err(SubmitError::from)

@@ -399,7 +399,7 @@ impl Owner {
         }
         self.events.deliver(visible.op.dot);
         self.waiters.visible(&visible.op.entries);
-        self.tombstones.note(visible, self.own);
+        self.tombstones.note(visible);
         if let (Some(sink), messages @ [_, ..]) = (self.messages.sink(), visible.messages()) {
             sink.deliver(messages);
         }

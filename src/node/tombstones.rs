@@ -1,15 +1,14 @@
 //! The task that removes tombstones as soon as their resets are [spent](StableOps). Otherwise [`expiry`](super::expiry) removes them
 //! after a week.
 //!
-//! Each node queues the tombstones that it writes, and the primary those of the group. The queue is bounded and volatile. If it has
+//! Each node queues the tombstones that it writes. The queue is bounded and volatile. If it has
 //! overflowed, as while a member is away, the node walks over all keys once the peers have caught up. The replica checks each
 //! tombstone again, so nothing here is needed for exact counts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use causeway_consensus::ConsensusGroup;
-use causeway_protocol::causality::{Dot, NodeId};
+use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::{Visible, Write, WriteError};
 use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Address, Change, Name, NameRange, RecordClass, Siblings, StableOps, Unreadable, Value};
@@ -17,7 +16,6 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::expiry::remove;
 use super::{NodeHandle, SubmitError};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -48,9 +46,9 @@ fn bytes_of(Address { key, element }: &Address) -> usize {
 }
 
 impl TombstoneQueue {
-    /// Queues the tombstones of an op that the node `own` has written, by itself or as the primary.
-    pub(super) fn note(&self, Visible { op, from, .. }: &Visible, own: NodeId) {
-        if from.is_some_and(|from| from != own) {
+    /// Queues the tombstones of an op that this node has written.
+    pub(super) fn note(&self, Visible { op, from, .. }: &Visible) {
+        if from.is_some() {
             return;
         }
         for entry in &op.entries {
@@ -192,7 +190,7 @@ fn walk(
     Ok((batch.addresses, None))
 }
 
-/// Removes the spent tombstones at these addresses. Skips those of ordered databases, unless this node is the primary.
+/// Removes the spent tombstones at these addresses. Skips those of ordered databases, where only the primary removes.
 async fn remove_spent(node: &NodeHandle, mut addresses: Vec<Address>) -> Result<(), SubmitError> {
     addresses.sort_unstable();
     addresses.dedup();
@@ -202,14 +200,12 @@ async fn remove_spent(node: &NodeHandle, mut addresses: Vec<Address>) -> Result<
     };
     let changes = addresses.chunk_by(|one, other| one.key == other.key).map(of_key);
     let ordered = node.ordering().removed_by_primary();
-    let (of_group, own): (Vec<_>, Vec<_>) = changes.partition(|(key, _)| ordered.has(database_of(key)));
-    let proposal = node.ordering().group().and_then(ConsensusGroup::proposal);
-    let of_group = proposal.as_ref().map(|proposal| (Some(proposal), of_group));
-    for (proposal, entries) in [(None, own)].into_iter().chain(of_group).filter(|(_, entries)| !entries.is_empty()) {
-        match remove(node, proposal, Write { may_skip_sync: true, ..Write::new(entries) }).await {
-            Ok(()) | Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
-            Err(error) => return Err(error),
-        }
+    let entries = Vec::from_iter(changes.filter(|(key, _)| !ordered.has(database_of(key))));
+    if entries.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    match node.write(Write { may_skip_sync: true, ..Write::new(entries) }).await {
+        Ok(_) | Err(SubmitError::Refused(WriteError::NothingExpired)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }

@@ -182,7 +182,7 @@ impl PeerVersions {
 mod tests {
     use super::*;
 
-    /// The version of the release before, one that is too old, and that of this release.
+    /// The version of the release before, one that is too old, and the next version.
     const OLDER: u32 = Protocol::OWN.oldest;
     const TOO_OLD: u32 = OLDER - 1;
     const NEWER: u32 = OLDER + 1;
@@ -217,15 +217,14 @@ mod tests {
     }
 
     #[test]
-    fn writable_version_is_that_of_the_oldest_peer() {
-        let writable = |peers: &[(&str, u32)], held| {
-            PeerVersions::new(["a".into(), "b".into()].into(), stored(peers)).writable(|| held)
+    fn writable_version_is_the_newest_that_all_peers_must_speak() {
+        let writable = |peers: &[(&str, u32)]| {
+            PeerVersions::new(["a".into(), "b".into()].into(), stored(peers)).writable(|| MinProtocol::V1)
         };
-        assert_eq!(writable(&[("a", NEWER), ("b", NEWER + 1)], MinProtocol::V1), NEWER);
-        assert_eq!(writable(&[("a", NEWER), ("b", OLDER)], MinProtocol::V1), OLDER);
-        assert_eq!(writable(&[("a", NEWER), ("b", TOO_OLD)], MinProtocol::V1), OLDER);
-        assert_eq!(writable(&[("a", NEWER)], MinProtocol::V1), OLDER, "b was never heard");
-        assert_eq!(writable(&[("a", NEWER)], MinProtocol::V7), NEWER, "b needs the new release anyway");
+        assert_eq!(writable(&[("a", NEWER), ("b", NEWER + 1)]), Protocol::OWN.newest);
+        assert_eq!(writable(&[("a", NEWER), ("b", OLDER)]), OLDER);
+        assert_eq!(writable(&[("a", NEWER), ("b", TOO_OLD)]), OLDER);
+        assert_eq!(writable(&[("a", NEWER)]), OLDER, "b was never heard");
     }
 
     #[test]

@@ -176,7 +176,7 @@ async fn version_mismatch_is_reported() {
     newer.receiver.protocol = Protocol { oldest: 8, newest: 9 };
     let answer = response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&newer));
     let failure = fails(&peer(vec![answer]).await).await;
-    let expected = "its answer can't be read: node 1 speaks versions 8 to 9 of the protocol, this node versions 6 to 7";
+    let expected = "its answer can't be read: node 1 speaks versions 8 to 9 of the protocol, this node version 7";
     assert!(failure.to_string().starts_with(expected), "{failure}");
 }
 

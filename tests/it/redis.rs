@@ -29,6 +29,7 @@ mod pubsub;
 mod ranked;
 mod removals;
 mod repeats;
+mod replaced_disks;
 mod scripts;
 mod sentinel;
 mod shared_ops;

@@ -49,7 +49,7 @@ step_seeds() {
   cargo test --locked --test planted
   simulate run 200 --few
   for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
-  for suite in types hyperloglogs streams invalidations; do simulate run 500 --few "--$suite"; done
+  for suite in types hyperloglogs streams invalidations mixed; do simulate run 500 --few "--$suite"; done
   simulate_consensus run 200 --few
 }
 

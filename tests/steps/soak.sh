@@ -22,6 +22,7 @@ step_simulation() {
   simulate run 2000 --hyperloglogs
   simulate run 5000 --streams
   simulate run 10000 --invalidations
+  simulate run 10000 --mixed
 }
 
 step_consensus() {
@@ -49,7 +50,7 @@ step_many_schedules() {
   simulate run 15000 --extended
   simulate run 10000 --first 15000 --messages
   simulate run 10000 --first 15000 --caches
-  for mode in types hyperloglogs streams invalidations; do simulate run 500000 "--$mode"; done
+  for mode in types hyperloglogs streams invalidations mixed; do simulate run 500000 "--$mode"; done
 }
 
 step_many_groups() {

@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 
 use super::{FormatError, dto};
 use crate::causality::{Hlc, VersionVector};
-use crate::replica::{Checkpoint, Suspects, Totals};
+use crate::replica::{CacheDatabases, Checkpoint, Suspects, Totals};
 
 const WHAT: &str = "checkpoint";
 const VERSION: u8 = 1;
@@ -30,18 +30,23 @@ struct CheckpointDto {
     flushed: BTreeMap<usize, VersionVector>,
     #[n(7)]
     merged: Option<VersionVector>,
+    /// A bit for each database. Release 0.6.0 skips this field.
+    #[n(8)]
+    postponed: Option<u16>,
 }
 
 pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
     let Checkpoint { vector, position, hlc, totals, suspects } = checkpoint.clone();
     let Totals { keys, conflicts, siblings } = totals;
-    let Suspects { flushed, merged } = suspects;
-    dto::seal(VERSION, &CheckpointDto { vector, position, hlc, keys, conflicts, siblings, flushed, merged })
+    let Suspects { flushed, merged, postponed } = suspects;
+    let postponed = (!postponed.is_empty()).then_some(postponed.0);
+    dto::seal(VERSION, &CheckpointDto { vector, position, hlc, keys, conflicts, siblings, flushed, merged, postponed })
 }
 
 pub fn decode(bytes: &[u8]) -> Result<Checkpoint, FormatError> {
-    let CheckpointDto { vector, position, hlc, keys, conflicts, siblings, flushed, merged } =
+    let CheckpointDto { vector, position, hlc, keys, conflicts, siblings, flushed, merged, postponed } =
         dto::open(WHAT, VERSION, bytes)?;
     let totals = Totals { keys, conflicts, siblings };
-    Ok(Checkpoint { vector, position, hlc, totals, suspects: Suspects { flushed, merged } })
+    let postponed = CacheDatabases(postponed.unwrap_or(0));
+    Ok(Checkpoint { vector, position, hlc, totals, suspects: Suspects { flushed, merged, postponed } })
 }

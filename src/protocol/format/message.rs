@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use super::dto::List;
 use super::{FormatError, dto, op};
-use crate::causality::{Dot, NodeId, WallMs};
+use crate::causality::{Dot, Incarnation, NodeId, WallMs};
 use crate::replica::{
     CacheDatabases, CacheRoom, CacheSettings, Echo, Protocol, Push, PushAnswer, Rejection, Statement,
 };
@@ -79,6 +79,8 @@ struct StatementDto {
     /// Set only together with `holds_cache_writes`.
     #[cbor(n(19), skip_if = "std::ops::Not::not")]
     refuses_cache_writes: bool,
+    #[n(20)]
+    incarnation: Option<u64>,
 }
 
 /// The oldest and the newest version.
@@ -223,6 +225,7 @@ fn write_statement(statement: &Statement) -> StatementDto {
         wants_sync: statement.wants_sync,
         confirmed_time: statement.confirmed_time,
         removed: statement.removed.clone(),
+        incarnation: statement.incarnation.map(|incarnation| incarnation.0),
     }
 }
 
@@ -257,5 +260,6 @@ fn read_statement(what: &'static str, dto: StatementDto) -> Result<Statement, Fo
         wants_sync: dto.wants_sync,
         confirmed_time: dto.confirmed_time,
         removed: dto.removed,
+        incarnation: dto.incarnation.map(Incarnation),
     })
 }

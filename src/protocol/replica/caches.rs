@@ -23,15 +23,20 @@ use crate::types::CacheDatabases;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheSettings {
     pub databases: CacheDatabases,
-    /// The limit for the bytes of all keys and values in caches; 0 without cache databases, and for a node of release 0.5.0.
+    /// The limit for the bytes of all keys and values in caches; 0 without cache databases.
     pub max_bytes: u64,
 }
 
-impl CacheSettings {
-    /// Returns the caches in which the node obeys [invalidations](super::invalidation). Release 0.5.0 knows none.
-    pub(super) fn invalidated(self) -> CacheDatabases {
-        if self.max_bytes > 0 { self.databases } else { CacheDatabases::default() }
-    }
+/// How far the members agree on the caches of a node, for [invalidations](super::invalidation). Each set includes the next.
+/// A node without peers needs no invalidations, so its sets are empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CacheAgreement {
+    /// The caches in the node's settings.
+    pub named: CacheDatabases,
+    /// The caches that no member is known to lack.
+    pub undisputed: CacheDatabases,
+    /// The caches that all members have named.
+    pub confirmed: CacheDatabases,
 }
 
 /// Whether the disk of a node has room for writes to caches. Without room, such writes wait or fail at all nodes that reach this one.

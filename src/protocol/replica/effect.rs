@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Unreadable;
-use super::caches::{CacheRoom, CacheSettings, SyncedOps};
+use super::caches::{CacheAgreement, CacheRoom, CacheSettings, SyncedOps};
 use super::cluster_clock::ClusterTime;
 use super::idempotency::KeyedOps;
 use super::invalidation::Suspects;
@@ -501,8 +501,7 @@ pub struct View {
     pub synced: Option<SyncedOps>,
     /// The databases that all members last reported as caches.
     pub caches: CacheDatabases,
-    /// The caches of this node in which no member is known to ignore invalidations. There are none until the node has heard a peer.
-    pub undisputed_caches: CacheDatabases,
+    pub cache_agreement: CacheAgreement,
     /// The largest limit for caches that a member has named.
     pub max_cache_bytes: u64,
     /// The values in caches that wait for a [search](Self::suspect_search).
@@ -543,7 +542,7 @@ pub struct View {
     pub time: ClusterTime,
     /// The [horizon](super::removal) for the removal of expired values; `None` if it is unknown.
     pub horizon: Option<Horizon>,
-    /// The ops to which no concurrent write can arrive any more; `None` if they are unknown.
+    /// The ops that all peers have stated; `None` if they are unknown.
     pub stable_ops: Option<StableOps>,
     /// From how many keys this node has removed expired values since the start.
     pub expired_keys: u64,

@@ -21,16 +21,24 @@
 //!
 //! The shell finds the keys of the third case with a walk. In the other cases, the clean-up is staged together with its cause, so
 //! one commit has both. The suspects are a part of the checkpoint. So no crash can lose a clean-up that is due.
+//!
+//! # Members that were not heard
+//! A wiped or restored node does not know whether its peers name the cache, too. Two rules say what it does:
+//!
+//! - A client's delete is marked and obeyed in each *undisputed* cache: no member is known to lack it.
+//! - A clean-up that no client has asked for, after a state or when a value comes back, needs a *confirmed* cache: all members have
+//!   named it. In any other cache it is *postponed*. Once that cache is confirmed, all values of this node are suspect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::apply::KeyBefore;
+use super::caches::CacheAgreement;
 use super::deferred::Scans;
 use super::effect::{Effect, View, Write};
 use super::log::OpSource;
 use super::op::Op;
 use super::preparation::Preparation;
-use super::{KeyStates, Replica, Unreadable, protocol};
+use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{Ancestry, Dot, NodeId, VersionVector};
 use crate::types::key_name::database_of;
 use crate::types::{CacheDatabases, Change, Entry, Invalidation, Key, NameRange, Siblings, Value};
@@ -43,13 +51,22 @@ const MAX_KEYS: usize = 256;
 pub struct Suspects {
     /// For each flushed database, all ops that this node had before the flush.
     pub flushed: BTreeMap<usize, VersionVector>,
-    /// The ops of the last installed state. Of these, only this node's own are suspect.
+    /// The ops after the last installed state, or at the end of a postponement. Of these, only this node's own are suspect.
     pub merged: Option<VersionVector>,
+    /// The caches in which this node's values become suspect when all members have named them.
+    pub postponed: CacheDatabases,
 }
 
 impl Suspects {
     pub fn is_empty(&self) -> bool {
-        self.flushed.is_empty() && self.merged.is_none()
+        self.flushed.is_empty() && self.merged.is_none() && self.postponed.is_empty()
+    }
+
+    /// Whether a clean-up is due in one of these caches.
+    pub fn concern(&self, caches: CacheDatabases) -> bool {
+        let is_due =
+            |database| self.merged.is_some() || self.flushed.contains_key(&database) || self.postponed.has(database);
+        caches.numbers().any(is_due)
     }
 
     /// Notes the flushes of an op. `before` has the ops that came earlier in this node's log.
@@ -65,17 +82,30 @@ impl Suspects {
         self.merged.take_if(|ops| walked.merged.as_ref() == Some(ops));
     }
 
-    /// Forgets the suspects outside of these databases.
-    pub(super) fn limit_to(&mut self, caches: CacheDatabases) {
-        self.flushed.retain(|database, _| caches.has(*database));
-        self.merged.take_if(|_| caches.is_empty());
+    fn postpone(&mut self, caches: CacheDatabases) {
+        self.postponed = self.postponed.union(caches);
+    }
+
+    /// Applies the rules for members that were not heard. `staged` has all ops of this node's log.
+    pub(super) fn adjust(&mut self, caches: CacheAgreement, staged: &VersionVector) {
+        let unconfirmed = caches.named.without(caches.confirmed);
+        self.flushed.retain(|database, _| caches.undisputed.has(*database));
+        self.merged.take_if(|_| caches.named.is_empty());
+        self.postponed = self.postponed.common(caches.named);
+        if self.merged.is_some() {
+            // The search for these suspects may skip such a cache, even if the cache is confirmed before the search ends.
+            self.postpone(unconfirmed);
+        } else if !self.postponed.common(caches.confirmed).is_empty() {
+            self.merged = Some(staged.clone());
+            self.postponed = unconfirmed;
+        }
     }
 }
 
 /// Tells which values of a node are suspect.
 pub struct SuspectSearch<'a> {
     suspects: &'a Suspects,
-    caches: CacheDatabases,
+    caches: CacheAgreement,
     own: NodeId,
     ancestry: &'a Ancestry,
 }
@@ -83,14 +113,20 @@ pub struct SuspectSearch<'a> {
 impl SuspectSearch<'_> {
     /// Iterates over the databases that may have a suspect value.
     pub fn databases(&self) -> impl Iterator<Item = usize> {
-        let Suspects { flushed, merged } = self.suspects;
-        self.caches.numbers().filter(|database| merged.is_some() || flushed.contains_key(database))
+        let has_suspects =
+            |database: &usize| self.merged_in(*database).is_some() || self.suspects.flushed.contains_key(database);
+        self.caches.undisputed.numbers().filter(has_suspects)
+    }
+
+    fn merged_in(&self, database: usize) -> Option<&VersionVector> {
+        self.suspects.merged.as_ref().filter(|_| self.caches.confirmed.has(database))
     }
 
     fn is_suspect(&self, key: &str, dot: Dot) -> bool {
         let covers = |ops: Option<&VersionVector>| ops.is_some_and(|ops| self.ancestry.covers(ops, dot));
-        covers(self.suspects.flushed.get(&database_of(key)))
-            || (dot.origin.node == self.own && covers(self.suspects.merged.as_ref()))
+        let database = database_of(key);
+        covers(self.suspects.flushed.get(&database))
+            || (dot.origin.node == self.own && covers(self.merged_in(database)))
     }
 
     fn has_suspect(&self, key: &str, record: &Siblings) -> bool {
@@ -100,8 +136,8 @@ impl SuspectSearch<'_> {
     /// Whether the elements of a key may be suspect although its heads are not. A flush can't cause this: a later write to the
     /// collection replaces a suspect head, which causes a clean-up. But in a merged state, a peer's head may stand for
     /// elements that this node wrote.
-    fn may_hide_suspect(&self, siblings: &Siblings) -> bool {
-        self.suspects.merged.is_some() && !siblings.tally.is_empty()
+    fn may_hide_suspect(&self, key: &str, siblings: &Siblings) -> bool {
+        self.merged_in(database_of(key)).is_some() && !siblings.tally.is_empty()
     }
 
     /// Whether a key of the [`databases`](Self::databases) has a suspect value. It may read all elements.
@@ -109,7 +145,7 @@ impl SuspectSearch<'_> {
         if self.has_suspect(key, siblings) {
             return Ok(true);
         }
-        if !self.may_hide_suspect(siblings) {
+        if !self.may_hide_suspect(key, siblings) {
             return Ok(false);
         }
         for element in records.elements(key, &NameRange::all()) {
@@ -142,31 +178,22 @@ impl View {
     /// Returns the search that the shell of the node `own` must make, on a state that has at least the ops of this view. It then
     /// feeds the keys that it finds, and [`Input::Searched`](super::Input::Searched).
     pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
-        let Suspects { flushed, merged } = &self.suspects;
+        let Suspects { flushed, merged, .. } = &self.suspects;
         // A flush is the next op after its suspects. Without it, the search would also find the keys that the flush deletes, and
         // the node could remove what clients write to them afterwards.
         let has_flush = |before: &VersionVector| self.includes(before) && self.vector != *before;
         let is_visible = flushed.values().all(has_flush) && merged.iter().all(|ops| self.includes(ops));
         let search =
-            SuspectSearch { suspects: &self.suspects, caches: self.undisputed_caches, own, ancestry: &self.ancestry };
+            SuspectSearch { suspects: &self.suspects, caches: self.cache_agreement, own, ancestry: &self.ancestry };
         (is_visible && search.databases().next().is_some()).then_some(search)
     }
 }
 
 impl Replica {
-    /// Returns the databases in which this node marks the deletes of its clients.
-    pub(super) fn invalidated_caches(&self) -> CacheDatabases {
-        if protocol::has_newest_forms(self.writable) {
-            self.links.undisputed_caches().unwrap_or_default()
-        } else {
-            CacheDatabases::default()
-        }
-    }
-
     fn suspect_search(&self) -> SuspectSearch<'_> {
         SuspectSearch {
             suspects: self.log.suspects(),
-            caches: self.links.undisputed_caches().unwrap_or_default(),
+            caches: self.links.cache_agreement(),
             own: self.options.node,
             ancestry: self.log.ancestry(),
         }
@@ -180,7 +207,11 @@ impl Replica {
         let is_of_peer = matches!(source, OpSource::Peer(_));
         let leaves_value = || before.siblings.unpacked().deletable().any(|dot| !entry.replaces.contains(&dot));
         let has_come_back = is_of_peer && op.dot.origin.node == self.options.node && !entry.is_delete();
-        let is_stale = has_come_back
+        let is_postponed = has_come_back && !self.links.cache_agreement().confirmed.has_key(&entry.key);
+        if is_postponed {
+            self.log.suspects_mut().postpone(CacheDatabases::only(database_of(&entry.key)));
+        }
+        let is_stale = (has_come_back && !is_postponed)
             || (is_of_peer && entry.invalidation.is_some() && leaves_value())
             || (!self.log.suspects().is_empty() && self.suspect_search().is_continued_by(entry, before));
         if is_stale {
@@ -193,7 +224,7 @@ impl Replica {
         let search = self.suspect_search();
         keys.retain(|key| {
             let siblings = self.keys.siblings(key, states).unwrap_or_default();
-            search.may_hide_suspect(&siblings) || search.has_suspect(key, &siblings)
+            search.may_hide_suspect(key, &siblings) || search.has_suspect(key, &siblings)
         });
         self.stale_keys.extend(keys);
     }
@@ -204,11 +235,10 @@ impl Replica {
             return;
         }
         let stale: BTreeSet<Key> = std::mem::take(&mut self.stale_keys);
-        // Until it has heard a peer, a node can't tell whether its own setting is right.
-        let Some(caches) = self.links.undisputed_caches() else { return };
-        self.log.suspects_mut().limit_to(caches);
+        let caches = self.links.cache_agreement();
+        self.log.adjust_suspects(caches);
         let has_value = |key: &Key| self.keys.siblings(key, states).is_ok_and(|siblings| siblings.has_value());
-        let keys = Vec::from_iter(stale.into_iter().filter(|key| caches.has_key(key) && has_value(key)));
+        let keys = Vec::from_iter(stale.into_iter().filter(|key| caches.undisputed.has_key(key) && has_value(key)));
         for chunk in keys.chunks(MAX_KEYS) {
             if !self.delete_stale(chunk, states, effects) {
                 // The op was too large, or a key is damaged: try each key alone. A state transfer repairs a damaged key, and

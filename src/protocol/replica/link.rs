@@ -48,7 +48,7 @@ pub(super) struct Links {
     options: ReplicaOptions,
     /// The time of the last [`Input::Hurry`](super::Input).
     hurried: Option<MonoMs>,
-    /// The caches in which the sender of the last push obeys invalidations. They count only while no link has a report.
+    /// The caches that the sender of the last push has named. They count only while no link has a report.
     caches_of_sender: Option<CacheDatabases>,
 }
 

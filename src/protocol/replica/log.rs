@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::caches::SyncedOps;
+use super::caches::{CacheAgreement, SyncedOps};
 use super::effect::{Append, Checkpoint, Replaces, RequestId, Totals, WriteResults};
 use super::invalidation::Suspects;
 use super::op::Op;
@@ -152,6 +152,10 @@ impl LogState {
 
     pub(super) fn suspects_mut(&mut self) -> &mut Suspects {
         &mut self.suspects
+    }
+
+    pub(super) fn adjust_suspects(&mut self, caches: CacheAgreement) {
+        self.suspects.adjust(caches, &self.staged.vector);
     }
 
     pub(super) fn pending_ops(&self) -> usize {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::caches::{CacheRoom, CacheSettings};
 use super::op::Op;
 use super::protocol::Protocol;
-use crate::causality::{Dot, NodeId, VersionVector, WallMs};
+use crate::causality::{Dot, Incarnation, NodeId, Origin, VersionVector, WallMs};
 
 /// A node's message about its own state. Of two statements of one boot, the one with the higher `number` *replaces* the
 /// other. Statements are never merged, because the vector of a restored node goes back.
@@ -21,6 +21,8 @@ pub struct Statement {
     pub number: u64,
     /// All ops that are visible on the node.
     pub vector: VersionVector,
+    /// The last incarnation that this process has opened; `None` before its first write, and from release 0.6.0.
+    pub incarnation: Option<Incarnation>,
     /// The protocol versions that the node speaks.
     pub protocol: Protocol,
     /// Whether the node needs the whole state of a peer: its stored data is damaged, or its disk has no room for the ops.
@@ -49,6 +51,7 @@ impl Statement {
             boot,
             number,
             vector,
+            incarnation: None,
             protocol: Protocol::OWN,
             wants_state: false,
             is_full: false,
@@ -60,6 +63,10 @@ impl Statement {
             cache_room: CacheRoom::Free,
             wants_sync: false,
         }
+    }
+
+    pub(super) fn origin(&self) -> Option<Origin> {
+        Some(Origin::new(self.node, self.incarnation?))
     }
 }
 

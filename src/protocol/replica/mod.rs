@@ -132,7 +132,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub use apply::{ApplyError, KeptBytes, KeyBefore};
-pub use caches::{CacheRoom, CacheSettings, SyncedOps};
+pub use caches::{CacheAgreement, CacheRoom, CacheSettings, SyncedOps};
 pub use cluster_clock::{CLOCK_AGREEMENT_MS, ClusterTime};
 use cluster_clock::{ClusterClock, PeerTimes};
 use deferred::{DeferredWork, Scans};
@@ -382,7 +382,7 @@ impl Replica {
         let now = self.now;
         self.duplicate_ids.expire(now.mono, effects);
         let is_damaged = self.statements.is_damaged;
-        let statement = || self.statements.next(now, self.cluster_clock.time(), &self.log, &self.deferred);
+        let statement = || self.statements.next(now, self.cluster_clock.time(), &self.log, &self.own, &self.deferred);
         self.links.offer_all(now.mono, &self.log, is_damaged, statement, effects);
     }
 
@@ -453,7 +453,7 @@ impl Replica {
             position: self.log.applied().position,
             synced: self.log.synced().cloned(),
             caches: self.links.common_caches(),
-            undisputed_caches: self.links.undisputed_caches().unwrap_or_default(),
+            cache_agreement: self.links.cache_agreement(),
             max_cache_bytes: self.links.max_cache_bytes(),
             suspects: self.log.suspects().clone(),
             ancestry: self.log.ancestry().clone(),

@@ -23,6 +23,10 @@ impl OwnOps {
         Self { node, max_incarnations, origin: None, changed: BTreeMap::new(), clock: HybridClock::resume(last_hlc) }
     }
 
+    pub(super) fn origin(&self) -> Option<Origin> {
+        self.origin
+    }
+
     /// Lets the next op depend on this one, if another node has made it.
     pub(super) fn note_dependency(&mut self, dot: Dot) {
         if dot.origin.node != self.node {

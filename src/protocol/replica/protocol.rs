@@ -24,8 +24,8 @@ pub struct Protocol {
 }
 
 impl Protocol {
-    /// The versions that this program speaks. The oldest is the newest of release 0.5.0.
-    pub const OWN: Self = Self { oldest: 6, newest: 7 };
+    /// The versions that this program speaks. The oldest is the newest of release 0.6.0.
+    pub const OWN: Self = Self { oldest: 7, newest: 7 };
 
     /// Whether the two ranges have a version in common.
     pub fn meets(self, other: Self) -> bool {
@@ -73,11 +73,6 @@ impl Write {
 /// Whether an op with an idempotency key needs [`Op::request`].
 pub(super) fn needs_request_record(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1)
-}
-
-/// Whether a node may write invalidations, and store archives of parts. Either prevents a downgrade to the previous release.
-pub(super) fn has_newest_forms(writable: u32) -> bool {
-    writable >= MinProtocol::V7 as u32
 }
 
 /// Whether an entry can be applied without its key's values, if it replaces them all.

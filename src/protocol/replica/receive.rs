@@ -178,7 +178,7 @@ impl Replica {
         let implied = named.into_iter().map(|origin| origin.dot(self.log.ancestry().covered_up_to(applied, origin)));
         let implied = implied.filter(|dot| dot.counter > 0).collect();
         PushAnswer {
-            receiver: self.statements.next(self.now, self.cluster_clock.time(), &self.log, &self.deferred),
+            receiver: self.statements.next(self.now, self.cluster_clock.time(), &self.log, &self.own, &self.deferred),
             implied,
             missing,
             redundant,

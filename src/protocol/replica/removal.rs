@@ -20,7 +20,7 @@ use super::effect::{MonoMs, Now, View};
 use super::log::LogState;
 use super::members::majority;
 use super::message::Statement;
-use crate::causality::{NodeId, VersionVector, WallMs};
+use crate::causality::{NodeId, Origin, VersionVector, WallMs};
 use crate::types::{Horizon, PeerKnowledge, Removal, StableOps};
 
 /// How long each member waits for the one before it.
@@ -39,8 +39,8 @@ pub enum DiskShortage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerHorizon {
     reached: Option<MonoMs>,
-    /// The peer's id and version vector, from the last answer whose ops have all arrived at this node.
-    received: Option<(NodeId, VersionVector)>,
+    /// The peer's origin and version vector, from the last answer whose ops have all arrived at this node.
+    received: Option<(Option<Origin>, VersionVector)>,
     /// A statement with ops that this node lacks, and when it was asked for. Newer statements don't replace it: under
     /// load, the newest is always ahead of this node.
     awaited: Option<(MonoMs, Statement)>,
@@ -55,11 +55,11 @@ impl PeerHorizon {
         self.was_full = statement.is_full.then_some(sent);
         if has_all(statement) {
             (self.reached, self.awaited) = (Some(sent), None);
-            self.received = Some((statement.node, statement.vector.clone()));
+            self.received = Some((statement.origin(), statement.vector.clone()));
             return;
         }
         if let Some((asked, awaited)) = self.awaited.take_if(|(_, awaited)| has_all(awaited)) {
-            self.received = Some((awaited.node, awaited.vector));
+            self.received = Some((awaited.origin(), awaited.vector));
             self.reached = self.reached.max(Some(asked));
         }
         // A restarted peer may have lost the awaited ops.
@@ -83,11 +83,12 @@ impl PeerKnowledge for Replica {
         horizon(self.links.horizons(), self.now, self.cluster_clock.time(), self.statements.disk_shortage)
     }
 
-    /// Returns `None` if a peer was never heard, or if two processes have one id: a statement then speaks for only one of them.
+    /// Returns `None` if a peer was never heard.
     fn stable_ops(&self) -> Option<StableOps> {
-        let peers = self.links.horizons().map(|peer| peer.received.clone()).collect::<Option<_>>()?;
-        let stable = StableOps { own: self.options.node, peers, ancestry: self.log.ancestry().clone() };
-        self.duplicate_ids.view().is_empty().then_some(stable)
+        let peers = self.links.horizons().map(|peer| Some(peer.received.as_ref()?.1.clone())).collect::<Option<_>>()?;
+        let of_peers = self.links.horizons().filter_map(|peer| peer.received.as_ref()?.0);
+        let writers = of_peers.chain(self.own.origin()).collect();
+        Some(StableOps { peers, writers, ancestry: self.log.ancestry().clone() })
     }
 }
 

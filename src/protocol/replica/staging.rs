@@ -12,7 +12,7 @@ use super::log::{OpSource, StagedOp};
 use super::message::Rejection;
 use super::op::Op;
 use super::overlay::StagedState;
-use super::{KeyStates, Replica, Unreadable, protocol};
+use super::{KeyStates, Replica, Unreadable};
 use crate::causality::{CausalContext, Dot};
 
 /// One input stages ops with about this much memory, and defers the rest. A whole delivery buffer would hold up clients for
@@ -34,7 +34,7 @@ impl Replica {
             position: self.log.staged().position,
             cluster_time: self.cluster_time(),
             writable: self.writable,
-            invalidated: self.invalidated_caches(),
+            invalidated: self.links.cache_agreement().undisputed,
         }
     }
 
@@ -70,7 +70,7 @@ impl Replica {
         self.own.note_dependency(op.dot);
         let mut states = Vec::with_capacity(keys.len());
         for (entry, mut key) in op.entries.iter().zip(keys) {
-            key.least_packed = protocol::has_newest_forms(self.writable).then_some(self.options.min_packed_parts);
+            key.least_packed = Some(self.options.min_packed_parts);
             self.statistics.note_entry(entry, &key, !matches!(source, OpSource::Peer(_)), effects);
             self.note_stale_key(&op, entry, &key, &source);
             let mut update = key.apply(&op, position, entry);

@@ -9,6 +9,7 @@ use super::deferred::DeferredWork;
 use super::effect::Now;
 use super::log::LogState;
 use super::message::Statement;
+use super::own_ops::OwnOps;
 use super::removal::DiskShortage;
 use crate::causality::NodeId;
 
@@ -39,12 +40,20 @@ impl OwnStatements {
         }
     }
 
-    pub(super) fn next(&mut self, now: Now, time: ClusterTime, log: &LogState, deferred: &DeferredWork) -> Statement {
+    pub(super) fn next(
+        &mut self,
+        now: Now,
+        time: ClusterTime,
+        log: &LogState,
+        own: &OwnOps,
+        deferred: &DeferredWork,
+    ) -> Statement {
         self.count += 1;
         let is_full = self.disk_shortage == DiskShortage::PeerOps;
         Statement {
             wants_state: self.is_damaged || deferred.has_oversized_op() || is_full,
             is_full,
+            incarnation: own.origin().map(|origin| origin.incarnation),
             clock: Some(now.wall),
             confirmed_time: time.is_confirmed.then(|| time.at(now.mono)),
             removed: self.removed.clone(),

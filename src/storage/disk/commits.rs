@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::{Ancestry, VersionVector};
 use causeway_protocol::format::base::Base;
-use causeway_protocol::replica::{Append, Checkpoint, InstalledState};
+use causeway_protocol::replica::{Append, CacheDatabases, Checkpoint, InstalledState};
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
 use super::directory::generation::{FileRemover, KeyStore};
-use super::engine::CommitChanges;
+use super::engine::{CommitChanges, Engine};
 use super::rebuild::state_transfer::StateBuilder;
 use super::values::value_file_gc::ValueFileGc;
 use super::values::value_files::{self, NewPointers};
@@ -44,6 +44,7 @@ impl CommitState {
         checkpoint: &Checkpoint,
         is_cut_off: bool,
     ) -> Result<(), StorageError> {
+        self.store_postponed(checkpoint.suspects.postponed)?;
         let Self { value_file_gc, appender, keys, checkpoint: before, last_synced, ancestry, floor, .. } = self;
         let engine = keys.engine();
         let appends = &batch.appends;
@@ -68,6 +69,10 @@ impl CommitState {
             value_file_gc.advance(engine, GC_READ_PER_BYTE * batch.bytes());
         }
         change(keys, batch, checkpoint, pointers)?;
+        if checkpoint.suspects.postponed != before.suspects.postponed {
+            // A postponement has ended. Without this flush, a crash would bring it back, and cost the node's later cache writes.
+            flush_if_room(engine, checkpoint)?;
+        }
         if engine.is_full() {
             engine.seal(checkpoint);
         }
@@ -75,6 +80,17 @@ impl CommitState {
         *last_synced = batch.skips_sync.then(|| last_synced.take().unwrap_or_else(|| before.vector.clone().into()));
         *before = checkpoint.clone();
         appender.publish(durable)
+    }
+
+    /// Flushes a checkpoint with newly postponed clean-ups, before the log gets the ops that caused them. A replay can't derive them.
+    /// If the disk has no room for that, the caches are being emptied anyway.
+    fn store_postponed(&mut self, caches: CacheDatabases) -> Result<(), StorageError> {
+        let stored = self.checkpoint.suspects.postponed;
+        self.checkpoint.suspects.postponed = stored.union(caches);
+        if self.checkpoint.suspects.postponed != stored {
+            flush_if_room(self.keys.engine(), &self.checkpoint)?;
+        }
+        Ok(())
     }
 
     /// Does a part of the work that frees value files.
@@ -133,6 +149,10 @@ impl CommitState {
         (self.keys, self.checkpoint, self.ancestry, self.floor) = (keys, stored, ancestry, floor);
         Ok(installed)
     }
+}
+
+fn flush_if_room(engine: &Engine, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+    if engine.seal_if_room(checkpoint) { engine.compactor.wait_for_flush() } else { Ok(()) }
 }
 
 /// The base of a log file that continues after this state.

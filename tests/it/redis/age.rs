@@ -1,10 +1,9 @@
 //! What old clusters keep of their counters: the parts of earlier starts, and the resets of deletes.
 
 use causeway_testkit::redis::caches::CACHE;
-use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes};
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes, until_named};
 use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer};
-use causeway_testkit::until_removal_ran;
-use causeway_testkit::{Api, Cluster, until};
+use causeway_testkit::{Api, Cluster, back_up, restore, until, until_removal_ran};
 use serde_json::{Value, json};
 
 const INCREMENTS: &str = "INCR n; INCRBYFLOAT f 0.1; HINCRBY h f 1; ZINCRBY z 1 m";
@@ -79,12 +78,56 @@ async fn tombstones_wait_for_a_member_that_is_away_however_many_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tombstones_of_an_ordered_database_go_too() {
+async fn removal_of_tombstones_reaches_no_watch_subscriber_or_tracker() {
+    let (cluster, ports) = cluster(&[]).await;
+    let [mut here, mut tracker, mut there] = ports.map(Client::connect);
+    there.call(&format!("{INCREMENTS}; HSET h kept 1; ZADD z 1 kept; WAIT 2 0"));
+    cluster.cut_off(2);
+    here.call("DEL n f; HDEL h f; ZREM z m; WAIT 1 0");
+    let with_tombstones = fingerprint(cluster.api(1)).await;
+    let mut changes = cluster.api(1).events("/watch").await;
+    changes.expect("start").await;
+    let mut subscriber = Client::connect(ports[1]);
+    subscriber.call("CONFIG SET notify-keyspace-events EA; PSUBSCRIBE __keyevent*");
+    tracker.call("HELLO 3; CLIENT TRACKING ON BCAST");
+
+    cluster.heal();
+    let are_removed = async || (fingerprint(cluster.api(1)).await != with_tombstones).then_some(());
+    until(are_removed, async || "tombstones stay".into()).await;
+    here.call("SET last 1");
+    let watched = changes.expect("change").await.json()["entries"][0]["key"].clone();
+    assert_eq!([&watched, &tracker.reply()[">"][1][0], &subscriber.reply()[3]], ["last"; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_of_an_ordered_counter_does_not_depend_on_how_nodes_pack() {
     let mut nodes = OrderedNodes::start(&[ORDERED, MAJORITY]).await;
-    let empty = fingerprint(nodes.cluster.api(0)).await;
-    nodes.follower().call(INCREMENTS);
-    nodes.cluster.restart(nodes.primary).await;
+    for _ in 0..5 {
+        let former = nodes.primary;
+        nodes.cluster.api(former).set_draining(true).await;
+        until_named(&nodes.cluster.nodes[former], |primary| primary != former).await;
+        nodes.cluster.api(former).set_draining(false).await;
+        nodes.find_primary().await;
+        nodes.follower().call("INCR n; WAIT 2 0");
+    }
+    nodes.cluster.nodes[nodes.primary].until_logged(r#""to":11"#).await;
+    // A backup has the parts unpacked.
+    let restored = (nodes.primary + 1) % 3;
+    let backup = nodes.cluster.directory.path().join("backup");
+    back_up(nodes.cluster.launches[nodes.primary].port, &backup);
+    nodes.cluster.wipe(restored);
+    restore(&backup, &nodes.cluster.launches[restored].data_dir(restored as u32), restored as u32).printed();
+    nodes.cluster.restart(restored).await;
     nodes.find_primary().await;
-    assert_eq!(nodes.follower().call("DEL n f h z"), 4);
-    until_stored(&nodes.cluster, &empty).await;
+
+    let mut clients = [0, 1, 2].map(|node| nodes.client(node));
+    for client in &mut clients {
+        client.call("WATCH n");
+        assert_eq!(client.call("MULTI; SET other 1; EXEC"), json!(["+OK"]));
+        client.call("WATCH n");
+    }
+    nodes.follower().call("INCR n");
+    for client in &mut clients {
+        assert!(!client.call("MULTI; SET other 2; EXEC").is_array());
+    }
 }

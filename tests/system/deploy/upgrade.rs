@@ -9,18 +9,16 @@ mod kinds;
 mod streams;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
-use causeway_protocol::format::identity;
 use causeway_testkit::history::{Recorder, Sent, unanswered, written};
 use causeway_testkit::load::{Load, Plan, read_all};
 use causeway_testkit::redis::{cluster_with, with_all};
-use causeway_testkit::{Api, Cluster, Launch, Random, send, send_ok, setting, until};
+use causeway_testkit::{Api, Cluster, Random, send, send_ok, setting, until};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
@@ -70,8 +68,6 @@ struct Upgrade {
     cluster: Cluster,
     /// The protocol versions that each node reports.
     protocols: Vec<Value>,
-    /// The format of the previous version's directories.
-    format: u32,
     recorder: Arc<Recorder>,
     plan: Plan,
     load: Load,
@@ -95,8 +91,7 @@ impl Upgrade {
             tokio::spawn(async move { ledger.keep_writing(node, &api).await })
         });
         let writers = writers.collect();
-        let format = format_of(&cluster.launches[0], 0);
-        let mut upgrade = Self { cluster, protocols: Vec::new(), format, recorder, plan, load, ledger, writers };
+        let mut upgrade = Self { cluster, protocols: Vec::new(), recorder, plan, load, ledger, writers };
         for node in 0..NODES {
             let protocol = upgrade.protocol_of(node).await;
             upgrade.protocols.push(protocol);
@@ -163,21 +158,12 @@ impl Upgrade {
         api.until_status(|status| status["peers"].as_array().is_some_and(|peers| peers.iter().all(is_known))).await;
     }
 
-    /// Starts the previous version on a directory of this one. If the directory's format is newer, the start fails and
-    /// changes nothing; otherwise, the node works.
+    /// Starts the previous version on a directory of this one, and then this version again.
     async fn go_back(&mut self, node: usize) {
         self.stop(node).await;
-        let launch = &self.cluster.launches[node];
-        let format = format_of(launch, node);
-        if format == self.format {
-            self.start_again(node, Some(&previous())).await;
-            self.check("one went back").await;
-            self.replace(node).await;
-        } else {
-            expect_refused_downgrade(launch, format, self.format).await;
-            assert_eq!(format_of(launch, node), format);
-            self.start_again(node, None).await;
-        }
+        self.start_again(node, Some(&previous())).await;
+        self.check("one went back").await;
+        self.replace(node).await;
         self.check("all new again").await;
     }
 
@@ -204,19 +190,6 @@ impl Upgrade {
 async fn switch(cluster: &mut Cluster, node: usize, program: Option<&Path>) {
     cluster.launches[node] = cluster.launches[node].clone().of(program);
     cluster.restart(node).await;
-}
-
-/// Checks that the previous release, which reads formats up to `readable`, refuses a stopped node's directory.
-async fn expect_refused_downgrade(launch: &Launch, format: u32, readable: u32) {
-    let mut older = launch.clone().of(Some(&previous())).start();
-    assert!(older.until_ready_or_ended().await.is_some_and(|status| !status.success()), "it took a newer format");
-    let why = format!("has format {format}; this version reads up to {readable}: start it with a newer version");
-    assert!(older.log().contains(&why), "{}", older.log());
-}
-
-fn format_of(launch: &Launch, node: usize) -> u32 {
-    let bytes = fs::read(launch.data_dir(node as u32).join("identity")).unwrap();
-    identity::decode(&bytes).unwrap().format
 }
 
 /// The values that a node shows for these keys.

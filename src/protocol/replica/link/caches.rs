@@ -5,7 +5,7 @@
 
 use super::{Link, Links};
 use crate::causality::NodeId;
-use crate::replica::caches::CacheSettings;
+use crate::replica::caches::{CacheAgreement, CacheSettings};
 use crate::replica::log::LogState;
 use crate::replica::message::Statement;
 use crate::types::CacheDatabases;
@@ -43,7 +43,7 @@ impl Links {
 
     /// Notes the caches in a push, whose sender may have no link yet.
     pub(in crate::replica) fn note_sender(&mut self, caches: CacheSettings) {
-        self.caches_of_sender = Some(caches.invalidated());
+        self.caches_of_sender = Some(caches.databases);
     }
 
     /// Returns the databases that all members last reported as caches.
@@ -52,15 +52,15 @@ impl Links {
         reported.fold(self.options.caches.databases, CacheDatabases::common)
     }
 
-    /// Returns the caches of this node in which no member is known to ignore invalidations; `None` if this node has caches and
-    /// peers, but has heard no peer yet.
-    pub(in crate::replica) fn undisputed_caches(&self) -> Option<CacheDatabases> {
-        let own = self.options.caches.databases;
-        if own.is_empty() || self.links.is_empty() {
-            return Some(CacheDatabases::default());
+    pub(in crate::replica) fn cache_agreement(&self) -> CacheAgreement {
+        let named = self.options.caches.databases;
+        if named.is_empty() || self.links.is_empty() {
+            return CacheAgreement::default();
         }
-        let reported = self.links.iter().filter_map(|link| Some(link.caches?.invalidated()));
-        Some(reported.reduce(CacheDatabases::common).or(self.caches_of_sender)?.common(own))
+        let reported = self.links.iter().filter_map(|link| Some(link.caches?.databases));
+        let of_heard_peers = reported.reduce(CacheDatabases::common).or(self.caches_of_sender);
+        let undisputed = of_heard_peers.unwrap_or(named).common(named);
+        CacheAgreement { named, undisputed, confirmed: self.common_caches() }
     }
 
     /// Returns the largest limit for caches that a member has reported. So one node with too small a limit can't empty all caches.

@@ -7,6 +7,10 @@ use super::key_name::{DATABASES, database_of};
 pub struct CacheDatabases(pub u16);
 
 impl CacheDatabases {
+    pub(crate) fn only(database: usize) -> Self {
+        Self(1 << database)
+    }
+
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
@@ -30,6 +34,14 @@ impl CacheDatabases {
 
     pub(crate) fn common(self, other: Self) -> Self {
         Self(self.0 & other.0)
+    }
+
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(crate) fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
     }
 }
 

@@ -1,15 +1,15 @@
-//! A cluster with an ordered, a cache and a local database is upgraded node by node, while clients use all three.
+//! A cluster with an ordered, a cache and a local database is upgraded node by node, and goes back, while clients use all three.
 
 use std::time::Duration;
 
 use causeway_testkit::redis::caches::{self, CACHE, until_size};
 use causeway_testkit::redis::histories::{Histories, RandomClients};
-use causeway_testkit::redis::ordered::{MAJORITY, until_primary_among};
+use causeway_testkit::redis::ordered::{MAJORITY, until_named, until_primary_among};
 use causeway_testkit::redis::{BusyClient, Client, expect_everywhere};
-use causeway_testkit::{Random, until};
+use causeway_testkit::{Random, until, until_equal, until_removal_ran};
 use serde_json::json;
 
-use super::{NODES, expect_refused_downgrade, format_of, old_cluster, previous, switch};
+use super::{NODES, old_cluster, previous, switch};
 
 /// The clients of a history use database 0.
 const ORDERED: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0");
@@ -26,14 +26,16 @@ async fn upgrade_under_load(settings: &[(&str, &str)]) {
     let clients = RandomClients::paced(&histories, &ports, Random::seed("upgrade"), Duration::from_millis(30));
     let page = "p".repeat(20_000);
     let mut increments = 0;
-    for node in 0..NODES {
+    let programs = [None, Some(previous())];
+    for step in 0..programs.len() * NODES {
+        let node = step % NODES;
         let others = [1, 2].map(|distance| {
-            let commands = format!("SELECT 1; SET page-{node}-{distance}-# {page}; SELECT 2; INCR visits");
+            let commands = format!("SELECT 1; SET page-{step}-{distance}-# {page}; DEL stale; SELECT 2; INCR visits");
             BusyClient::start(ports[(node + distance) % NODES], &format!("{commands}; {WAIT_FOR_PEERS}"))
         });
         histories.until_more(10, &ports).await;
         assert!(cluster.nodes.remove(node).terminate().await.success());
-        cluster.launches[node] = cluster.launches[node].clone().of(None);
+        cluster.launches[node] = cluster.launches[node].clone().of(programs[step / NODES].as_deref());
         cluster.put_back(node).await;
         histories.until_more(10, &ports).await;
         cluster.api(node).until_status(|status| status["caches"]["evicted_keys"].as_u64() > Some(0)).await;
@@ -66,30 +68,52 @@ async fn all_databases_keep_their_promises_without_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release"]
-async fn invalidations_and_archives_wait_for_the_last_node() {
+async fn previous_release_reads_removed_tombstones_and_a_postponed_clean_up() {
     let (mut cluster, ports) = old_cluster(&[CACHE]).await;
-    switch(&mut cluster, 1, None).await;
-    for _ in 0..8 {
-        switch(&mut cluster, 0, None).await;
-        Client::connect(ports[0]).call("INCR visits; INCR gone; WAIT 2 0");
-    }
-    caches::connect(ports[1]).call("SET page 1; DEL page missing; FLUSHDB; SELECT 0; DEL gone; WAIT 2 0");
-    switch(&mut cluster, 0, Some(&previous())).await;
-    expect_everywhere(&cluster, ports, "MGET visits gone", json!([["8", null]])).await;
-
     switch(&mut cluster, 0, None).await;
-    switch(&mut cluster, 2, None).await;
-    // The answers to this write tell the node the versions of its peers.
-    caches::connect(ports[0]).call("SET page 1; WAIT 2 0");
+    switch(&mut cluster, 1, None).await;
+    Client::connect(ports[0]).call("INCR gone; HINCRBY cart gone 1; HSET cart kept 1; SELECT 1; SET page 1; WAIT 2 0");
+    Client::connect(ports[1]).call("DEL gone; HDEL cart gone; WAIT 2 0");
+    until_removal_ran(cluster.api(1)).await;
+    cluster.until_converged().await;
+
     cluster.cut_off(2);
+    cluster.wipe(0);
+    cluster.restart(0).await;
+    until_equal(&[cluster.api(0), cluster.api(1)], 1).await;
     caches::connect(ports[2]).call("SET price 10");
-    caches::connect(ports[0]).call("DEL price; SELECT 0; INCR visits");
+    caches::connect(ports[0]).call("DEL price");
+    switch(&mut cluster, 0, Some(&previous())).await;
+    switch(&mut cluster, 1, Some(&previous())).await;
     cluster.heal();
-    let cleaned =
-        async || (cluster.api(2).metric("causeway_redis_cache_stale_keys_total").await > Some(0.0)).then_some(());
-    until(cleaned, async || "the stale value stays".into()).await;
-    expect_everywhere(&cluster, ports, "GET visits; SELECT 1; GET price", json!(["9", "+OK", null])).await;
-    assert!(cluster.nodes.remove(0).terminate().await.success());
-    assert_eq!(format_of(&cluster.launches[0], 0), 11);
-    expect_refused_downgrade(&cluster.launches[0], 11, 10).await;
+    let is_clean = async || caches::connect(ports[2]).call("GET price").is_null().then_some(());
+    until(is_clean, async || "the stale value stays".into()).await;
+    expect_everywhere(&cluster, ports, "GET gone; HGETALL cart", json!([null, ["kept", "1"]])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of a release"]
+async fn watch_of_a_packed_counter_works_with_a_primary_of_either_release() {
+    /// From so many terms on, the nodes pack the parts of a counter.
+    const PACKED_TERMS: usize = 5;
+    let (mut cluster, ports) = old_cluster(&[ORDERED, MAJORITY]).await;
+    switch(&mut cluster, 0, None).await;
+    let mut has_led = [false; 2];
+    for term in 1..=30 {
+        let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
+        Client::connect(ports[primary]).call("INCR n");
+        cluster.until_converged().await;
+        for mut client in ports.map(Client::connect) {
+            client.call("WATCH n");
+            assert_eq!(client.call("MULTI; SET other 1; EXEC"), json!(["+OK"]));
+        }
+        has_led[usize::from(primary == 0)] |= term >= PACKED_TERMS;
+        if has_led == [true; 2] {
+            return;
+        }
+        cluster.api(primary).set_draining(true).await;
+        until_named(&cluster.nodes[primary], |next| next != primary).await;
+        cluster.api(primary).set_draining(false).await;
+    }
+    panic!("one of the releases never had the primary");
 }

@@ -134,7 +134,7 @@ pub(super) fn new_identity() -> StoredIdentity {
 }
 
 fn statement(node: u32) -> Statement {
-    let protocol = Protocol { oldest: 1, newest: 6 };
+    let protocol = Protocol { oldest: 6, newest: 7 };
     Statement { protocol, ..Statement::new(NodeId(node), 0xb007_b007_b007_b007, 300, vector()) }
 }
 

@@ -84,7 +84,10 @@ pub(super) fn invalidations() -> Op {
 pub(super) fn checkpoint_with_suspects() -> Checkpoint {
     let checkpoint = examples::checkpoint();
     let flushed = [(1, [dot(1, 2, 3)].into_iter().collect())].into();
-    Checkpoint { suspects: Suspects { flushed, merged: Some(checkpoint.vector.clone()) }, ..checkpoint }
+    Checkpoint {
+        suspects: Suspects { flushed, merged: Some(checkpoint.vector.clone()), ..Suspects::default() },
+        ..checkpoint
+    }
 }
 
 /// The parts of five starts of one node, with a total in each form.

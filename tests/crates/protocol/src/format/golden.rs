@@ -1,5 +1,5 @@
 //! Golden bytes, in `src/protocol/format/fixtures`. Each directory has what one version of the protocol or of the data directory
-//! adds. The fixtures of what is stored never change. Messages with a statement are those of release 0.5.0, the oldest peer.
+//! adds. The fixtures of what is stored never change. Messages with a statement are those of release 0.6.0, the oldest peer.
 
 use std::fmt::Debug;
 
@@ -23,6 +23,7 @@ use super::examples_of_protocol_4 as new;
 use super::examples_of_protocol_5 as fifth;
 use super::examples_of_protocol_6 as sixth;
 use super::examples_of_release_6 as added;
+use super::examples_of_release_7 as latest;
 use super::state_transfer::write_chunk;
 use super::{examples, write_push};
 
@@ -63,7 +64,7 @@ golden!(extended_siblings, "protocol3", examples::extended_siblings(), siblings:
 golden!(map, "protocol3", examples::map(), |map: &Value| minicbor::to_vec(map).unwrap(), minicbor::decode::<Value>);
 golden!(identity_with_versions, "protocol3", examples::identity_with_versions(), identity::encode, identity::decode);
 golden!(new_identity, examples::new_identity(), identity::encode, identity::decode);
-golden!(answer_with_clock, "protocol6", examples::answer_with_clock(), encode_answer, decode_answer);
+golden!(answer_with_clock, "protocol7", examples::answer_with_clock(), encode_answer, decode_answer);
 golden!(ordered_op, "protocol5", examples::ordered_op(), op::encode, op::decode);
 golden!(report_with_two_primaries, "protocol5", examples::report_with_two_primaries(), encode_report, decode_report);
 golden!(op_with_float_part, "protocol5", fifth::op_with_float_part(), op::encode, op::decode);
@@ -84,16 +85,16 @@ golden!(report_with_group, "protocol6", sixth::report_with_group(), encode_repor
 golden!(report_with_usage, "protocol6", sixth::report_with_usage(), encode_report, decode_report);
 golden!(report_with_concurrent_keys, "protocol6", sixth::report_with_concurrent_keys(), encode_report, decode_report);
 golden!(eviction, "protocol6", examples::eviction(), op::encode, op::decode);
-golden!(answer_with_caches, "protocol6", examples::answer_with_caches(), encode_answer, decode_answer);
+golden!(answer_with_caches, "protocol7", examples::answer_with_caches(), encode_answer, decode_answer);
 golden!(report_with_caches, "protocol6", examples::report_with_caches(), encode_report, decode_report);
 golden!(identity_with_caches, "directory10", examples::identity_with_caches(), identity::encode, identity::decode);
 golden!(identity_with_removals, "directory10", added::identity_with_removals(), identity::encode, identity::decode);
 golden!(agreed_removal, "protocol6", added::AGREED_REMOVAL, message::encode_rejection, message::decode_rejection);
-golden!(answer_with_removed, "protocol6", added::answer_with_removed(), encode_answer, decode_answer);
+golden!(answer_with_removed, "protocol7", added::answer_with_removed(), encode_answer, decode_answer);
 golden!(role_report_with_side, "protocol6", added::role_report_with_side(), role::encode, role::decode);
 golden!(report_with_symptoms, "protocol7", added::report_with_symptoms(), encode_report, decode_report);
 golden!(report_with_obstacle, "protocol6", added::report_with_obstacle(), encode_report, decode_report);
-golden!(answer_with_cache_limit, "protocol6", added::answer_with_cache_limit(), encode_answer, decode_answer);
+golden!(answer_with_cache_limit, "protocol7", added::answer_with_cache_limit(), encode_answer, decode_answer);
 golden!(
     identity_with_cache_limits,
     "directory10",
@@ -108,6 +109,14 @@ golden!(
     checkpoint::encode,
     checkpoint::decode
 );
+golden!(answer_with_incarnation, "protocol7", latest::answer_with_incarnation(), encode_answer, decode_answer);
+golden!(
+    checkpoint_with_postponed,
+    "directory11",
+    latest::checkpoint_with_postponed(),
+    checkpoint::encode,
+    checkpoint::decode
+);
 golden!(invalidations, "protocol7", added::invalidations(), op::encode, op::decode);
 golden!(counter_with_archive, "directory11", added::counter_with_archive(), siblings::encode, siblings::decode);
 golden!(journal_record, "directory10", sixth::journal_record(), journal::encode, journal::decode);
@@ -115,14 +124,14 @@ golden!(op_with_elements, "protocol4", new::op_with_elements(), op::encode, op::
 golden!(op_with_ranked_types, "protocol4", new::op_with_ranked_types(), op::encode, op::decode);
 golden!(op_with_messages, "protocol4", new::op_with_messages(), op::encode, op::decode);
 golden!(head_with_tally, "protocol4", new::head_with_tally(), siblings::encode, siblings::decode);
-golden!(chunk_with_elements, "protocol6", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);
+golden!(chunk_with_elements, "protocol7", new::chunk_with_elements(), write_chunk, state_transfer::decode_chunk);
 golden!(checkpoint, examples::checkpoint(), checkpoint::encode, checkpoint::decode);
 golden!(base, examples::base(), base::encode, base::decode);
 golden!(identity, examples::identity(), identity::encode, identity::decode);
 golden!(report_request, examples::report_request(), encode_request, decode_request);
 golden!(node_report, examples::node_report(), encode_report, decode_report);
 golden!(report_with_transfers, "protocol2", examples::report_with_transfers(), encode_report, decode_report);
-golden!(state_chunk, "protocol6", examples::chunk(), write_chunk, state_transfer::decode_chunk);
+golden!(state_chunk, "protocol7", examples::chunk(), write_chunk, state_transfer::decode_chunk);
 golden!(backup, examples::backup(), |(head, keys): &_| write_backup(head, keys, 1).concat(), |bytes: &[u8]| {
     read_backup(bytes, 64)
 });
@@ -136,14 +145,14 @@ golden!(
 golden!(report_with_members, "protocol2", examples::report_with_members(), encode_report, decode_report);
 golden!(report_with_duplicate_ids, "protocol2", examples::report_with_duplicate_ids(), encode_report, decode_report);
 golden!(report_with_damage, "protocol2", examples::report_with_damage(), encode_report, decode_report);
-golden!(answer_with_duplicate_id, "protocol6", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
-golden!(push_with_echo, "protocol6", examples::push_with_echo(), write_push, message::decode_push);
-golden!(answer, "protocol6", examples::answer(), encode_answer, decode_answer);
+golden!(answer_with_duplicate_id, "protocol7", examples::answer_with_duplicate_id(), encode_answer, decode_answer);
+golden!(push_with_echo, "protocol7", examples::push_with_echo(), write_push, message::decode_push);
+golden!(answer, "protocol7", examples::answer(), encode_answer, decode_answer);
 golden!(ancestry, examples::parents(), |parents: &Vec<_>| ancestry::encode(parents), |bytes: &[u8]| ancestry::decode(
     examples::op().dot.origin,
     bytes
 ));
-golden!(push, "protocol6", examples::push_with_ops(), write_push, message::decode_push);
+golden!(push, "protocol7", examples::push_with_ops(), write_push, message::decode_push);
 
 #[test]
 fn stored_archive_has_its_parts() {
@@ -153,8 +162,8 @@ fn stored_archive_has_its_parts() {
 
 #[test]
 fn statement_of_an_old_release_is_refused() {
-    let error = decode_answer(&unhex(fixture!("protocol2/answer.hex").trim())).unwrap_err();
-    assert!(matches!(error, FormatError::Protocol { found: Protocol { oldest: 1, newest: 2 }, .. }), "{error}");
+    let error = decode_answer(&unhex(fixture!("protocol6/answer.hex").trim())).unwrap_err();
+    assert!(matches!(error, FormatError::Protocol { found: Protocol { oldest: 1, newest: 6 }, .. }), "{error}");
 }
 
 #[test]
@@ -195,7 +204,7 @@ fn check_lines<T: Debug + PartialEq>(
 
 #[test]
 fn state_answers_match_golden_bytes() {
-    let stored = fixture!("protocol6/state_answers.hex");
+    let stored = fixture!("protocol7/state_answers.hex");
     check_lines(stored, &examples::state_answers(), state_transfer::encode_answer, state_transfer::decode_answer);
 }
 

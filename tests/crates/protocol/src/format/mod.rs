@@ -8,6 +8,7 @@ mod examples_of_protocol_4;
 mod examples_of_protocol_5;
 mod examples_of_protocol_6;
 mod examples_of_release_6;
+mod examples_of_release_7;
 mod golden;
 mod journal;
 mod state_transfer;

@@ -209,8 +209,9 @@ pub(super) fn any_siblings() -> impl Strategy<Value = Siblings> {
 
 pub(super) fn any_checkpoint() -> impl Strategy<Value = Checkpoint> {
     let totals = any::<[u64; 3]>().prop_map(|[keys, conflicts, siblings]| Totals { keys, conflicts, siblings });
-    let suspects = (btree_map(0..16_usize, any_vector(), 0..3), option::of(any_vector()))
-        .prop_map(|(flushed, merged)| Suspects { flushed, merged });
+    let suspects =
+        (btree_map(0..16_usize, any_vector(), 0..3), option::of(any_vector()), any::<u16>().prop_map(CacheDatabases))
+            .prop_map(|(flushed, merged, postponed)| Suspects { flushed, merged, postponed });
     (any_vector(), any::<u64>(), any_hlc(), totals, suspects)
         .prop_map(|(vector, position, hlc, totals, suspects)| Checkpoint { vector, position, hlc, totals, suspects })
 }

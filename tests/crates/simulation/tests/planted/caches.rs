@@ -1,4 +1,4 @@
-//! The planted bugs that only schedules with caches can find.
+//! The planted bugs that only mixed schedules, or those with caches, can find.
 
 use crate::bugs::{Bug, WRITE, bug};
 
@@ -8,7 +8,9 @@ const DATABASES: &str = "src/protocol/types/record/cache_databases.rs";
 const INCOMING: &str = "src/protocol/replica/state_transfer/incoming.rs";
 const INVALIDATION: &str = "src/protocol/replica/invalidation.rs";
 const LINK: &str = "src/protocol/replica/link.rs";
+const LINK_CACHES: &str = "src/protocol/replica/link/caches.rs";
 const LOG: &str = "src/protocol/replica/log.rs";
+const STABLE: &str = "src/protocol/types/view/stable.rs";
 
 pub(crate) const CACHE_BUGS: &[Bug] = &[
     bug("http-write-skips-its-sync", WRITE).replace("if «!may_skip_sync» {", "false"),
@@ -28,16 +30,25 @@ pub(crate) const INVALIDATION_BUGS: &[Bug] = &[
     bug("eviction-invalidates", INVALIDATION)
         .replace("«entry.invalidation.is_some()» && leaves_value()", "entry.is_delete()"),
     bug("each-invalidation-cleans-up", INVALIDATION).replace("is_some() && «leaves_value()»", "true"),
-    bug("own-value-comes-back-for-good", INVALIDATION).replace("= «has_come_back»\n", "false"),
+    bug("own-value-comes-back-for-good", INVALIDATION).replace("(«has_come_back» && !is_postponed)", "false"),
     bug("suspect-value-is-continued", INVALIDATION)
         .replace("«replaces_suspect(&entry.replaces, &before.siblings)»", "false"),
-    bug("elements-are-not-searched", INVALIDATION).replace("«self.suspects.merged.is_some()» && !siblings", "false"),
+    bug("elements-are-not-searched", INVALIDATION)
+        .replace("«self.merged_in(database_of(key)).is_some()» && !siblings", "false"),
     bug("new-collection-goes-with-a-found-one", INVALIDATION)
-        .replace("«search.may_hide_suspect(&siblings)» ||", "!siblings.tally.is_empty()"),
+        .replace("«search.may_hide_suspect(key, &siblings)» ||", "!siblings.tally.is_empty()"),
     // Only a search before the flush finds a key that has no stale write, and so must stay.
     bug("new-collection-goes-with-a-found-one", INVALIDATION).replace("«self.vector != *before»", "true"),
     bug("search-ends-a-later-flush", INVALIDATION)
         .replace("«walked.flushed.get(database) != Some(ops)»", "!walked.flushed.contains_key(database)"),
     bug("restart-forgets-suspects", LOG).replace("suspects: «self.suspects.clone()»", "Suspects::default()"),
     bug("state-makes-no-suspects", INCOMING).replace("merged: «Some(self.vector.clone())»", "None"),
+];
+
+pub(crate) const MIXED_BUGS: &[Bug] = &[
+    bug("unheard-member-confirms-a-cache", LINK_CACHES).replace("confirmed: «self.common_caches()»", "undisputed"),
+    bug("unheard-member-disputes-a-cache", LINK_CACHES)
+        .replace("«of_heard_peers.unwrap_or(named)»", "if self.links.iter().all(|link| link.progress.is_some()) { of_heard_peers.unwrap_or(named) } else { self.common_caches() }"),
+    bug("postponed-clean-up-is-dropped", INVALIDATION).replace("«self.postponed.union(caches)»", "self.postponed"),
+    bug("new-disk-speaks-for-the-old-one", STABLE).replace("«self.writers.contains(&reset.part.origin)»", "true"),
 ];

@@ -31,7 +31,7 @@ const SEEDS: &str = "tests/crates/simulation/tests/planted/seeds.txt";
 const CONSENSUS_SEEDS: &str = "tests/crates/simulation/tests/planted/consensus-seeds.txt";
 
 /// The bugs, and the options of the simulator that find them.
-const SUITES: [(&[Bug], &[&str]); 8] = [
+const SUITES: [(&[Bug], &[&str]); 9] = [
     (BUGS, &[]),
     (extended::EXTENDED_BUGS, &["--extended"]),
     (data_types::TYPES_BUGS, &["--types"]),
@@ -40,6 +40,7 @@ const SUITES: [(&[Bug], &[&str]); 8] = [
     (streams::STREAM_BUGS, &["--streams"]),
     (caches::CACHE_BUGS, &["--caches"]),
     (caches::INVALIDATION_BUGS, &["--invalidations"]),
+    (caches::MIXED_BUGS, &["--mixed"]),
 ];
 
 /// The directory of the two simulators that have all bugs.

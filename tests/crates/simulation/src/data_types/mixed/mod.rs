@@ -24,8 +24,9 @@ use super::{Judgement, SmallCluster, violation_of};
 use crate::recorder::Record;
 use crate::schedule::CacheNodes;
 
-/// How often the nodes may have to meet until none has a search left.
-const LAST_ROUNDS: usize = 8;
+/// How often the nodes may have to meet until none has a search left. A search takes two rounds, and a node may repeat it when
+/// the first clean-up of a peer makes that peer's report void.
+const LAST_ROUNDS: usize = 16;
 
 /// The situations that must occur in scenarios with a cache.
 pub const CACHE_SITUATIONS: &[&str] = &[
