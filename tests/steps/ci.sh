@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps of CI. All use the build of `cargo test`. Some run in the background, so that no processor is idle.
 
-ci_steps=(tools 'format scripts&' lint build 'python&' 'seeds&' test)
+ci_steps=(tools 'format scripts&' lint build 'python&' 'seeds&' test faults)
 
 step_tools() {
   command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
@@ -38,6 +38,22 @@ step_build() {
 step_test() {
   unset CAUSEWAY_TEST_FULL_SIZE
   timeout --verbose 1200 cargo test --locked
+}
+
+# The ignored tests that kill nodes and fill disks, as far as two minutes allow. The step `processes` has the others, too.
+step_faults() {
+  local filter='none()' name names=(
+    kills_lose_no_large_value kill_during_state_transfer_loses_nothing large_delete_is_exact_after_a_kill
+    three_nodes_are_exact_through_each_kind_of_fault
+    node_recovers_from_full_disk_at_commit node_recovers_from_full_disk_at_flush full_disk_refuses_writes_and_recovers_without_restart
+    node_survives_a_disk_that_another_program_fills_completely full_nodes_do_not_block_each_other
+  )
+  unset CAUSEWAY_TEST_FULL_SIZE
+  for name in "${names[@]}"; do
+    grep --quiet --recursive "fn $name(" tests/it tests/system || fail "there is no test $name"
+    filter+=" | test(/::$name\$/)"
+  done
+  run_ignored "$filter"
 }
 
 # A few hundred seeds of each simulator. So few need not meet every rare situation; the step `simulation` of `soak` checks that.
