@@ -209,7 +209,8 @@ impl Replica {
             };
             let is_late = from.is_some() && self.is_late(&op);
             self.statistics.late_messages += if is_late { op.messages().len() as u64 } else { 0 };
-            let concurrent_with = self.statistics.ordered_ops.note(self.now, &op, self.log.ancestry());
+            let concurrent_with =
+                self.statistics.ordered_ops.note(self.now, &op, &self.log.applied().vector, self.log.ancestry());
             effects.push(Effect::Visible(Visible { op, from, received, is_late, concurrent_with }));
         }
         self.keys.note_durable(through);

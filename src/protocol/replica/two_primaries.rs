@@ -8,8 +8,9 @@
 //!   ^-- b1 <- b2       node b counts a2, and the other side counts b1 and b2
 //! ```
 //!
-//! An ordered op names its writer's whole version vector, so the count has no false alarms. But a node compares only ops
-//! that became visible one by one since its start: not those that it found on its disk, or got in a state transfer.
+//! An ordered op names its writer's whole version vector, so the count has no false alarms. But a node counts only ops
+//! that become visible one by one. Of the ops that it found on its disk, or got in a state transfer, it compares them only with those
+//! of the consensus group, which its version vector shows.
 //!
 //! The two ops need not share a key. An op that was written apart does not count if it arrives before any other side has
 //! written. The writes of a node whose standing is `unordered` never count, because they are not ordered ops.
@@ -53,9 +54,14 @@ pub(super) struct OrderedOps {
 
 impl OrderedOps {
     /// Notes an op that becomes visible. If the op counts, returns an ordered op that its writer lacked.
-    pub(super) fn note(&mut self, now: Now, op: &Op, ancestry: &Ancestry) -> Option<Dot> {
+    pub(super) fn note(&mut self, now: Now, op: &Op, visible: &VersionVector, ancestry: &Ancestry) -> Option<Dot> {
         if !op.is_ordered {
             return None;
+        }
+        for of_group in visible.entries_of(NodeId::GROUP).filter(|last| last.origin != op.dot.origin) {
+            if !self.frontier.contains(&of_group) {
+                self.frontier.push(of_group);
+            }
         }
         self.frontier.retain(|earlier| earlier.origin != op.dot.origin);
         if !self.frontier.is_empty() {

@@ -59,6 +59,24 @@ fn committed_op_waits_for_the_local_writes_that_its_draft_has_seen() {
 }
 
 #[test]
+fn ops_of_two_groups_count_as_concurrent_after_a_restart() {
+    let [mut here, mut other] = [0, 1].map(|id| TestNode::new(options(id, 2), id.into()));
+    let write_in_term = |node: &mut TestNode, seed| {
+        let writer = &mut term(seed);
+        let mut draft = EntryDraft::new(&mut node.replica, &node.records, writer);
+        draft.write(Write { is_ordered: true, ..add(1) }).unwrap();
+        let ops = draft.take_ops();
+        commit(node, &ops);
+    };
+    write_in_term(&mut here, 7);
+    write_in_term(&mut other, 8);
+    here.restart();
+    here.receive(&other);
+    write_in_term(&mut here, 9);
+    assert_eq!(here.replica.view().two_primaries.map(|counted| counted.writes), Some(1));
+}
+
+#[test]
 fn next_term_repeats_no_dot_and_no_id_of_a_lost_draft() {
     let mut primary = TestNode::new(options(0, 2), 1);
     let mut first = term(7);
