@@ -66,7 +66,8 @@ impl GroupContext {
         self.random.lock().u64(..)
     }
 
-    /// Whether this node takes no part in a group: it is removed, or has just started and may learn that it is.
+    /// Whether this node takes no part in a group: it is removed, it yields to a [rival](crate::rules::rivalry), or it has just started
+    /// and may learn of either.
     pub(crate) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Ordering::Relaxed)
     }

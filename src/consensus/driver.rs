@@ -14,6 +14,7 @@ use crate::host::GroupNetwork;
 use crate::lifecycle::MemberLifecycle;
 use crate::reports::VoterReports;
 use crate::rules::diagnosis;
+use crate::rules::rivalry::{RivalGroup, RivalryRule};
 use crate::rules::side::SideRule;
 use crate::rules::standing::{self, OwnCondition, StandingRule};
 use crate::tasks::MemberStatus;
@@ -21,8 +22,8 @@ use crate::view::{GroupView, WriteRoute};
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// After its start, a node waits at most so long for the answer of each peer, which may say that the node is removed. An election
-/// takes about as long to begin.
+/// After its start, a node waits at most so long for the answer of each peer, which may say that the node is removed, or that
+/// its group has a rival. An election takes about as long to begin.
 const FIRST_ANSWERS: Duration = Duration::from_millis(1_500);
 
 impl ConsensusGroup {
@@ -34,6 +35,7 @@ impl ConsensusGroup {
             lifecycle: MemberLifecycle::start(self).await,
             standing: StandingRule::default(),
             side: SideRule::default(),
+            rivalry: RivalryRule::default(),
             wait_for_answers: FIRST_ANSWERS,
         };
         let mut last_tick = Instant::now();
@@ -51,6 +53,7 @@ struct GroupDriver<'a> {
     lifecycle: MemberLifecycle<'a>,
     standing: StandingRule,
     side: SideRule,
+    rivalry: RivalryRule,
     /// What is left of [`FIRST_ANSWERS`].
     wait_for_answers: Duration,
 }
@@ -61,18 +64,24 @@ impl GroupDriver<'_> {
         self.lifecycle.accept_invitation().await;
         let durable = context.durable();
         let is_removed = durable.agreed_removals.has_this_node();
-        context.set_suspended(self.awaits_answers(awake, &durable) || is_removed);
+        if !is_removed {
+            self.lifecycle.return_from_removal().await;
+        }
         let host = context.host.condition();
         if host.is_serving {
             *self.group.last_served.lock() = Some(Instant::now());
         }
         let mut reports = context.peers.lock().reports(&context.options, self.group.report());
+        let rival = self.rivalry.update(awake, &reports);
+        reports.own.is_suspended = self.awaits_answers(awake, &durable, &reports) || is_removed || rival.is_some();
+        context.set_suspended(reports.own.is_suspended);
         reports.own.is_stopping = self.group.is_stopping.load(Ordering::Relaxed);
         reports.own.has_confirmed_time = durable.time.is_confirmed;
         reports.own.is_fit = host.is_serving && !reports.own.is_stopping && !reports.lacks_confirmed_time();
 
-        let status = self.lifecycle.tick_member(&reports).await;
+        let mut status = self.lifecycle.tick_member(&reports).await;
         reports.own.group = status.position;
+        reports.own.voters = status.voters.take();
         reports.own.was_member |= status.position.is_some();
         reports.own.is_fit &= !status.is_resting;
         reports.own.is_current = status.followed.is_some();
@@ -85,16 +94,20 @@ impl GroupDriver<'_> {
         reports.own.standing = self.standing.update(counted, condition, &reports);
         let route = standing::route(reports.own.standing, status.followed, self.route_apart(awake, &reports));
         let obstacle = if is_removed { Some(diagnosis::REMOVED.to_owned()) } else { self.lifecycle.obstacle() };
-        self.publish_view(route, status, obstacle, &reports);
+        self.publish_view(route, status, obstacle, rival.as_ref(), &reports);
         self.publish_report(&mut reports);
         if is_removed {
-            self.lifecycle.leave_as_removed().await;
+            self.lifecycle.give_up_vote().await;
+        } else if rival.is_some_and(|rival| rival.takes_this_node) {
+            self.lifecycle.leave_for_rival().await;
         }
         self.lifecycle.form(&reports).await;
     }
 
-    fn awaits_answers(&mut self, awake: Duration, durable: &View) -> bool {
-        let has_all = durable.links.iter().all(|link| link.has_answered);
+    fn awaits_answers(&mut self, awake: Duration, durable: &View, reports: &VoterReports<'_>) -> bool {
+        let knows_rivals =
+            reports.own.group.is_none() || reports.peers.len() + reports.outsiders.len() == durable.links.len();
+        let has_all = knows_rivals && durable.links.iter().all(|link| link.has_answered);
         self.wait_for_answers = if has_all { Duration::ZERO } else { self.wait_for_answers.saturating_sub(awake) };
         !self.wait_for_answers.is_zero()
     }
@@ -115,6 +128,7 @@ impl GroupDriver<'_> {
         route: WriteRoute,
         member: MemberStatus,
         obstacle: Option<String>,
+        rival: Option<&RivalGroup>,
         reports: &VoterReports<'_>,
     ) {
         let standing = reports.own.standing;
@@ -125,11 +139,16 @@ impl GroupDriver<'_> {
         let is_ready = match standing {
             Standing::Led => member.followed.is_some() && member.is_settled,
             Standing::Searching | Standing::Upgrading => false,
-            Standing::CutOff => !standing::is_expected(reports) || self.lifecycle.has_failed(),
+            Standing::CutOff => {
+                !standing::is_expected(reports)
+                    || self.lifecycle.has_failed()
+                    || rival.is_some_and(|rival| !rival.supersedes)
+            }
             Standing::Apart | Standing::Unordered | Standing::Alone => true,
         };
         let is_unavailable = route == WriteRoute::Refuse || self.standing.is_far_behind();
-        let obstacle = obstacle.or_else(|| diagnosis::obstacle(reports, &member.forgotten_voters));
+        let rivalry = rival.filter(|_| matches!(standing, Standing::CutOff | Standing::Apart)).map(diagnosis::rivalry);
+        let obstacle = obstacle.or(rivalry).or_else(|| diagnosis::obstacle(reports, &member.forgotten_voters));
         let status =
             GroupStatus { standing, primary, obstacle, warnings: diagnosis::warnings(reports), ..member.group };
         let views = &self.group.context.view;

@@ -55,6 +55,8 @@ impl ConsensusGroup {
             voter: stored.as_ref().map_or(new_voter, |stored| stored.own),
             address: context.options.address.clone(),
             group: group.map(|id| GroupPosition { id, last: None, is_doomed: false }),
+            voters: stored.as_ref().map(|stored| stored.applied.members.voters.clone()),
+            is_suspended: context.is_suspended(),
             was_member: journal.is_some(),
             largest_write: context.options.account.largest_write(),
             ..VoterReport::default()

@@ -12,8 +12,8 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_protocol::format::group::GroupEntry;
 use causeway_protocol::format::group::journal::{self, JournalRecord};
-use causeway_protocol::format::group::{GroupEntry, VoterId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, RaftLogReader};
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::{compute, disk_timeout};
 use crate::host::{GroupHost, JournalWrite};
-use crate::log::{GroupLog, joining};
+use crate::log::GroupLog;
 use crate::raft::{self, RaftTypes};
 
 /// A file is replaced when it has grown by so much, and has doubled.
@@ -139,9 +139,10 @@ impl Journal {
     }
 }
 
-/// Replaces the journal by one that has only a voter id.
-pub(crate) async fn write_identity(host: &dyn GroupHost, own: VoterId) -> io::Result<()> {
-    host.write_journal(JournalWrite::Replace(journal::encode(&joining(journal::NO_GROUP, own, own)))).await
+/// Replaces the journal of a node whose member does not run.
+pub(crate) async fn replace(host: &dyn GroupHost, record: JournalRecord) -> io::Result<()> {
+    let size = record.entries.iter().map(GroupEntry::size).sum();
+    host.write_journal(JournalWrite::Replace(compute(size, move || journal::encode(&record)).await)).await
 }
 
 #[derive(Clone)]

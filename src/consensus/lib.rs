@@ -35,6 +35,7 @@
 //! | question | rule | carried out by |
 //! |---|---|---|
 //! | form or leave a group? | [`rules::forming`] | [`lifecycle`] |
+//! | yield to another group? | [`rules::rivalry`] | [`driver`], [`lifecycle`] |
 //! | change the voters? | [`rules::membership`] | [`term`] |
 //! | hand the role of the primary over? | [`rules::transfer`], [`watchdog`] | [`term`] |
 //! | what becomes of writes without a primary? | [`rules::standing`], [`rules::side`] | [`direct`] |

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::context::CALL_TIMEOUT;
 use crate::group::ConsensusGroup;
+use crate::log::joining;
 use crate::member::{RaftFailure, RaftMember};
 use crate::reports::VoterReports;
 use crate::rules::diagnosis;
@@ -25,6 +26,8 @@ pub(crate) struct MemberLifecycle<'a> {
     /// `None` outside of a group, and after a failure.
     tasks: Option<MemberTasks>,
     failure: Option<RaftFailure>,
+    /// The content of the journal after [`Self::give_up_vote`].
+    kept_while_removed: Option<JournalRecord>,
     awaited: Option<AwaitedOps>,
     /// Whether this node's group goes on without the listed nodes. A new group would then be a second one.
     is_outlived: bool,
@@ -36,7 +39,15 @@ impl<'a> MemberLifecycle<'a> {
     pub(crate) async fn start(group: &'a ConsensusGroup) -> Self {
         let stored = group.stored.lock().take();
         let has_identity = stored.is_some();
-        let mut lifecycle = Self { group, tasks: None, failure: None, awaited: None, is_outlived: false, has_identity };
+        let mut lifecycle = Self {
+            group,
+            tasks: None,
+            failure: None,
+            kept_while_removed: None,
+            awaited: None,
+            is_outlived: false,
+            has_identity,
+        };
         if let Some(stored) = stored.filter(|stored| stored.group != NO_GROUP) {
             lifecycle.start_member(stored).await;
         }
@@ -67,7 +78,7 @@ impl<'a> MemberLifecycle<'a> {
     /// Joins the group of a member that has called this node.
     pub(crate) async fn accept_invitation(&mut self) {
         let invitation = self.group.invitation.lock().take();
-        let is_free = self.tasks.is_none() && !self.has_failed();
+        let is_free = self.tasks.is_none() && self.kept_while_removed.is_none() && !self.has_failed();
         if let Some(joining) = invitation.filter(|joining| is_free && joining.own == self.group.own()) {
             tracing::info!("this node joins the group of node {} for the ordered databases", joining.inviter.node);
             self.start_member(joining).await;
@@ -87,7 +98,7 @@ impl<'a> MemberLifecycle<'a> {
             tokio::spawn(tasks.stop());
         }
         // A member that has failed may vote again after a restart.
-        MemberStatus { position: reports.own.group, ..MemberStatus::default() }
+        MemberStatus { position: reports.own.group, voters: reports.own.voters.clone(), ..MemberStatus::default() }
     }
 
     pub(crate) async fn form(&mut self, reports: &VoterReports<'_>) {
@@ -124,7 +135,8 @@ impl<'a> MemberLifecycle<'a> {
     async fn store_identity(&mut self, reports: &VoterReports<'_>) {
         let lacks_primary = matches!(reports.own.standing, Standing::Searching | Standing::CutOff | Standing::Apart);
         if lacks_primary && reports.is_complete() && !self.has_identity && self.tasks.is_none() {
-            self.has_identity = journal::write_identity(&*self.group.context.host, reports.own.voter).await.is_ok();
+            self.has_identity =
+                journal::replace(&*self.group.context.host, without_group(reports.own.voter)).await.is_ok();
         }
     }
 
@@ -135,10 +147,32 @@ impl<'a> MemberLifecycle<'a> {
         }
     }
 
-    /// Drops this node's vote and log, because it was removed. The other nodes count its voter as dead, and may have formed a new
-    /// group. The old group must not return if they list this node again.
-    pub(crate) async fn leave_as_removed(&mut self) {
+    /// Gives up this node's vote, because it was removed. The other nodes count its voter as dead, and may have formed a new group.
+    /// The old group must not return if they list this node again.
+    ///
+    /// The log stays, under a new voter id, because it may have the only copy of an acknowledged write. If the removal is undone, the
+    /// node is a member without a vote. A primary then overwrites the entries that were not committed, and a doomed group counts this
+    /// log like any other.
+    pub(crate) async fn give_up_vote(&mut self) {
+        let Some(tasks) = self.tasks.take() else { return };
+        let last_state = tasks.stop().await;
+        let kept = JournalRecord { own: self.new_voter(), ..last_state };
+        self.become_voter_of(&kept).await;
+        self.kept_while_removed = Some(kept);
+    }
+
+    /// Call this while the node is not removed.
+    pub(crate) async fn return_from_removal(&mut self) {
+        if let Some(kept) = self.kept_while_removed.take() {
+            self.start_member(kept).await;
+        }
+    }
+
+    pub(crate) async fn leave_for_rival(&mut self) {
         if self.tasks.is_some() {
+            tracing::warn!(
+                "this node joins another group for the ordered databases, which has taken the place of its own"
+            );
             self.leave(false).await;
         }
     }
@@ -152,24 +186,43 @@ impl<'a> MemberLifecycle<'a> {
 
     /// Leaves the group, and becomes another voter.
     async fn leave(&mut self, applies_rest: bool) {
-        let ConsensusGroup { context, member, report, .. } = self.group;
         if let Some(tasks) = self.tasks.take() {
-            let rest = tasks.stop().await;
+            let rest = tasks.stop().await.entries;
             if applies_rest {
-                machine::apply_rest(context, rest).await;
+                machine::apply_rest(&self.group.context, rest).await;
             }
         }
+        self.become_voter_of(&without_group(self.new_voter())).await;
+    }
+
+    fn new_voter(&self) -> VoterId {
+        VoterId { node: self.group.context.options.node, identity: self.group.context.random() }
+    }
+
+    async fn become_voter_of(&mut self, record: &JournalRecord) {
+        let ConsensusGroup { context, member, report, .. } = self.group;
         // The peers count the old voter as dead when they hear of the new one. So the node stores the new id before it reports
         // it, or a restart could bring the old voter back.
-        let voter = VoterId { node: context.options.node, identity: context.random() };
-        while journal::write_identity(&*context.host, voter).await.is_err() {
+        while journal::replace(&*context.host, record.clone()).await.is_err() {
             sleep(journal::RETRY_PAUSE).await;
         }
         self.has_identity = true;
         let mut report = report.lock();
-        *report = VoterReport { voter, group: None, is_current: false, vector: None, ..report.clone() };
+        *report = VoterReport {
+            voter: record.own,
+            group: None,
+            voters: None,
+            is_current: false,
+            vector: None,
+            ..report.clone()
+        };
         member.send_replace(None);
     }
+}
+
+/// Returns a record that has only a voter id.
+fn without_group(own: VoterId) -> JournalRecord {
+    joining(NO_GROUP, own, own)
 }
 
 /// Whether the voters that this node does not list could be a majority. A removed one counts only if it answers.

@@ -102,10 +102,6 @@ impl GroupLog {
         self.offsets.get(self.place(next_index(self.applied.last))).map_or(0, |first| self.end_offset() - first)
     }
 
-    pub(crate) fn unapplied(&self) -> impl Iterator<Item = &GroupEntry> {
-        self.range(next_index(self.applied.last)..u64::MAX)
-    }
-
     pub(crate) fn get(&self, id: GroupEntryId) -> Option<&GroupEntry> {
         self.range(id.index..u64::MAX).next().filter(|found| found.id == id)
     }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::journal::JournalRecord;
 use causeway_protocol::format::group::reports::{GroupPosition, GroupStatus};
-use causeway_protocol::format::group::{GroupEntry, VoterId};
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -30,6 +30,7 @@ use crate::watchdog::REST;
 #[derive(Default)]
 pub(crate) struct MemberStatus {
     pub(crate) position: Option<GroupPosition>,
+    pub(crate) voters: Option<Vec<Vec<VoterId>>>,
     pub(crate) has_primary: bool,
     /// The primary, if this node keeps up with it.
     pub(crate) followed: Option<LeaderId>,
@@ -77,8 +78,8 @@ impl MemberTasks {
         })
     }
 
-    /// Ends all tasks, and returns the entries that were not applied.
-    pub(crate) async fn stop(self) -> Vec<GroupEntry> {
+    /// Ends all tasks, and returns the last state, with the entries that were not applied.
+    pub(crate) async fn stop(self) -> JournalRecord {
         let Self { member, journal_writer, bundle_sender, led, .. } = self;
         drop(led);
         bundle_sender.abort();
@@ -87,7 +88,7 @@ impl MemberTasks {
         let _ = member.raft.shutdown().await;
         member.state.journal.close();
         let _ = journal_writer.await;
-        member.state.journal.log.lock().unapplied().cloned().collect()
+        member.state.journal.log.lock().take_record(true)
     }
 
     pub(crate) async fn tick(&mut self, reports: &VoterReports<'_>) -> Result<MemberStatus, RaftFailure> {
@@ -168,10 +169,14 @@ impl MemberTasks {
         let is_voter =
             self.voters.contains(&state.own) && metrics.membership_config == metrics.committed_membership_config;
         let term = log.applied.last.map_or(0, |last| last.term);
+        // The library's first metrics after a start have no members.
+        let known = if membership.members.voters.is_empty() { &log.applied.members } else { membership.members };
+        let voters = Some(known.voters.clone());
         drop(log);
         let unanswered = self.member.unanswered.lock().filter(|(_, at)| at.elapsed() < 2 * UNREACHED_FOR);
         MemberStatus {
             position: Some(GroupPosition { id: state.group, last, is_doomed }),
+            voters,
             is_settled: is_voter || !membership.goal().contains(&state.own.node),
             is_resting: state.watchdog.is_resting(),
             has_hung_disk: state.journal.is_hung(),

@@ -3,7 +3,7 @@
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::{Standing, VoterReport};
 
-use super::forming::is_in_living_group;
+use super::rivalry::{RivalGroup, is_in_living_group};
 use crate::reports::{MAX_ROUND_TRIP, VoterReports};
 
 pub(crate) const REMOVED: &str =
@@ -16,6 +16,20 @@ pub(crate) fn raft_failure(error: &str) -> String {
     format!(
         "Raft has ended, and this node does not vote: restart it. If Raft ends again, and the others have a primary, stop this node, \
          move the file 'group' out of its data directory, and start it. The error was: {error}"
+    )
+}
+
+pub(crate) fn rivalry(rival: &RivalGroup) -> String {
+    let nodes = ids(&rival.nodes);
+    if rival.supersedes {
+        return format!(
+            "the group of this node is superseded by that of the nodes {nodes}, and takes no writes. This node joins that group when it \
+             has a primary: start its voters, or add those that are gone for good to CAUSEWAY_REMOVED on all nodes"
+        );
+    }
+    format!(
+        "there are two groups, and that of this node takes no writes beside that of the nodes {nodes}. End one of them, usually that of \
+         the hosts that have returned: stop its nodes, move the file 'group' out of their data directories, and start them"
     )
 }
 

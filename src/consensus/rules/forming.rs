@@ -7,6 +7,9 @@
 //! 2. That one gets all ops of the others, applies the rest of its log, and leaves, too. The rest may have been acknowledged.
 //! 3. The node with the lowest id gets all ops of the others, and founds a group of all. They join it at its first call.
 //!
+//! Several doomed groups take these steps one after the other, because the rests of their logs contradict each other. The members of
+//! a [superseded](super::rivalry) one go first, and apply nothing.
+//!
 //! An operator can remove voters that still run. So no node leaves while a majority of the voters answer outside of its list.
 
 use causeway_protocol::causality::VersionVector;
@@ -14,6 +17,7 @@ use causeway_protocol::format::group::journal::JournalRecord;
 use causeway_protocol::format::group::reports::{Standing, VoterReport};
 use causeway_protocol::format::group::{GroupEntryId, GroupMembers, GroupSnapshot, VoterId};
 
+use super::rivalry::{ReportedGroup, is_in_living_group};
 use crate::log::joining;
 use crate::reports::VoterReports;
 
@@ -23,10 +27,6 @@ pub(crate) enum FormingStep {
     /// Step 2. As for [`Found`](Self::Found), the node first waits until it has all ops of the others.
     ApplyRestAndLeave,
     Found,
-}
-
-pub(super) fn is_in_living_group(report: &VoterReport) -> bool {
-    report.group.is_some_and(|position| !position.is_doomed)
 }
 
 pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingStep> {
@@ -46,9 +46,17 @@ pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingStep> {
     if !reports.is_complete() || !reports.all().all(agrees) {
         return None;
     }
-    if own.group.is_none() {
+    let Some(position) = own.group else {
         let follows = |peer: &VoterReport| peer.group.is_none() && peer.voter.node > own.voter.node;
         return (!reports.peers.is_empty() && reports.peers().all(follows)).then_some(FormingStep::Found);
+    };
+    let group = ReportedGroup::of(position.id, reports);
+    let others = group.others(reports);
+    if others.iter().any(|other| other.supersedes(&group)) {
+        return Some(FormingStep::Leave);
+    }
+    if others.iter().any(|other| group.supersedes(other) || other.id > group.id) {
+        return None;
     }
     let rank = |report: &VoterReport| (report.group.and_then(|position| position.last), report.voter.node);
     match reports.peers().filter(|peer| group_of(peer) == group_of(own)).map(rank).max() {

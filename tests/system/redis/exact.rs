@@ -10,6 +10,7 @@ mod library;
 mod members;
 mod network;
 mod random_faults;
+mod returns;
 mod rules;
 mod testbed;
 mod volume;

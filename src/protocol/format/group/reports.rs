@@ -98,6 +98,12 @@ pub struct VoterReport {
     /// Set while the node is cut off, and for a few seconds afterwards. Release 0.5.0 never sets this field.
     #[n(14)]
     pub side: Option<SideReport>,
+    /// The [voters](super::GroupMembers::voters) of the node's group, by its log. Release 0.6.0 skips this field and the next.
+    #[n(15)]
+    pub voters: Option<Vec<Vec<VoterId>>>,
+    /// Whether the node neither votes nor leads at present: it has just started, is removed, or yields to another group.
+    #[cbor(n(16), skip_if = "std::ops::Not::not")]
+    pub is_suspended: bool,
 }
 
 /// A node's part in the choice of the *writer*: the node that runs the writes of a side without a primary.

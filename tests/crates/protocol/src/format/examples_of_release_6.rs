@@ -37,6 +37,15 @@ pub(super) fn role_report_with_side() -> RoleReport {
     report
 }
 
+/// With the fields that release 0.6.0 skips.
+pub(super) fn role_report_with_voters() -> RoleReport {
+    let mut report = role_report_with_side();
+    let voter = report.voter.as_mut().unwrap();
+    voter.voters = Some(vec![vec![voter.voter]]);
+    voter.is_suspended = true;
+    report
+}
+
 pub(super) fn report_with_obstacle() -> NodeReport {
     let mut report = report_with_group();
     let group = report.group.as_mut().unwrap();

@@ -92,6 +92,7 @@ golden!(identity_with_removals, "directory10", added::identity_with_removals(), 
 golden!(agreed_removal, "protocol6", added::AGREED_REMOVAL, message::encode_rejection, message::decode_rejection);
 golden!(answer_with_removed, "protocol7", added::answer_with_removed(), encode_answer, decode_answer);
 golden!(role_report_with_side, "protocol6", added::role_report_with_side(), role::encode, role::decode);
+golden!(role_report_with_voters, "protocol7", added::role_report_with_voters(), role::encode, role::decode);
 golden!(report_with_symptoms, "protocol7", added::report_with_symptoms(), encode_report, decode_report);
 golden!(report_with_obstacle, "protocol6", added::report_with_obstacle(), encode_report, decode_report);
 golden!(answer_with_cache_limit, "protocol7", added::answer_with_cache_limit(), encode_answer, decode_answer);

@@ -1,0 +1,144 @@
+//! What a member does when a listed node reports another living group: a *rival*.
+//!
+//! That happens when most voters were lost, the others formed a new group, and the lost hosts return:
+//!
+//! ```text
+//! old group    voters 0 1 2    reported by 1 and 2
+//! new group    voters 0 3 4    reported by 0, 3 and 4
+//! ```
+//!
+//! Both groups count on node 0, and its report shows which is the later one. A group is *superseded* if a node that is among the voters
+//! of both reports the other group, and no such node reports this one. A voter that has only become a learner of the other group proves
+//! nothing, because a wiped node joins the first group that calls it.
+//!
+//! A member that *yields* is suspended: it neither votes nor leads. A group is *active* if it has a primary, or if a majority of its
+//! voters answer and are not suspended. The first row that applies counts:
+//!
+//! | case | the member |
+//! |---|---|
+//! | its group is superseded | yields, and leaves once the rival has a primary |
+//! | the rival is superseded | goes on |
+//! | the rival is active | yields |
+//! | its group is not active, and the rival has the higher id and a majority that answers | yields |
+//!
+//! A member starts suspended, so hosts that return don't stop a group that works. In the last two rows, a voter keeps its journal, and
+//! the operator decides which group ends. The committed ops of both groups merge by replication.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::group::VoterId;
+use causeway_protocol::format::group::reports::{Standing, VoterReport};
+
+use super::membership::holds_for_majority;
+use crate::reports::{MAX_AGE, VoterReports};
+
+/// A group, as those of its members describe it that answer.
+pub(super) struct ReportedGroup<'a> {
+    pub(super) id: u64,
+    members: Vec<&'a VoterReport>,
+    /// The voters by the most advanced log; `None` if all members run release 0.6.0.
+    voters: Option<&'a [Vec<VoterId>]>,
+}
+
+impl<'a> ReportedGroup<'a> {
+    pub(super) fn of(id: u64, reports: &'a VoterReports<'_>) -> Self {
+        let members = Vec::from_iter(reports.all().filter(|report| report.group.is_some_and(|at| at.id == id)));
+        let telling = members.iter().filter(|member| member.voters.is_some());
+        let most_advanced = telling.max_by_key(|member| member.group.map(|at| at.last));
+        Self { id, voters: most_advanced.and_then(|member| member.voters.as_deref()), members }
+    }
+
+    /// Returns the groups that peers report, except for this one.
+    pub(super) fn others(&self, reports: &'a VoterReports<'_>) -> Vec<Self> {
+        let ids = reports.peers().filter_map(|peer| peer.group).map(|at| at.id);
+        let others: BTreeSet<_> = ids.filter(|id| *id != self.id).collect();
+        others.into_iter().map(|id| Self::of(id, reports)).collect()
+    }
+
+    pub(super) fn supersedes(&self, other: &Self) -> bool {
+        self.has_voter_of(other) && !other.has_voter_of(self)
+    }
+
+    fn has_voter_of(&self, other: &Self) -> bool {
+        self.nodes().any(|node| self.counts_on(node) && other.counts_on(node))
+    }
+
+    fn counts_on(&self, node: NodeId) -> bool {
+        match self.voters {
+            Some(voters) => voters.iter().flatten().any(|voter| voter.node == node),
+            None => self.nodes().any(|member| member == node),
+        }
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().map(|member| member.voter.node)
+    }
+
+    fn lives(&self) -> bool {
+        self.members.iter().any(|member| is_in_living_group(member))
+    }
+
+    fn has_primary(&self) -> bool {
+        self.members.iter().any(|member| member.standing == Standing::Led && !member.is_suspended)
+    }
+
+    fn is_active(&self) -> bool {
+        self.has_primary() || self.has_majority(|member| !member.is_suspended)
+    }
+
+    fn has_majority(&self, counts: impl Fn(&VoterReport) -> bool) -> bool {
+        let answers = |voter| self.members.iter().any(|member| member.voter == voter && counts(member));
+        let sets = self.voters.unwrap_or_default();
+        !sets.is_empty() && sets.iter().all(|voters| holds_for_majority(voters, answers))
+    }
+
+    fn yields_to(&self, rival: &Self) -> bool {
+        let wins_tie = !self.is_active() && rival.id > self.id && rival.has_majority(|_| true);
+        rival.supersedes(self) || (!self.supersedes(rival) && (rival.is_active() || wins_tie))
+    }
+}
+
+pub(super) fn is_in_living_group(report: &VoterReport) -> bool {
+    report.group.is_some_and(|position| !position.is_doomed)
+}
+
+/// The group to which a member yields.
+#[derive(Debug)]
+pub(crate) struct RivalGroup {
+    /// Its members that answer, in order.
+    pub(crate) nodes: Vec<NodeId>,
+    pub(crate) supersedes: bool,
+    /// Whether this node should leave its group now, so that the rival can admit it.
+    pub(crate) takes_this_node: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct RivalryRule {
+    /// The voters of this node's group at the last call; `None` before the first.
+    voters: Option<Vec<Vec<VoterId>>>,
+    /// For how long reports may still be older than these voters. Such a report can show a new voter in the group that it has left.
+    stale_for: Duration,
+}
+
+impl RivalryRule {
+    /// `awake` is how long the node has run since the last call.
+    pub(crate) fn update(&mut self, awake: Duration, reports: &VoterReports<'_>) -> Option<RivalGroup> {
+        let own = reports.own.group.map(|position| ReportedGroup::of(position.id, reports));
+        let voters = own.as_ref().and_then(|own| own.voters).unwrap_or_default();
+        let has_changed = self.voters.replace(voters.to_vec()).is_some_and(|before| before != voters);
+        self.stale_for = if has_changed { MAX_AGE } else { self.stale_for.saturating_sub(awake) };
+
+        let own = own.filter(|_| is_in_living_group(&reports.own))?;
+        let rivals = own.others(reports).into_iter().filter(|rival| rival.lives() && own.yields_to(rival));
+        let rival = rivals.max_by_key(ReportedGroup::has_primary)?;
+        let supersedes = rival.supersedes(&own);
+        let has_no_vote = !voters.is_empty() && !voters.iter().any(|set| set.contains(&reports.own.voter));
+        Some(RivalGroup {
+            nodes: Vec::from_iter(rival.nodes().collect::<BTreeSet<_>>()),
+            supersedes,
+            takes_this_node: (supersedes || has_no_vote) && rival.has_primary() && self.stale_for.is_zero(),
+        })
+    }
+}
