@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use causeway_checker::linearizability::{Command, Reply};
-use causeway_consensus::WriteRoute;
+use causeway_consensus::{RunMode, WriteRoute};
 use causeway_protocol::format::forwarding::BatchOutcome;
 use tokio::time::timeout;
 
@@ -60,6 +60,7 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
 pub(crate) async fn write_at_primary(process: Arc<Process>) {
     let Some(proposal) = process.group().proposal() else { return };
     let request = process.history.lock().begin_write(Some(Command::TakeId), 0);
+    process.history.lock().begin_run(request.number, &process, &RunMode::Proposed(proposal.clone()));
     if let Ok((reply, _)) = commands::on_draft(&process, &proposal, &request, Command::TakeId).await {
         count("write without a client");
         process.history.lock().note_replies(&request, &[reply], |_| None);

@@ -25,17 +25,17 @@ use crate::machine::Machine;
 use crate::network::Network;
 use crate::process::{Configuration, Process, Surroundings};
 use crate::recorder::{self, Millis, Record, count_if, now, say, violate};
-use crate::schedule::{MACHINES, NodeSet, Schedule, Settings, Step};
+use crate::schedule::{MACHINES, NodeSet, Schedule, ScheduleKind, Settings, Step};
 use crate::volume::Volume;
 
-const ROUND_MS: Millis = 10;
+pub(crate) const ROUND_MS: Millis = 10;
 /// How often the conditions are judged between faults.
 const JUDGE_MS: Millis = 50;
 /// Clients are busy so long before and after each step, and otherwise write seldom.
 const BURST_MS: Millis = 120;
 const MAX_WRITERS_OF_NODE: usize = 3;
 /// How long a cluster without faults may take to become whole again.
-const RECOVERY_MS: Millis = 30_000;
+pub(crate) const RECOVERY_MS: Millis = 30_000;
 
 pub(crate) struct Cluster {
     pub(crate) settings: Settings,
@@ -61,9 +61,16 @@ pub(crate) fn play(schedule: &Schedule, is_traced: bool) -> Record {
     // The panic hook records the violation.
     let _ = catch_unwind(AssertUnwindSafe(|| {
         let mut cluster = Cluster::new(schedule.settings.clone());
-        cluster.play_steps(&schedule.steps);
-        cluster.recover();
-        cluster.bring_back_removed_nodes();
+        match schedule.kind {
+            ScheduleKind::Faults => {
+                cluster.play_steps(&schedule.steps, 12);
+                cluster.recover();
+                cluster.bring_back_removed_nodes();
+            }
+            ScheduleKind::Superseded => cluster.play_superseded_group(&schedule.steps),
+            ScheduleKind::Rivals => cluster.play_rival_groups(&schedule.steps),
+            ScheduleKind::Undone => cluster.play_undone_removal(&schedule.steps),
+        }
     }));
     recorder::end()
 }
@@ -113,7 +120,8 @@ impl Cluster {
         }
     }
 
-    fn play_steps(&mut self, steps: &[Step]) {
+    /// Around each step, each node gets a client in one of `burst_rounds`.
+    pub(crate) fn play_steps(&mut self, steps: &[Step], burst_rounds: u32) {
         let mut next = 0;
         while (next < steps.len() || now() < self.healed_at) && !recorder::has_violation() {
             while let Some(step) = steps.get(next).filter(|step| step.at <= now()) {
@@ -124,7 +132,7 @@ impl Cluster {
             }
             let is_near = |at: Millis| at.abs_diff(now()) < BURST_MS;
             let is_burst = steps.iter().any(|step| is_near(step.at) || is_near(step.at + step.lasts + BURST_MS));
-            self.send_clients(if is_burst { 12 } else { 200 });
+            self.send_clients(if is_burst { burst_rounds } else { 200 });
             self.play_round();
         }
     }
@@ -201,7 +209,7 @@ impl Cluster {
     }
 
     /// Returns the group of a node whose journal shows it as a voter, with the nodes of the list as the only others.
-    fn group_of_voter(&self, node: usize) -> Option<u64> {
+    pub(crate) fn group_of_voter(&self, node: usize) -> Option<u64> {
         let files = self.machines[node].disk.files.lock();
         let StoredVoters { group, own, voters } = files.voters.as_ref()?;
         let is_list = |voters: &Vec<VoterId>| {
@@ -232,7 +240,7 @@ impl Cluster {
     }
 
     /// After the last fault, the cluster must become whole, answer a write at each node, and converge.
-    fn recover(&mut self) {
+    pub(crate) fn recover(&mut self) {
         say(|| "all faults have ended".to_owned());
         let healed = now();
         while let Some(lack) = self.lack_of_service(healed) {

@@ -1,6 +1,33 @@
 //! The rare situations that a long run must contain.
 
-pub(crate) const SITUATIONS: &[&str] = &[
+use clap::ValueEnum;
+
+use crate::schedule::ScheduleKind;
+
+pub(crate) fn situations(kind: ScheduleKind) -> &'static [&'static str] {
+    match kind {
+        ScheduleKind::Faults => OF_FAULTS,
+        ScheduleKind::Superseded => &[
+            "superseded group returns",
+            "lost group writes",
+            "group left for a rival",
+            "doomed group left",
+            "write answered",
+            "history judged",
+            "history excused",
+        ],
+        ScheduleKind::Rivals => {
+            &["operator ends one of two groups", "lost group writes", "group left for a rival", "history judged"]
+        }
+        ScheduleKind::Undone => &["removal undone", "doomed group left", "append in conflict", "history judged"],
+    }
+}
+
+pub(crate) fn is_listed(situation: &str) -> bool {
+    ScheduleKind::value_variants().iter().any(|kind| situations(*kind).contains(&situation))
+}
+
+const OF_FAULTS: &[&str] = &[
     // Clients.
     "write answered",
     "write refused",
@@ -62,7 +89,8 @@ pub(crate) const SITUATIONS: &[&str] = &[
 ];
 
 /// Words of the product's log, and the situation that they show. No verdict depends on them.
-pub(crate) const LOGGED: [(&str, &str); 8] = [
+pub(crate) const LOGGED: [(&str, &str); 9] = [
+    ("joins another group", "group left for a rival"),
     ("leaves its group", "doomed group left"),
     ("founds a group", "group founded"),
     ("because its disk takes no writes", "handover: hung disk"),

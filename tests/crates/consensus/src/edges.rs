@@ -33,6 +33,8 @@ const RETURN_MS: Millis = 6_500;
 pub(crate) struct Edges {
     has_early_fault: bool,
     restarted: NodeSet,
+    /// The nodes of the last list that the operator removes by mistake.
+    pub(crate) removed_for_a_while: NodeSet,
     /// When each node could last not call each other one.
     last_parted: [[Millis; MACHINES]; MACHINES],
 }
@@ -56,7 +58,9 @@ impl Cluster {
         for (node, machine) in self.machines.iter().enumerate() {
             let running = machine.running.as_ref();
             self.edges.restarted.0 |= u8::from(running.is_some_and(|it| it.clock.started >= CALM_MS)) << node;
-            if self.settings.last_list.has(node) && running.is_some_and(|it| it.process.is_removed()) {
+            if self.settings.last_list.without(self.edges.removed_for_a_while).has(node)
+                && running.is_some_and(|it| it.process.is_removed())
+            {
                 violate("removed", format!("node{node} has left the service"));
             }
             let active = running.filter(|it| it.configuration.is_ordered && !machine.is_frozen());
@@ -69,6 +73,7 @@ impl Cluster {
                 self.edges.last_parted[peer][node] = now;
             }
         }
+        self.note_lost_group(&self.edges.last_parted);
         let mut history = self.history.lock();
         history.in_touch = self
             .edges
@@ -108,7 +113,7 @@ impl Cluster {
         }
     }
 
-    fn play_for(&mut self, length: Millis) {
+    pub(crate) fn play_for(&mut self, length: Millis) {
         let end = now() + length;
         self.judge_availability();
         while now() < end && !recorder::has_violation() {

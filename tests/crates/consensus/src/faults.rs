@@ -17,7 +17,7 @@ impl Cluster {
     }
 
     /// Only aims a fault, so it may trust the nodes.
-    fn resolve(&self, target: Target) -> usize {
+    pub(crate) fn resolve(&self, target: Target) -> usize {
         let led_term = |node: &usize| self.machines[*node].process()?.led_term();
         let primary = self.used().iter().max_by_key(led_term).unwrap_or(self.previous_target);
         let followers = Vec::from_iter(self.used().iter().filter(|node| *node != primary));
@@ -54,6 +54,7 @@ impl Cluster {
             Action::BackUp => return self.back_up(),
             Action::RestoreAll { is_fresh } => self.restore_all(is_fresh, lasts),
             Action::Reconfigure => self.reconfigure(node, lasts),
+            Action::ListAgain { removed } => self.configure(node, removed),
             Action::Retire => {
                 machine.starts_at = None;
                 if fastrand::bool() {

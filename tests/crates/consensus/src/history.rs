@@ -7,6 +7,7 @@ use causeway_consensus::RunMode;
 
 use crate::process::Process;
 use crate::recorder::{Millis, count, count_if, violate};
+use crate::returns::LostGroup;
 use crate::schedule::{MACHINES, NodeSet};
 
 const MAX_OPERATIONS: usize = 40;
@@ -75,6 +76,7 @@ pub(crate) struct History {
     pub(crate) in_touch: [NodeSet; MACHINES],
     /// Whether each majority has a node with a confirmed time, and at most one clock is wrong.
     pub(crate) owes_right_time: bool,
+    pub(crate) lost_group: Option<LostGroup>,
 }
 
 impl History {
@@ -145,6 +147,13 @@ impl History {
         let request = &mut self.requests[number];
         request.runner = Some(process.node);
         let is_allowed = match mode {
+            RunMode::Proposed(_) if let Some(lost) = &mut self.lost_group => {
+                // A client of a lost host may still wait with keys that have ended.
+                if !lost.judge_run(process) && request.key_set >= self.first_open_set {
+                    return request.clone();
+                }
+                true
+            }
             RunMode::Proposed(_) => return request.clone(),
             RunMode::Unordered if process.peers.is_empty() => {
                 count("write of a node without peers");

@@ -5,6 +5,7 @@
 //! - A [`machine`] has a [`disk`] and a [`process`], whose [`owner`] feeds the replica. Processes meet on the [`network`].
 //! - [`clients`] send [`commands`], and the [`history`] of their replies must be linearizable.
 //! - [`availability`] judges how soon there is a primary, and [`edges`] judges removed nodes, writes apart and clocks.
+//! - [`returns`] has the other kinds of schedules, in which removed nodes are listed again.
 //! - The [`recorder`] has the trace, the violation and the [`coverage`].
 //!
 //! This program must not use the machine's clock, a thread within a run, or the order of a hash map.
@@ -45,6 +46,7 @@ mod network;
 mod owner;
 mod process;
 mod recorder;
+mod returns;
 mod schedule;
 
 // These come from the other simulation. As a dependency, all of it would be built again with this package's flags.
@@ -65,7 +67,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use clap::{Args, Parser};
 use parking_lot::Mutex;
 use recorder::Record;
-use schedule::Action;
+use schedule::{Action, ScheduleKind};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -85,6 +87,9 @@ enum Arguments {
     Show {
         /// The seed.
         seed: u64,
+        /// The kind of schedule.
+        #[arg(long, default_value = "faults")]
+        kind: ScheduleKind,
         /// Play only the faults with these numbers, separated by commas. Default: all.
         #[arg(long, value_delimiter = ',', num_args = 0..)]
         only: Option<Vec<usize>>,
@@ -99,6 +104,9 @@ struct RunOptions {
     /// How many seeds to play.
     #[arg(default_value_t = 1_000)]
     schedules: u64,
+    /// The kind of schedules.
+    #[arg(long, default_value = "faults")]
+    kind: ScheduleKind,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     first: u64,
@@ -129,9 +137,9 @@ fn main() -> ExitCode {
             recorder::install(false);
             run(&options)
         }
-        Arguments::Show { seed, only, library } => {
+        Arguments::Show { seed, kind, only, library } => {
             recorder::install(library);
-            let Record { trace, violation, .. } = play(seed, only.as_deref(), true);
+            let Record { trace, violation, .. } = play(kind, seed, only.as_deref(), true);
             print!("{}", trace.unwrap_or_default());
             violation.inspect(|violation| println!("breaks '{}': {}", violation.property, violation.message)).is_none()
         }
@@ -140,8 +148,8 @@ fn main() -> ExitCode {
 }
 
 /// `only` has the numbers of the faults to play. The operator's steps always stay, because the end is judged by them.
-fn play(seed: u64, only: Option<&[usize]>, is_traced: bool) -> Record {
-    let mut schedule = schedule::generate(seed);
+fn play(kind: ScheduleKind, seed: u64, only: Option<&[usize]>, is_traced: bool) -> Record {
+    let mut schedule = schedule::generate(kind, seed);
     let mut numbers = 0..;
     schedule.steps.retain(|step| {
         let is_chosen = numbers.next().is_some_and(|number| only.is_none_or(|only| only.contains(&number)));
@@ -161,7 +169,7 @@ fn run(options: &RunOptions) -> bool {
     if let Some((seed, violation)) = failing.first_key_value().filter(|_| !options.keep_going) {
         println!("seed {seed} breaks '{}': {}", violation.property, violation.message);
         if !options.no_shrink {
-            print_fewer_steps(*seed, violation.property);
+            print_fewer_steps(options.kind, *seed, violation.property);
         }
         return false;
     }
@@ -171,10 +179,11 @@ fn run(options: &RunOptions) -> bool {
         "{schedules} schedules, {hours:.1} simulated cluster-hours, in {seconds:.1} s: {} violations",
         failing.len()
     );
-    for situation in coverage::SITUATIONS {
+    let situations = coverage::situations(options.kind);
+    for situation in situations {
         println!("  {:>12}  {situation}", coverage.get(situation).unwrap_or(&0));
     }
-    let missing = Vec::from_iter(coverage::SITUATIONS.iter().copied().filter(|it| !few && !coverage.contains_key(it)));
+    let missing = Vec::from_iter(situations.iter().copied().filter(|it| !few && !coverage.contains_key(it)));
     if !missing.is_empty() {
         println!("these never occurred: {}", missing.join(", "));
     }
@@ -184,8 +193,10 @@ fn run(options: &RunOptions) -> bool {
 fn play_some(options: &RunOptions, next: &AtomicU64, totals: &Mutex<Totals>) {
     let end = options.first + options.schedules;
     for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < end) {
-        let mut record = play(seed, None, false);
-        if seed.is_multiple_of(REPEATED_SEEDS) && play(seed, None, true).fingerprint() != record.fingerprint() {
+        let mut record = play(options.kind, seed, None, false);
+        if seed.is_multiple_of(REPEATED_SEEDS)
+            && play(options.kind, seed, None, true).fingerprint() != record.fingerprint()
+        {
             let message = "a second run, with a trace, has other calls or other times".to_owned();
             record.violation =
                 Some(causeway_checker::Violation { property: "repeatable", events: Vec::new(), message });
@@ -205,10 +216,15 @@ fn play_some(options: &RunOptions, next: &AtomicU64, totals: &Mutex<Totals>) {
     }
 }
 
-fn print_fewer_steps(seed: u64, property: &str) {
-    let steps = schedule::generate(seed).steps.len();
-    let fails = |only: &[usize]| play(seed, Some(only), false).violation.is_some_and(|it| it.property == property);
+fn print_fewer_steps(kind: ScheduleKind, seed: u64, property: &str) {
+    let steps = schedule::generate(kind, seed).steps.len();
+    let fails =
+        |only: &[usize]| play(kind, seed, Some(only), false).violation.is_some_and(|it| it.property == property);
     let needed = Vec::from_iter(shrink::shrink(steps, fails).iter().map(usize::to_string));
     println!("{} of its {steps} steps are enough. To see it happen:", needed.len());
-    println!("  simulate-consensus show {seed} --only {}", needed.join(","));
+    println!(
+        "  simulate-consensus show {seed} --kind {} --only {}",
+        format!("{kind:?}").to_lowercase(),
+        needed.join(",")
+    );
 }

@@ -14,7 +14,7 @@ use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Metadata, Subscriber, span};
 
-use crate::coverage::{LOGGED, SITUATIONS};
+use crate::coverage::{self, LOGGED};
 
 /// Milliseconds since the run began.
 pub(crate) type Millis = u64;
@@ -102,7 +102,7 @@ pub(crate) fn digest(bytes: &[u8]) {
 }
 
 pub(crate) fn count(situation: &'static str) {
-    debug_assert!(SITUATIONS.contains(&situation), "'{situation}' is not in the list");
+    debug_assert!(coverage::is_listed(situation), "'{situation}' is not in the list");
     RECORD.with_borrow_mut(|record| *record.coverage.entry(situation).or_default() += 1);
 }
 

@@ -9,6 +9,7 @@ use crate::disk::DiskFault;
 use crate::episodes::{edge_episode, lone_episode, narrow_majority, wrong_clock};
 use crate::network::LinkFault;
 use crate::recorder::Millis;
+use crate::returns;
 
 /// Node ids are below this.
 pub(crate) const MACHINES: usize = 6;
@@ -20,6 +21,10 @@ pub(crate) struct NodeSet(pub(crate) u8);
 impl NodeSet {
     pub(crate) const ALL: Self = Self((1 << MACHINES) - 1);
 
+    pub(crate) fn of(node: usize) -> Self {
+        Self(1 << node)
+    }
+
     pub(crate) fn has(self, node: usize) -> bool {
         self.0 & 1 << node != 0
     }
@@ -30,6 +35,10 @@ impl NodeSet {
 
     pub(crate) fn len(self) -> usize {
         self.0.count_ones() as usize
+    }
+
+    pub(crate) fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
     }
 
     pub(crate) fn without(self, other: Self) -> Self {
@@ -133,6 +142,10 @@ pub(crate) enum Action {
     },
     /// Restarts or starts the target with the last list and with ordered databases.
     Reconfigure,
+    /// Restarts or starts the target with the list to which removed nodes have returned.
+    ListAgain {
+        removed: NodeSet,
+    },
     /// Stops the target for good.
     Retire,
     /// Replaces the directory by its older copy. The design promises only convergence after this, and after the next.
@@ -148,7 +161,20 @@ pub(crate) struct Step {
     pub(crate) action: Action,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum ScheduleKind {
+    /// Faults of all kinds, and changes of the members.
+    Faults,
+    /// Lost hosts return with a group that is superseded.
+    Superseded,
+    /// Lost hosts return, and neither group is superseded.
+    Rivals,
+    /// A node is removed by mistake, and listed again.
+    Undone,
+}
+
 pub(crate) struct Schedule {
+    pub(crate) kind: ScheduleKind,
     pub(crate) seed: u64,
     pub(crate) settings: Settings,
     /// In the order of their times.
@@ -176,31 +202,45 @@ pub(crate) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.usize(..choices.len())]
 }
 
-pub(crate) fn generate(seed: u64) -> Schedule {
-    let rng = &mut Rng::with_seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+pub(crate) fn rng_of(seed: u64) -> Rng {
+    Rng::with_seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+}
+
+impl Settings {
+    pub(crate) fn draw(rng: &mut Rng, [staying, coming, going]: [usize; 3]) -> Self {
+        let mut nodes: [usize; MACHINES] = std::array::from_fn(|node| node);
+        rng.shuffle(&mut nodes);
+        Self {
+            first_list: nodes[..going + staying].iter().copied().collect(),
+            last_list: nodes[going..going + staying + coming].iter().copied().collect(),
+            names_removed: going >= staying || rng.bool(),
+            starts_unordered: false,
+            needs_majority: rng.u32(..4) > 0,
+            lists_ids: rng.bool(),
+            log_period: Duration::from_millis(pick(rng, &[300, 1_500, 30_000, 30_000])),
+            log_bytes: pick(rng, &[4 << 10, 32 << 20, 32 << 20, 32 << 20]),
+            link_ms: pick(rng, &[2, 10, 40, 80]),
+            disk_ms: pick(rng, &[2, 10, 30]),
+            large_replies_percent: pick(rng, &[3, 3, 3, 3, 3, 70]),
+            has_rough_clocks: rng.u32(..4) == 0,
+        }
+    }
+}
+
+pub(crate) fn generate(kind: ScheduleKind, seed: u64) -> Schedule {
+    if kind != ScheduleKind::Faults {
+        return returns::generate(kind, seed);
+    }
+    let rng = &mut rng_of(seed);
     let story = rng.u32(..100);
     let [staying, coming, going] = if story < 25 { pick(rng, &CHANGES) } else { [pick(rng, &SIZES), 0, 0] };
-    let mut nodes: [usize; MACHINES] = std::array::from_fn(|node| node);
-    rng.shuffle(&mut nodes);
-    let mut settings = Settings {
-        first_list: nodes[..going + staying].iter().copied().collect(),
-        last_list: nodes[going..going + staying + coming].iter().copied().collect(),
-        names_removed: going >= staying || rng.bool(),
-        starts_unordered: (25..31).contains(&story),
-        needs_majority: rng.u32(..4) > 0,
-        lists_ids: rng.bool(),
-        log_period: Duration::from_millis(pick(rng, &[300, 1_500, 30_000, 30_000])),
-        log_bytes: pick(rng, &[4 << 10, 32 << 20, 32 << 20, 32 << 20]),
-        link_ms: pick(rng, &[2, 10, 40, 80]),
-        disk_ms: pick(rng, &[2, 10, 30]),
-        large_replies_percent: pick(rng, &[3, 3, 3, 3, 3, 70]),
-        has_rough_clocks: rng.u32(..4) == 0,
-    };
+    let mut settings =
+        Settings { starts_unordered: (25..31).contains(&story), ..Settings::draw(rng, [staying, coming, going]) };
     if story >= 70 {
         let is_edge = story >= 92 && staying >= 3;
         let mut steps = if is_edge { edge_episode(rng, &mut settings) } else { lone_episode(rng, settings.first_list) };
         steps.sort_by_key(|step| step.at);
-        return Schedule { seed, settings, steps };
+        return Schedule { kind, seed, settings, steps };
     }
     let mut steps = faults(rng, settings.first_list);
     let end = steps.last().map_or(0, |last| last.at) + 2_000;
@@ -227,7 +267,7 @@ pub(crate) fn generate(seed: u64) -> Schedule {
         steps.extend(operator_steps(rng, &settings));
     }
     steps.sort_by_key(|step| step.at);
-    Schedule { seed, settings, steps }
+    Schedule { kind, seed, settings, steps }
 }
 
 /// Each node gets its last configuration, in any order.
@@ -273,11 +313,11 @@ fn length(rng: &mut Rng) -> Millis {
     rng.u64(least..most)
 }
 
-fn target(rng: &mut Rng) -> Target {
+pub(crate) fn target(rng: &mut Rng) -> Target {
     if rng.bool() { Target::Primary } else { Target::Follower(rng.usize(..60)) }
 }
 
-fn action(rng: &mut Rng) -> Action {
+pub(crate) fn action(rng: &mut Rng) -> Action {
     use DiskFault::{Failing, Full, Hung, Slow, SlowJournal, StoreStalled};
     use LinkFault::{Answers, Calls, Flaky, Large, Packets, Pushes, Refused};
     match rng.u32(..100) {

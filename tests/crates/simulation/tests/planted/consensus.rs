@@ -17,13 +17,22 @@ const MEMBERSHIP: &str = "src/consensus/rules/membership.rs";
 const OPEN_BATCHES: &str = "src/consensus/open_batches.rs";
 const PROPOSER: &str = "src/consensus/proposer.rs";
 const REMOVALS: &str = "src/protocol/replica/members.rs";
+const RIVALRY: &str = "src/consensus/rules/rivalry.rs";
 const SIDE: &str = "src/consensus/rules/side.rs";
 const STANDING: &str = "src/consensus/rules/standing.rs";
 const SUBMISSION: &str = "src/consensus/submission.rs";
 const TERM: &str = "src/consensus/term.rs";
 const WATCHDOG: &str = "src/consensus/watchdog.rs";
 
-pub(crate) const CONSENSUS_BUGS: &[Bug] = &[
+/// The bugs, and the options of the simulator that find them.
+pub(crate) const CONSENSUS_SUITES: [(&[Bug], &[&str]); 4] = [
+    (FAULTS_BUGS, &[]),
+    (SUPERSEDED_BUGS, &["--kind", "superseded"]),
+    (RIVALS_BUGS, &["--kind", "rivals"]),
+    (UNDONE_BUGS, &["--kind", "undone"]),
+];
+
+const FAULTS_BUGS: &[Bug] = &[
     // Propose and apply. Two guards keep a draft in its term, and each covers the other.
     bug("draft-proposed-in-a-later-term", PROPOSER)
         .replace("«WriteOption::expect_leader(term)»", "WriteOption::default()"),
@@ -86,3 +95,11 @@ pub(crate) const CONSENSUS_BUGS: &[Bug] = &[
     bug("hung-disk-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
     bug("lost-entries-not-noticed", WATCHDOG).replace("«now - *since > *limit»", "false"),
 ];
+
+const SUPERSEDED_BUGS: &[Bug] =
+    &[bug("superseded-group-goes-on", RIVALRY).replace("«rival.lives() && own.yields_to(rival)»", "false")];
+
+const RIVALS_BUGS: &[Bug] = &[bug("both-rivals-write", RIVALRY).replace("«rival.is_active() || wins_tie»", "false")];
+
+const UNDONE_BUGS: &[Bug] =
+    &[bug("removed-node-drops-its-tail", LIFECYCLE).replace("..«last_state» }", "without_group(last_state.own)")];

@@ -22,7 +22,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use bugs::{BUGS, Bug};
-use consensus::CONSENSUS_BUGS;
+use consensus::CONSENSUS_SUITES;
 use plant::planted;
 
 /// How many schedules the simulation may need to find a bug.
@@ -55,7 +55,7 @@ fn read(file: &str) -> String {
 }
 
 fn all_bugs() -> impl Iterator<Item = &'static Bug> {
-    SUITES.into_iter().flat_map(|(bugs, _)| bugs)
+    SUITES.into_iter().chain(CONSENSUS_SUITES).flat_map(|(bugs, _)| bugs)
 }
 
 /// Returns the name of each bug once.
@@ -65,7 +65,7 @@ fn names(bugs: &[Bug]) -> impl Iterator<Item = &'static str> {
 
 #[test]
 fn every_planted_bug_changes_its_files() {
-    for (file, text) in planted(all_bugs().chain(CONSENSUS_BUGS), read) {
+    for (file, text) in planted(all_bugs(), read) {
         assert_ne!(text, read(&file));
     }
     assert!(names(BUGS).count() >= 20);
@@ -80,7 +80,7 @@ fn every_bug_is_found() {
 #[test]
 #[ignore = "it compiles the protocol and the simulators again"]
 fn every_bug_of_the_consensus_group_is_found() {
-    assert_all_are_found(&[(CONSENSUS_BUGS, &[])], CONSENSUS_SEEDS, &SIMULATORS.join("simulate-consensus"));
+    assert_all_are_found(&CONSENSUS_SUITES, CONSENSUS_SEEDS, &SIMULATORS.join("simulate-consensus"));
 }
 
 fn assert_all_are_found(suites: &[(&[Bug], &[&str])], seeds_file: &str, simulator: &Path) {
@@ -133,7 +133,7 @@ fn copy_with_bugs() -> PathBuf {
     for part in ["Cargo.toml", "Cargo.lock", "benches", "clients", "tests/it", "tests/system"] {
         std::os::unix::fs::symlink(root().join(part), copy.join(part)).unwrap();
     }
-    for (file, text) in planted(all_bugs().chain(CONSENSUS_BUGS), read) {
+    for (file, text) in planted(all_bugs(), read) {
         std::fs::write(copy.join(file), text).unwrap();
     }
     copy
