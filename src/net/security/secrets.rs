@@ -22,13 +22,16 @@ pub use provide::{SecretOrigin, new_secret, provide, write_atomically};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 pub use tls::{TlsFiles, clean_pem, read_tls, start_tls};
 use tokio::task::spawn_blocking;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::security::auth::{ClientAccess, InvalidSecrets, InvalidTokens, Keyring, Secrets, SharedKeyring, Tokens};
 use crate::security::tls::InvalidTlsFile;
 
 /// How often the node checks whether a file has changed.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A file whose check takes longer counts as invalid, because the node misses its changes.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limit of a file with secrets.
 const MAX_BYTES: u64 = 64 << 10;
@@ -230,15 +233,28 @@ impl FileWatch {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            // The file may be on a network file system that hangs.
-            let checked = spawn_blocking(move || {
-                self.check();
-                self
-            });
-            // An error means that the check panicked, or that the runtime is shutting down.
-            let Ok(watch) = checked.await else { return };
+            let Some(watch) = self.check_off_thread().await else { return };
             self = watch;
         }
+    }
+
+    /// The files may be on a network file system that hangs. Returns `None` if the check panicked, or the runtime is shutting down.
+    async fn check_off_thread(mut self) -> Option<Self> {
+        let paths = self.paths.clone();
+        let invalid_gauge = self.invalid_gauge.clone();
+        let mut checked = spawn_blocking(move || {
+            self.check();
+            self
+        });
+        if let Ok(checked) = timeout(READ_TIMEOUT, &mut checked).await {
+            return checked.ok();
+        }
+        tracing::error!(?paths, "the read of a file hangs: the node keeps the previous content");
+        invalid_gauge.set(1);
+        let mut watch = checked.await.ok()?;
+        // Only a further read resets the gauge.
+        watch.read.clear();
+        Some(watch)
     }
 
     /// Reads changed files, once two checks in a row have seen them in the same state.
