@@ -40,7 +40,8 @@ fn remedy(error: &io::Error) -> String {
             );
         }
         (ErrorKind::ReadOnlyFilesystem, _) => "mount its file system for writing, or choose another data directory",
-        (ErrorKind::StorageFull | ErrorKind::QuotaExceeded, _) => "free space on its file system, or enlarge it",
+        (ErrorKind::StorageFull, _) => "free space on its file system, or enlarge it",
+        (ErrorKind::QuotaExceeded, _) => "free space on its file system, or raise the quota",
         (ErrorKind::FileTooLarge, _) => "raise the limit for the size of files (ulimit -f)",
         (_, Some(Errno::MFILE | Errno::NFILE)) => "raise the limit for open files (ulimit -n)",
         (ErrorKind::NotFound, _) => "put it back, and keep other programs from changing the data directory",
@@ -52,6 +53,11 @@ fn remedy(error: &io::Error) -> String {
         _ => "check its disk and its mount (dmesg)",
     };
     remedy.to_owned()
+}
+
+/// Whether the disk is full, or a quota is used up.
+pub(super) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
 /// Adds the file and a remedy to an error, unless it has them. The kind stays.

@@ -23,7 +23,7 @@ impl UnfinishedTables {
     ) -> lsm_tree::Result<io::Result<()>> {
         let first_of_work = tree.next_table_id();
         match work() {
-            Err(lsm_tree::Error::Io(error)) if error.kind() == io::ErrorKind::StorageFull && knows_its_list(tree) => {
+            Err(lsm_tree::Error::Io(error)) if files::is_out_of_space(&error) && knows_its_list(tree) => {
                 let mut first = self.first.lock();
                 *first = Some(first.map_or(first_of_work, |earlier| earlier.min(first_of_work)));
                 Ok(Err(error))
