@@ -25,7 +25,7 @@ use causeway_node::{
 };
 use causeway_observability::findings;
 use causeway_observability::metrics::{self, NodeMetrics};
-use causeway_observability::telemetry::{LogFormat, Telemetry, TelemetryError};
+use causeway_observability::telemetry::{LogFormat, LogQueue, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions, Seed};
 use causeway_protocol::types::RemovalBudgets;
 use causeway_replication::SenderOptions;
@@ -47,7 +47,7 @@ use self::signals::Signals;
 const REVISION: Option<&str> = option_env!("CAUSEWAY_REVISION");
 
 /// A stop takes at most five seconds, after the node has resigned from ordered writes. These are the limits for requests
-/// in progress, the last commit and the last spans.
+/// in progress, the last commit and the last spans. A log that nobody reads adds a second.
 const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
@@ -79,30 +79,43 @@ fn main() -> ExitCode {
     if let Some(command) = &line.command {
         return causeway_cli::run(command);
     }
+    let log = match LogQueue::start(io::stderr()) {
+        Ok(log) => log,
+        Err(error) => {
+            eprintln!("causeway: can't start the thread for the log: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    log.clone().log_panics();
     let sources = ConfigSources::of_process(line.node);
     let changes = ConfigWatch::new(sources.clone());
-    match config::load(&sources) {
-        Ok(config) => run(config, changes),
+    let code = match config::load(&sources) {
+        Ok(config) => run(config, changes, &log),
         Err(problems) => {
-            eprintln!("causeway: {problems}");
+            log.push(format!("causeway: {problems}\n"));
             if problems.0.iter().any(|problem| matches!(problem, ConfigProblem::Missing { .. })) {
-                eprintln!(
-                    "To try a node on this machine: causeway 0 8000 8000. All commands: causeway --help. All settings: causeway settings"
+                log.push(
+                    "To try a node on this machine: causeway 0 8000 8000. All commands: causeway --help. All settings: causeway settings\n"
                 );
             }
             ExitCode::from(2)
         }
-    }
+    };
+    log.wait_for_last_lines();
+    code
 }
 
-fn run(config: Config, changes: ConfigWatch) -> ExitCode {
-    let (runtime, telemetry) = match start_telemetry(&config) {
+fn run(config: Config, changes: ConfigWatch, log: &Arc<LogQueue>) -> ExitCode {
+    let (runtime, telemetry) = match start_telemetry(&config, log.clone()) {
         Ok(started) => started,
         Err(error) => {
-            eprintln!("causeway: {error}");
+            log.push(format!("causeway: {error}\n"));
             return ExitCode::FAILURE;
         }
     };
+    let registry = Registry::new();
+    log.register(&registry);
+    telemetry.register(&registry);
     if let Err(error) = secrets::keep_out_of_core_dumps() {
         warn!(%error, "a core dump of this process may have secrets in it");
     }
@@ -110,7 +123,7 @@ fn run(config: Config, changes: ConfigWatch) -> ExitCode {
         warn!(%error, "can't start the thread that gives freed memory back: this node may exceed its memory");
     }
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
-    let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry));
+    let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry, registry));
     // Nobody needs the remaining tasks any more, and they must not delay the exit.
     runtime.shutdown_background();
     outcome.unwrap_or_else(|error| {
@@ -120,11 +133,11 @@ fn run(config: Config, changes: ConfigWatch) -> ExitCode {
 }
 
 /// Starts the runtime and the telemetry. Nothing can be logged before.
-fn start_telemetry(config: &Config) -> Result<(Runtime, Telemetry), StartError> {
+fn start_telemetry(config: &Config, log: Arc<LogQueue>) -> Result<(Runtime, Telemetry), StartError> {
     let runtime = Runtime::new().map_err(system("can't start the runtime"))?;
     let inside = runtime.enter();
     let format = if config.logs_json { LogFormat::Json } else { LogFormat::Pretty };
-    let telemetry = Telemetry::init(config.node, &config.cluster, &config.log, format)?;
+    let telemetry = Telemetry::init(config.node, &config.cluster, &config.log, format, log)?;
     drop(inside);
     Ok((runtime, telemetry))
 }
@@ -134,10 +147,9 @@ async fn start_and_stop(
     config: Arc<Config>,
     changes: ConfigWatch,
     telemetry: Telemetry,
+    registry: Registry,
 ) -> Result<ExitCode, StartError> {
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
-    let registry = Registry::new();
-    telemetry.register(&registry);
     let options = node_options(&config)?;
     let metrics = Arc::new(NodeMetrics::register(&registry, options.clone(), REVISION));
     let observer: Arc<dyn Observer> = Arc::new(ObserverPair(telemetry.observer(), metrics.clone()));

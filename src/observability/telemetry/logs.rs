@@ -1,4 +1,4 @@
-//! Writes log lines to standard error, and passes `tracing` spans to OpenTelemetry.
+//! Formats log lines for standard error, and passes `tracing` spans to OpenTelemetry.
 
 use std::fmt;
 use std::io::IsTerminal;

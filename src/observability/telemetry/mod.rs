@@ -1,7 +1,7 @@
 //! Telemetry: logs and spans.
 //!
 //! Work in progress has spans of the `tracing` library, and log lines are its events. [`Telemetry::init`] sends lines
-//! to standard error, with the ids of their span, and spans to a collector if one is configured ([`TraceOptions`]).
+//! to the [`LogQueue`], with the ids of their span, and spans to a collector if one is configured ([`TraceOptions`]).
 //! [`Telemetry`] also watches one node as its [`Observer`]. It logs once that a peer is away or back, and it continues
 //! the trace of a client's write with these spans:
 //!
@@ -22,6 +22,7 @@
 mod attempts;
 mod environment;
 mod exporter;
+mod log_queue;
 mod logs;
 mod observer;
 mod recorded;
@@ -38,6 +39,7 @@ use causeway_node::{NodeHandle, Observer};
 use causeway_protocol::causality::NodeId;
 pub use environment::TraceOptions;
 use exporter::{ExportHealth, WatchedExporter};
+pub use log_queue::LogQueue;
 pub use logs::{LogFormat, subscriber};
 use observer::TelemetryObserver;
 use opentelemetry::trace::{Link, SpanKind, TraceId, TracerProvider};
@@ -91,7 +93,13 @@ struct ExportPipeline {
 impl Telemetry {
     /// Sets up the logs of this process with a filter such as `info` or `causeway=debug,warn`, and its traces with
     /// OpenTelemetry's variables. Call this once in a process, on a tokio runtime that lasts until the shutdown.
-    pub fn init(node: NodeId, cluster: &str, filter: &str, format: LogFormat) -> Result<Self, TelemetryError> {
+    pub fn init(
+        node: NodeId,
+        cluster: &str,
+        filter: &str,
+        format: LogFormat,
+        log: Arc<LogQueue>,
+    ) -> Result<Self, TelemetryError> {
         let read = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
         let (traces, mut warnings) = TraceOptions::from_environment(read);
         let telemetry = match Self::start(node, cluster, traces) {
@@ -101,7 +109,7 @@ impl Telemetry {
             }
             started => started?,
         };
-        let (subscriber, filter_warnings) = subscriber(filter, format, std::io::stderr, telemetry.tracer());
+        let (subscriber, filter_warnings) = subscriber(filter, format, log, telemetry.tracer());
         subscriber.init();
         warnings.extend(filter_warnings.iter().map(|part| format!("CAUSEWAY_LOG: {part}")));
         warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

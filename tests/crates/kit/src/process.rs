@@ -5,14 +5,14 @@ use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::api::Api;
 use crate::command::succeed;
-use crate::{build_directory, free_port, until, usage};
+use crate::{HANG_TIMEOUT, build_directory, free_port, until, usage};
 
 /// How to start a node; can be used repeatedly.
 #[derive(Clone, Debug, Default)]
@@ -304,7 +304,27 @@ impl Process {
 
     /// Returns the log of all starts so far.
     pub fn log(&self) -> String {
+        self.wait_for_queued_lines();
         fs::read_to_string(&self.log_path).unwrap()
+    }
+
+    /// A node can answer a request before its thread `log` has written the lines about it. That thread sleeps once it is done.
+    fn wait_for_queued_lines(&self) {
+        let Some(thread) = self.threads("log").pop() else { return };
+        let is_busy =
+            |status: String| ["State:\tR", "State:\tD", "State:\tt"].iter().any(|state| status.contains(state));
+        let began = Instant::now();
+        while fs::read_to_string(thread.join("status")).is_ok_and(is_busy) && began.elapsed() < HANG_TIMEOUT {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Returns the folders in `/proc` of the threads whose names begin with `prefix`.
+    pub fn threads(&self, prefix: &str) -> Vec<PathBuf> {
+        let all = fs::read_dir(format!("/proc/{}/task", self.id())).into_iter().flatten().flatten();
+        let is_wanted =
+            |thread: &PathBuf| fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.starts_with(prefix));
+        all.map(|entry| entry.path()).filter(is_wanted).collect()
     }
 }
 
