@@ -407,6 +407,30 @@ tests:
               summary: "Traces of a have gaps: collector"
               runbook: docs/help/troubleshooting.md#findings
 
+  - name: a disk and a log that hang for a while
+    interval: 1m
+    input_series:
+      - {series: 'causeway_service_state{instance="a",state="stalled"}', values: '0 0 1 1 0x30'}
+      - {series: 'causeway_service_state{instance="a",state="serving"}', values: '1 1 0 0 1x30'}
+      - {series: 'causeway_lost_log_lines_total{instance="a"}', values: '0 0 7x30'}
+    alert_rule_test:
+      - alertname: CausewayDiskStalled
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, state: stalled}
+            exp_annotations:
+              summary: "The disk of a hangs"
+              runbook: docs/help/troubleshooting.md#findings
+      - {alertname: CausewayDiskStalled, eval_time: 5m}
+      - alertname: CausewayLogLinesLost
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "The log of a has a gap"
+              runbook: docs/help/troubleshooting.md#findings
+      - {alertname: CausewayLogLinesLost, eval_time: 20m}
+
   - name: a clock that is two hours behind, and a horizon that stands still
     interval: 1m
     input_series:

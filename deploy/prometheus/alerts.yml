@@ -33,6 +33,13 @@ groups:
           description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
           runbook: docs/help/troubleshooting.md#findings
 
+      - alert: CausewayDiskStalled
+        expr: causeway_service_state{state="stalled"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs"
+          runbook: docs/help/troubleshooting.md#findings
+
       - alert: CausewayDamage
         expr: causeway_damage == 1
         for: 2m
@@ -282,6 +289,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses unauthenticated peer requests: {{ $labels.reason }}"
           description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
+          runbook: docs/help/troubleshooting.md#findings
+
+      - alert: CausewayLogLinesLost
+        expr: increase(causeway_lost_log_lines_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The log of {{ $labels.instance }} has a gap"
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewaySpansLost

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Args)]
 pub struct HealthcheckArgs {
-    /// Asks GET /readyz/strict: the node must also have caught up with the peers that it reaches
+    /// Asks GET /readyz/strict: the node must also have caught up with the peers that it reaches, and its disk must not hang
     #[arg(long)]
     strict: bool,
     /// Checks this node instead: http://HOST:PORT (or https), HOST:PORT, or PORT on this machine

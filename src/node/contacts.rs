@@ -3,12 +3,17 @@
 //! A *boot* is a random number that a process chooses at its start. Unlike names, node ids and origins, no other cluster has it,
 //! not even one restored from a backup.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
+
+/// A removed node counts as running for so long after its last push. It repeats a refused push several times a second.
+const REMOVED_SENDER_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A boot. It is displayed as a hash, because the number also seeds hash tables that clients fill. `causeway copy` compares
 /// the hashes of different nodes, so all releases must compute the same.
@@ -25,6 +30,8 @@ impl fmt::Display for BootId {
 pub struct Contacts {
     own_boot: BootId,
     peers: Vec<Mutex<LastContact>>,
+    /// When each removed node last pushed to this one.
+    removed_senders: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 #[derive(Default)]
@@ -38,7 +45,21 @@ struct LastContact {
 
 impl Contacts {
     pub(super) fn new(own_boot: u64, peers: usize) -> Self {
-        Self { own_boot: BootId(own_boot), peers: (0..peers).map(|_| Mutex::default()).collect() }
+        Self {
+            own_boot: BootId(own_boot),
+            peers: (0..peers).map(|_| Mutex::default()).collect(),
+            removed_senders: Mutex::default(),
+        }
+    }
+
+    pub(super) fn note_removed_sender(&self, node: NodeId) {
+        self.removed_senders.lock().insert(node, Instant::now());
+    }
+
+    /// Returns the removed nodes that still push to this one.
+    pub(super) fn removed_senders(&self, now: Instant) -> Vec<NodeId> {
+        let senders = self.removed_senders.lock();
+        senders.iter().filter(|(_, heard)| now - **heard < REMOVED_SENDER_LIFETIME).map(|(node, _)| *node).collect()
     }
 
     pub(super) fn note_answer(&self, link: LinkId, boot: u64) {
@@ -81,5 +102,19 @@ impl Contacts {
     /// Returns the boot of each peer in the configured order, if the peer has answered since this node's start.
     pub fn peer_boots(&self) -> Vec<Option<BootId>> {
         self.peers.iter().map(|peer| peer.lock().boot).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removed_sender_counts_for_ten_seconds() {
+        let contacts = Contacts::new(0, 0);
+        contacts.note_removed_sender(NodeId(2));
+        let heard = contacts.removed_senders.lock()[&NodeId(2)];
+        assert_eq!(contacts.removed_senders(heard + Duration::from_millis(9_999)), [NodeId(2)]);
+        assert_eq!(contacts.removed_senders(heard + Duration::from_secs(10)), []);
     }
 }

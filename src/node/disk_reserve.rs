@@ -6,14 +6,18 @@
 //! for deletes, except for the last of it. All exempt writes together may add only a sixteenth of the reserve as new data
 //! until the disk has room again, so they don't use up the parts of the peers.
 //!
-//! Promises: threads that take space ask the disk, at most once in [`CHECK_INTERVAL_MS`], and never wait for each
-//! other. Bytes that were admitted since then are subtracted from its answer.
+//! Promises: threads that take space wait neither for each other nor for the disk, which may hang. A thread of its own asks the disk
+//! at each [`CHECK_INTERVAL`]. Bytes that were admitted since then are subtracted from its answer.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use causeway_protocol::replica::{DiskShortage, Op, Write};
+use causeway_util::background::PanicGuard;
 
 /// The most that deletes leave to flushes and compactions.
 const MAX_LAST_PART_BYTES: u64 = 256 << 20;
@@ -21,8 +25,8 @@ const MAX_LAST_PART_BYTES: u64 = 256 << 20;
 /// About what a key takes on the disk besides its name and value.
 const RECORD_BYTES: usize = 128;
 
-/// How long the disk's answer is used, in milliseconds.
-const CHECK_INTERVAL_MS: u64 = 200;
+/// How long the disk's answer is used.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The write would use the disk reserve; there may be more space later. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,9 +124,6 @@ pub(super) struct DiskReserve {
     min_free: u64,
     /// Returns the free bytes of the disk, less those of the writes that wait for it.
     ask: Box<dyn Fn() -> u64 + Send + Sync>,
-    started: Instant,
-    /// When to ask the disk again, in milliseconds since `started`.
-    next_check: AtomicU64,
     /// Free bytes, less those admitted since the disk was asked.
     free: AtomicU64,
     /// The free bytes that the largest refused write of a client needed; 0 once they were there.
@@ -141,8 +142,6 @@ impl DiskReserve {
         let reserve = Self {
             min_free,
             ask: Box::new(ask),
-            started: Instant::now(),
-            next_check: AtomicU64::new(0),
             free: AtomicU64::new(0),
             needed: AtomicU64::new(0),
             exempt_bytes: AtomicU64::new(0),
@@ -150,7 +149,7 @@ impl DiskReserve {
             asks_for_state: AtomicBool::new(false),
         };
         if min_free > 0 {
-            reserve.check(0);
+            reserve.check();
         }
         reserve
     }
@@ -167,11 +166,6 @@ impl DiskReserve {
         if self.min_free == 0 {
             return Ok(());
         }
-        self.take_for_at(self.started.elapsed().as_millis() as u64, demand)
-    }
-
-    fn take_for_at(&self, now: u64, demand: SpaceDemand) -> Result<(), DiskReserveReached> {
-        self.check(now);
         let SpaceDemand { bytes, spender, exempt_growth } = demand;
         let bytes = bytes as u64;
         let min_free = spender.must_leave(self.min_free);
@@ -234,18 +228,39 @@ impl DiskReserve {
         }
     }
 
-    /// Asks the disk if its last answer is too old.
-    fn check(&self, now: u64) {
-        let due = self.next_check.load(Ordering::Relaxed);
-        let next = now + CHECK_INTERVAL_MS;
-        let is_mine = || self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
-        if due <= now && is_mine() {
-            let free = (self.ask)();
-            self.free.store(free, Ordering::Relaxed);
-            if free >= self.min_free {
-                self.exempt_bytes.store(0, Ordering::Relaxed);
-            }
+    /// Asks the disk.
+    fn check(&self) {
+        let free = (self.ask)();
+        self.free.store(free, Ordering::Relaxed);
+        if free >= self.min_free {
+            self.exempt_bytes.store(0, Ordering::Relaxed);
         }
+    }
+}
+
+/// The thread that asks the disk for a reserve. It ends when this is dropped.
+pub(super) struct SpaceWatch {
+    stop: mpsc::Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl SpaceWatch {
+    pub(super) fn start(reserve: Arc<DiskReserve>) -> io::Result<Self> {
+        let (stop, stopped) = mpsc::channel();
+        let thread = thread::Builder::new().name("disk-space".to_owned()).spawn(move || {
+            let _guard = PanicGuard::new("the check of the disk's space");
+            while reserve.min_free > 0 && stopped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                reserve.check();
+            }
+        })?;
+        Ok(Self { stop, thread })
+    }
+
+    /// Waits until the thread has let go of the store.
+    pub(super) fn stop(self) {
+        drop(self.stop);
+        // The guard has reported a panic.
+        let _ = self.thread.join();
     }
 }
 
@@ -255,12 +270,8 @@ mod tests {
     use super::*;
 
     impl DiskReserve {
-        fn take_at(&self, now: u64, bytes: usize, spender: Spender) -> Result<(), DiskReserveReached> {
-            self.take_for_at(now, SpaceDemand { bytes, spender, exempt_growth: None })
-        }
-
-        fn takes_exempt(&self, now: u64, bytes: usize, growth: usize) -> bool {
-            self.take_for_at(now, SpaceDemand { bytes, spender: ClientWrite, exempt_growth: Some(growth) }).is_ok()
+        fn takes_exempt(&self, bytes: usize, growth: usize) -> bool {
+            self.take_for(SpaceDemand { bytes, spender: ClientWrite, exempt_growth: Some(growth) }).is_ok()
         }
     }
 
@@ -280,7 +291,7 @@ mod tests {
     #[test]
     fn reserve_holds_between_disk_checks() {
         let (reserve, ..) = reserve(130);
-        let take = |bytes| reserve.take_at(1, bytes, ClientWrite);
+        let take = |bytes| reserve.take(bytes, ClientWrite);
         assert_eq!(take(31), Err(DiskReserveReached { free: 130, min_free: 100 }), "too large for what is left");
         assert_eq!(take(20), Ok(()));
         assert_eq!(take(11), Err(DiskReserveReached { free: 110, min_free: 100 }));
@@ -295,53 +306,52 @@ mod tests {
         let parts =
             [(ClientWrite, 25, 100), (PeerWrite, 25, 75), (Touch, 13, 62), (PeerState, 12, 50), (Delete, 25, 25)];
         for (spender, bytes, min_free) in parts {
-            assert_eq!(reserve.take_at(1, bytes, spender), Ok(()));
-            assert_eq!(reserve.take_at(1, 1, spender), Err(DiskReserveReached { free: min_free, min_free }));
+            assert_eq!(reserve.take(bytes, spender), Ok(()));
+            assert_eq!(reserve.take(1, spender), Err(DiskReserveReached { free: min_free, min_free }));
         }
     }
 
     #[test]
     fn exempt_writes_leave_room_for_deletes() {
         let (reserve, ..) = reserve(99);
-        assert!(reserve.takes_exempt(1, 62, 0));
-        assert!(!reserve.takes_exempt(1, 1, 0));
-        assert_eq!(reserve.take_at(1, 12, Delete), Ok(()));
+        assert!(reserve.takes_exempt(62, 0));
+        assert!(!reserve.takes_exempt(1, 0));
+        assert_eq!(reserve.take(12, Delete), Ok(()));
     }
 
     #[test]
     fn exempt_writes_add_a_sixteenth_until_the_disk_has_room_again() {
         let (reserve, free, _) = reserve(110);
-        assert!(reserve.takes_exempt(1, 10, 10), "it does not use the reserve");
-        assert!(reserve.takes_exempt(1, 6, 6));
-        assert!(!reserve.takes_exempt(1, 1, 1));
-        assert!(reserve.takes_exempt(1, 1, 0));
-        for (check, bytes) in [(1, 99), (2, 100)] {
+        assert!(reserve.takes_exempt(10, 10), "it does not use the reserve");
+        assert!(reserve.takes_exempt(6, 6));
+        assert!(!reserve.takes_exempt(1, 1));
+        assert!(reserve.takes_exempt(1, 0));
+        for bytes in [99, 100] {
             free.store(bytes, Ordering::Relaxed);
-            assert_eq!(reserve.takes_exempt(check * CHECK_INTERVAL_MS, 6, 6), bytes == 100);
+            reserve.check();
+            assert_eq!(reserve.takes_exempt(6, 6), bytes == 100);
         }
     }
 
     #[test]
     fn shortage_lasts_until_the_refused_write_fits() {
         let (reserve, free, _) = reserve(110);
-        // These checks are far in the future, so `shortage` does not ask the disk.
-        let mut checks = (1..).map(|check| check * 1_000_000_000);
-        let mut shortage_at = |bytes| {
+        let shortage_at = |bytes| {
             free.store(bytes, Ordering::Relaxed);
-            reserve.check(checks.next().expect("the range has no end"));
+            reserve.check();
             reserve.shortage(false)
         };
         assert_eq!(shortage_at(110), DiskShortage::Nothing);
-        assert!(reserve.take_at(0, 20, ClientWrite).is_err());
+        assert!(reserve.take(20, ClientWrite).is_err());
         assert_eq!(shortage_at(119), DiskShortage::ClientWrites);
         assert_eq!(shortage_at(120), DiskShortage::Nothing);
         assert_eq!(shortage_at(110), DiskShortage::Nothing);
         assert_eq!(shortage_at(70), DiskShortage::ClientWrites, "no peer has sent anything");
-        assert!(reserve.take_at(0, 10, PeerWrite).is_err());
+        assert!(reserve.take(10, PeerWrite).is_err());
         assert_eq!(shortage_at(85), DiskShortage::PeerOps);
-        assert!(reserve.take_at(0, 10, PeerWrite).is_ok());
+        assert!(reserve.take(10, PeerWrite).is_ok());
         assert_eq!(shortage_at(70), DiskShortage::ClientWrites);
-        assert!(reserve.take_at(0, 30, PeerState).is_err());
+        assert!(reserve.take(30, PeerState).is_err());
         assert_eq!(shortage_at(99), DiskShortage::PeerOps);
         assert_eq!(shortage_at(100), DiskShortage::Nothing);
         assert_eq!(shortage_at(99), DiskShortage::ClientWrites);
@@ -351,9 +361,9 @@ mod tests {
     fn ops_that_fit_during_a_state_transfer_do_not_end_the_shortage() {
         let (reserve, ..) = reserve(90);
         let refuse_and_take = || {
-            assert!(reserve.take_at(0, 20, PeerWrite).is_err());
+            assert!(reserve.take(20, PeerWrite).is_err());
             assert_eq!(reserve.shortage(false), DiskShortage::PeerOps);
-            assert!(reserve.take_at(0, 1, PeerWrite).is_ok());
+            assert!(reserve.take(1, PeerWrite).is_ok());
             assert_eq!(reserve.shortage(true), DiskShortage::PeerOps);
         };
         refuse_and_take();
@@ -366,15 +376,15 @@ mod tests {
     #[test]
     fn reserve_recovers_at_the_next_periodic_check() {
         let (reserve, free, asked) = reserve(99);
-        assert!(reserve.take_at(0, 0, ClientWrite).is_err());
+        assert!(reserve.take(0, ClientWrite).is_err());
         free.store(1_000, Ordering::Relaxed);
-        assert!(reserve.take_at(CHECK_INTERVAL_MS - 1, 1, ClientWrite).is_err());
-        assert_eq!(asked.load(Ordering::Relaxed), 1);
-        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, ClientWrite), Ok(()));
-        assert_eq!(reserve.take_at(CHECK_INTERVAL_MS, 1, ClientWrite), Ok(()));
+        assert!(reserve.take(1, ClientWrite).is_err());
+        reserve.check();
+        assert_eq!(reserve.take(1, ClientWrite), Ok(()));
         assert_eq!(asked.load(Ordering::Relaxed), 2);
         free.store(0, Ordering::Relaxed);
-        assert!(reserve.take_at(2 * CHECK_INTERVAL_MS, 0, ClientWrite).is_err());
+        reserve.check();
+        assert!(reserve.take(0, ClientWrite).is_err());
     }
 
     #[test]

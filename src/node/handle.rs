@@ -224,6 +224,9 @@ impl NodeHandle {
 
     /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
     pub async fn push(&self, push: Push) -> Result<PushAnswer, PushError> {
+        if self.members().removed.contains(&push.sender.node) && push.cluster == self.members().cluster {
+            self.contacts().note_removed_sender(push.sender.node);
+        }
         self.caches().pace(&push.ops).await;
         let bytes = push.ops.iter().map(|op| op.size()).sum();
         let permit = self.shared.pushes.reserve(bytes)?;

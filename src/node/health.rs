@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use causeway_protocol::replica::WriteError;
 use causeway_protocol::roles::Fitness;
+use causeway_storage::DiskWaits;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -21,6 +23,8 @@ use super::views::Views;
 pub enum ServiceState {
     /// The node accepts writes, and has caught up or can't.
     Serving,
+    /// The disk hangs. Writes wait for it, and reads go on.
+    Stalled,
     /// The node accepts writes, but may lack writes from before its start, or does not vote for its ordered databases yet.
     CatchingUp,
     Draining,
@@ -29,11 +33,12 @@ pub enum ServiceState {
 }
 
 impl ServiceState {
-    pub const ALL: [Self; 4] = [Self::Serving, Self::CatchingUp, Self::Draining, Self::ReadOnly];
+    pub const ALL: [Self; 5] = [Self::Serving, Self::Stalled, Self::CatchingUp, Self::Draining, Self::ReadOnly];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Serving => "serving",
+            Self::Stalled => "stalled",
             Self::CatchingUp => "catching-up",
             Self::Draining => "draining",
             Self::ReadOnly => "read-only",
@@ -45,6 +50,7 @@ pub struct NodeHealth {
     pub(super) views: Arc<Views>,
     pub(super) gate: Arc<WriteGate>,
     pub(super) disk_reserve: Arc<DiskReserve>,
+    pub(super) disk_waits: Arc<DiskWaits>,
     pub(super) catch_up: watch::Receiver<CatchUpStatus>,
     pub(super) transfers: Arc<Transfers>,
     /// Set from the start of a node with ordered databases until it [is ready](causeway_consensus::GroupView::is_ready).
@@ -55,15 +61,21 @@ impl NodeHealth {
     pub fn state(&self) -> ServiceState {
         match self.state_of_store() {
             ServiceState::Serving if self.awaits_group() => ServiceState::CatchingUp,
+            ServiceState::Serving if self.disk_stall().is_some() => ServiceState::Stalled,
             state => state,
         }
+    }
+
+    /// Returns how long the node has been waiting for its disk, if that is over [the limit](causeway_storage::MAX_DISK_WAIT).
+    pub fn disk_stall(&self) -> Option<Duration> {
+        self.disk_waits.stall()
     }
 
     pub fn awaits_group(&self) -> bool {
         self.awaits_group.load(Ordering::Relaxed)
     }
 
-    /// Returns the state that the node would have without ordered databases.
+    /// Returns the state that the node would have without ordered databases. It ignores a stall, for which the group has its watchdog.
     pub(super) fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
         if view.read_only || view.out_of_incarnations || self.has_room().is_err() || self.is_removed() {
@@ -80,6 +92,7 @@ impl NodeHealth {
     pub(super) fn fitness(&self) -> Fitness {
         match self.state() {
             ServiceState::Serving => Fitness::Serving,
+            ServiceState::Stalled => Fitness::ReadOnly,
             ServiceState::ReadOnly if !self.is_draining() && !self.is_removed() => Fitness::ReadOnly,
             ServiceState::CatchingUp | ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
         }

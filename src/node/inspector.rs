@@ -87,8 +87,9 @@ impl Inspector {
         self.node.shared.storage.damage()
     }
 
-    pub fn disk_space(&self) -> Result<DiskSpace, StorageError> {
-        self.node.shared.storage.disk_space()
+    /// Returns `None` if the disk fails to tell its space, or is stalled and might not answer.
+    pub fn disk_space(&self) -> Option<DiskSpace> {
+        if self.node.health().disk_stall().is_some() { None } else { self.node.shared.storage.disk_space().ok() }
     }
 
     /// The disk reserve in bytes; 0 if there is none.
@@ -143,7 +144,7 @@ impl Inspector {
     fn usage_report(&self) -> Option<UsageReport> {
         let ProcessUsage { requests, memory_bytes, max_memory_bytes } = self.node.shared.usage.get()?();
         let measured_ms = super::wall_now().0;
-        let free_disk_bytes = self.disk_space().ok().map(|space| space.free);
+        let free_disk_bytes = self.disk_space().map(|space| space.free);
         Some(UsageReport { measured_ms, requests, memory_bytes, max_memory_bytes, free_disk_bytes })
     }
 

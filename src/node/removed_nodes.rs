@@ -45,8 +45,7 @@ impl RemovedNodes {
 fn log_change(was_removed: bool, is_removed: bool) {
     if is_removed && !was_removed {
         tracing::error!(
-            "this node is REMOVED from its cluster, and takes no writes. Stop it, or move its id from CAUSEWAY_REMOVED back to \
-             CAUSEWAY_PEERS on all other nodes"
+            "this node is REMOVED from its cluster, and takes no writes. Stop it, or see the finding 'removed' to bring it back"
         );
     } else if was_removed && !is_removed {
         tracing::info!("this node is not removed any more, and takes writes again");

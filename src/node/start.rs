@@ -17,7 +17,7 @@ use super::apart::ApartCounter;
 use super::catch_up::CatchUpTracker;
 use super::command::Command;
 use super::committer::Committer;
-use super::disk_reserve::DiskReserve;
+use super::disk_reserve::{DiskReserve, SpaceWatch};
 use super::draining::WriteGate;
 use super::findings::{FindingSources, Incidents};
 use super::handle::{ConfiguredMembers, NodeHandle, NodeParts};
@@ -83,6 +83,7 @@ pub struct RunningNode {
     /// Resolves when the writer threads have ended, for whatever reason.
     pub ended: oneshot::Receiver<()>,
     writers: JoinHandle<()>,
+    space_watch: SpaceWatch,
 }
 
 impl RunningNode {
@@ -93,6 +94,7 @@ impl RunningNode {
         if self.writers.join().is_err() {
             tracing::error!("a writer thread had panicked");
         }
+        self.space_watch.stop();
     }
 }
 
@@ -150,9 +152,17 @@ pub fn start(
         view,
         state: OwnerState::default(),
     };
+    let space_watch = SpaceWatch::start(parts.disk_reserve.clone())?;
     let (ended_sender, ended) = oneshot::channel();
     let writers = Writers { owner: owner.into(), committer, inbox: parts.inbox.clone() }.spawn(ended_sender)?;
-    Ok(RunningNode { handle: NodeHandle { shared: parts.into() }, orders, report_requests, ended, writers })
+    Ok(RunningNode {
+        handle: NodeHandle { shared: parts.into() },
+        orders,
+        report_requests,
+        ended,
+        writers,
+        space_watch,
+    })
 }
 
 fn parts(
@@ -178,6 +188,7 @@ fn parts(
         views: views.clone(),
         gate: gate.clone(),
         disk_reserve: disk_reserve.clone(),
+        disk_waits: storage.disk().waits().clone(),
         catch_up: catch_up.subscribe(),
         transfers: transfers.clone(),
         awaits_group: false.into(),

@@ -16,6 +16,7 @@ mod files;
 mod holds;
 mod oplog;
 mod redis_files;
+mod stalls;
 
 use std::fmt;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ pub use disk::{CountedKeys, DiskOptions, DiskStorage, JournalFile, StateBuilder,
 pub use error::{OpenError, StorageError};
 pub use holds::Hold as LogHold;
 pub use redis_files::{REDIS_FILE_REMEDY, has_redis_name};
+pub use stalls::{DiskWaits, MAX_DISK_WAIT};
 
 use self::disk::DirectoryBuilder;
 use self::holds::Holds;

@@ -41,6 +41,7 @@ mod faults {
         mod full;
         mod reserve;
         mod room;
+        mod stalls;
     }
     mod overload {
         mod flood;

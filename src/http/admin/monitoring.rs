@@ -1,13 +1,13 @@
 //! The routes that monitors poll.
 //!
 //! `/livez`: whether the process runs. `/readyz`: whether it accepts reads and writes. Neither needs a peer.
-//! `/readyz/strict`: whether it has also caught up. `/metrics`: all metrics of the node, for Prometheus.
+//! `/readyz/strict`: whether it has also caught up, and its disk answers. `/metrics`: all metrics of the node, for Prometheus.
 //!
 //! With ordered databases, `/readyz/strict` fails after a start until the node votes and has caught up, so that a rolling restart
 //! keeps a majority. But a node must stay in service for HTTP without a majority. So the check also passes if the node reaches no
 //! node with a primary, if the group can't admit it yet, or if its Raft has ended. A later loss of the majority does not fail it.
 
-use axum::extract::{Request, State};
+use axum::extract::{RawQuery, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use causeway_node::{CatchUp, Draining, NodeRemoved, ServiceState};
@@ -78,14 +78,17 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
     Ok(HEALTHY)
 }
 
-refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
+refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp, Kind::DiskStalled]);
 
 /// Check whether the node is ready and has caught up
 ///
 /// Fails like `/readyz`, and also until the node has caught up, since its start, with the peers that it reaches. A node
 /// that is cut off passes. A node that has never caught up also fails while a peer answers but sends nothing.
 /// A node with ordered databases also fails after its start until it votes and has caught up with their primary, or has found
-/// that no primary admits it. A query is ignored.
+/// that no primary admits it.
+///
+/// It also fails while the node has been waiting for its disk for over 10 s. With the query `stand_in=1`, such a node passes unless a
+/// peer serves. Any other query is ignored.
 #[utoipa::path(
     get, path = "/readyz/strict", operation_id = "readyz_strict", tag = "node",
     responses(
@@ -93,10 +96,16 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::CatchingUp]);
         StrictRefusals,
     ),
 )]
-pub(super) async fn strictly_ready(state: SharedAdminState) -> Result<Healthy, Problem> {
+pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): RawQuery) -> Result<Healthy, Problem> {
     let node = state.node.clone();
     let healthy = ready(state).await?;
     let health = node.health();
+    if let Some(waited) = health.disk_stall()
+        && (query.as_deref() != Some("stand_in=1") || node.inspector().reaches_serving_peer())
+    {
+        let detail = format!("the disk has not answered for {} s: writes wait, and reads go on", waited.as_secs());
+        return Err(Problem::new(Kind::DiskStalled, detail));
+    }
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
     // The waits for peers and for the group can end at any moment. Read after the state, the reason could name the wrong one.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {

@@ -64,7 +64,7 @@ struct StatusView {
     conflicts: u64,
     /// The size of the node's data on disk.
     disk_bytes: u64,
-    /// `serving`, `catching-up`, `draining` or `read-only`; of several, the last. Only a serving node passes
+    /// `serving`, `stalled`, `catching-up`, `draining` or `read-only`; of several, the last. Only a serving node passes
     /// `/readyz/strict`.
     state: &'static str,
     /// Whether this node has caught up, since its start, with the peers that it reaches. Also true if it reaches none.

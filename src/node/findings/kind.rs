@@ -51,10 +51,16 @@ macro_rules! kinds {
 kinds! {
     Removed "removed" Critical
         "The node refuses all writes, and gets none."
-        "Stop it, or move its id from CAUSEWAY_REMOVED back to CAUSEWAY_PEERS on all other nodes."
+        "Stop it. Or start each node that it waits for, with its id in CAUSEWAY_PEERS and not in CAUSEWAY_REMOVED. If such a node is gone for good, remove that one at all nodes."
+    RemovedSender "removed-sender" Critical
+        "Clients of the removed node read stale data. If it still acknowledges writes, the cluster refuses them."
+        "Stop the removed node. To keep its writes, move its id from CAUSEWAY_REMOVED back to CAUSEWAY_PEERS on all other nodes."
     ReadOnly "read-only" Critical
         "The node refuses all writes, and still answers reads."
         "Find the cause in its log. If its data directory is gone, take a backup first. Then mend the cause, and restart the node."
+    DiskStalled "disk-stalled" Critical
+        "Writes at the node wait, and its reads get stale. Redis clients are sent to a peer, if one serves."
+        "Check the disk, its mount and the kernel's log. The node recovers by itself."
     DiskFull "disk-full" Critical
         "The node refuses writes. Reads and deletes still work."
         "Delete keys or other files, or enlarge the disk. The node recovers by itself."
@@ -75,7 +81,7 @@ kinds! {
         "Connect the nodes. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
     ConcurrentOrderedWrites "concurrent-ordered-writes" Critical
         "An id, a lock or a job may have been given twice."
-        "Check the keys that the nodes' logs name. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+        "Check the keys that the nodes' logs name. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes. If they have it, two groups have written: keep removed hosts from starting."
     DoublePops "double-pops" Critical
         "Jobs may have run twice."
         "Keep queues in an ordered database (CAUSEWAY_REDIS_ORDERED) with the majority setting."
@@ -166,6 +172,9 @@ kinds! {
     PeersRefused "peers-refused" Warning
         "The sender can't replicate with this node."
         "Give all nodes the same secret. If they have it, close the port for peers to other hosts."
+    LogLinesLost "log-lines-lost" Warning
+        "The log has a gap. Clients are not affected."
+        "Check the program or the file that takes the node's standard error, or lower the level in CAUSEWAY_LOG."
     SpansLost "spans-lost" Warning
         "Some traces are incomplete. Clients are not affected."
         "Start the trace collector, or lower OTEL_TRACES_SAMPLER_ARG."

@@ -14,6 +14,7 @@ mod reported;
 mod verdict;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_protocol::format::report::{NodeReport, Symptom};
@@ -57,6 +58,10 @@ impl FindingKind {
     pub fn at(self, node: u32, text: impl Into<String>) -> Symptom {
         Symptom { kind: self.name().to_owned(), node, text: text.into(), ..Symptom::default() }
     }
+
+    fn is_in(self, report: &NodeReport) -> bool {
+        report.symptoms.iter().any(|symptom| symptom.kind == self.name())
+    }
 }
 
 fn add_key(keys: &mut Vec<String>, key: &str) {
@@ -82,22 +87,40 @@ impl Inspector {
     /// Judges the cluster by the last reports of the peers, and returns the worst finding first. May read from the disk.
     pub fn findings(&self) -> Result<Vec<Finding>, StorageError> {
         let own = self.report(None)?;
-        let of_peers = self.last_reports();
-        let mut current: Vec<&NodeReport> = vec![&own];
-        for (link, report) in own.links.iter().zip(&of_peers) {
-            if let Some(report) = report
-                && link.away_since_ms.is_none()
-                && link.to == Some(report.content.node)
-                && report.at.elapsed() < MAX_REPORT_AGE
-            {
-                current.push(&report.content);
-            }
-        }
+        let of_peers = self.current_reports();
+        let mut current = Vec::from_iter(of_peers.iter().map(Arc::as_ref).chain([&own]));
         current.sort_by_key(|report| report.node);
         let mut findings = verdict::judge(&own, &current, wall_now());
         findings.extend(self.node.shared.findings.conflicts.lock().findings(&self.node));
         findings.sort_by_key(|finding| (finding.kind.severity(), finding.kind));
         Ok(findings)
+    }
+
+    /// Returns the recent reports of the peers that this node reaches.
+    fn current_reports(&self) -> Vec<Arc<NodeReport>> {
+        let mut current = Vec::new();
+        for (link, report) in self.node.view().links.iter().zip(self.last_reports()) {
+            // A stalled peer answers no push, so it counts as away. Only its report tells the cause.
+            if let Some(report) = report
+                && (link.away_since.is_none() || FindingKind::DiskStalled.is_in(&report.content))
+                && link.node.is_some_and(|node| node.0 == report.content.node)
+                && report.at.elapsed() < MAX_REPORT_AGE
+            {
+                current.push(report.content);
+            }
+        }
+        current
+    }
+
+    /// Whether clients could write at a peer, by its last report. Unlike [`Roles`](crate::Roles), this needs no Sentinel settings.
+    pub fn reaches_serving_peer(&self) -> bool {
+        use FindingKind::{CatchUpStalled, CatchingUp, DiskFull, DiskStalled, Draining, NoMajority, ReadOnly, Removed};
+        let obstacles = [Removed, ReadOnly, DiskStalled, DiskFull, NoMajority, Draining, CatchUpStalled, CatchingUp];
+        let is_obstacle = |symptom: &Symptom| obstacles.iter().any(|kind| kind.name() == symptom.kind);
+        let serves = |report: &Arc<NodeReport>| {
+            !report.symptoms.iter().chain(&reported::symptoms(report, wall_now())).any(is_obstacle)
+        };
+        self.current_reports().iter().any(serves)
     }
 
     /// Replaces the symptoms that the program's regular check has found, such as a certificate that expires.

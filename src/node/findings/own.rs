@@ -1,11 +1,13 @@
 //! The symptoms in a node's present state that no other field of its report shows.
 
+use std::time::Instant;
+
 use causeway_protocol::format::report::Symptom;
 use causeway_protocol::replica::{CLOCK_AGREEMENT_MS, LinkId, View};
-use causeway_storage::DiskSpace;
+use causeway_storage::{DiskSpace, MAX_DISK_WAIT};
 
 use super::FindingKind;
-use crate::{CatchUp, NodeHandle};
+use crate::{CatchUp, NodeHandle, wall_now};
 
 const MAX_SKEW_MS: u64 = 1_000;
 
@@ -14,6 +16,16 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
     let view = node.view();
     let mut symptoms = Vec::from_iter(disk(node, data_bytes));
     symptoms.extend(clock(own, &view));
+    symptoms.extend(removal(own, &view, &node.members().addresses));
+    for sender in node.contacts().removed_senders(Instant::now()) {
+        let text = format!("requests arrive from node {sender}, which is in CAUSEWAY_REMOVED");
+        symptoms.push(FindingKind::RemovedSender.at(own, text));
+    }
+    if let Some(waited) = node.health().disk_stall() {
+        let text = format!("the disk has not answered for over {} s", MAX_DISK_WAIT.as_secs());
+        let since_ms = wall_now().0.checked_sub(waited.as_millis() as u64);
+        symptoms.push(Symptom { since_ms, ..FindingKind::DiskStalled.at(own, text) });
+    }
     if view.out_of_incarnations {
         let text = "the id has used all its incarnations. Replace the node by one with another id";
         symptoms.push(FindingKind::ReadOnly.at(own, text));
@@ -39,13 +51,24 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
     symptoms
 }
 
+/// Names the peers that a removed node waits for. The others may have undone the removal already.
+fn removal(own: u32, view: &View, addresses: &[String]) -> Option<Symptom> {
+    let name = |link: &LinkId| match view.links[link.0].node {
+        Some(peer) => format!("node {peer}"),
+        None => format!("the peer at {}", addresses[link.0]),
+    };
+    let peers = Vec::from_iter(view.agreed_removals.refusing_peers.iter().map(name)).join(" and ");
+    let text = format!("a process still runs after its removal, and waits for {peers} to accept it again");
+    view.agreed_removals.has_this_node().then(|| FindingKind::Removed.at(own, text))
+}
+
 fn disk(node: &NodeHandle, data_bytes: u64) -> Option<Symptom> {
     let own = node.members().own.0;
     if node.health().has_room().is_err() {
         return Some(FindingKind::DiskFull.at(own, "the disk has reached its reserve (CAUSEWAY_MIN_FREE_BYTES)"));
     }
     let inspector = node.inspector();
-    let space = inspector.disk_space().ok()?;
+    let space = inspector.disk_space()?;
     let room = DiskSpace { free: space.free.saturating_sub(inspector.min_free_bytes()), ..space };
     is_low(room, data_bytes)
         .then(|| FindingKind::DiskLow.at(own, format!("the disk has only {} MiB left for writes", room.free >> 20)))

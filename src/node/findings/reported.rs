@@ -14,7 +14,8 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     let node = report.node;
     let members = report.members.clone().unwrap_or_default();
     let mut symptoms = Vec::new();
-    if members.is_removed {
+    // Release 0.6.0 reports only the flag.
+    if members.is_removed && !FindingKind::Removed.is_in(report) {
         symptoms.push(FindingKind::Removed.at(node, "a process still runs, although the other nodes have removed it"));
     }
     if members.draining {
@@ -36,6 +37,10 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     }
     symptoms.extend(report.links.iter().filter_map(|link| lag(link, made)));
     symptoms.extend(report.group.iter().flat_map(|group| of_group(node, group)));
+    if members.is_removed {
+        // The removal is the group's obstacle, and its own finding has the exact remedy.
+        symptoms.retain(|symptom| symptom.kind != FindingKind::GroupBlocked.name());
+    }
     symptoms
 }
 

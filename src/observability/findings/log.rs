@@ -44,10 +44,12 @@ fn is_same_fault(one: &Finding, other: &Finding) -> bool {
         return false;
     }
     match one.kind {
-        // Only the message names the setting or the file.
-        FindingKind::SettingsDiffer | FindingKind::LimitRefusals | FindingKind::InvalidFile => {
-            one.message == other.message
-        }
+        // Only the message names the setting, the file or the other node.
+        FindingKind::SettingsDiffer
+        | FindingKind::LimitRefusals
+        | FindingKind::InvalidFile
+        | FindingKind::Removed
+        | FindingKind::RemovedSender => one.message == other.message,
         // Other messages have figures that change. A fault that spreads to further nodes stays the same fault.
         _ => one.nodes == other.nodes || one.nodes.iter().any(|node| other.nodes.contains(node)),
     }

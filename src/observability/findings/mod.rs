@@ -28,8 +28,8 @@ pub async fn keep_checking(node: NodeHandle, registry: Registry) {
             rules.apply(&node, &metrics);
         }
         let inspector = node.inspector();
-        // A peer's last report may be some seconds old, and name a fault that is over.
-        if log.has_findings() {
+        // A peer's last report may be some seconds old, and name a fault that is over. A stalled node needs to know who serves.
+        if log.has_findings() || node.health().disk_stall().is_some() {
             inspector.ask_reachable_peers().await;
         }
         // The store logs its own errors.

@@ -69,6 +69,9 @@ impl SymptomRules {
                 incidents.note(FindingKind::PeersRefused, &text, None, events);
             }
         }
+        for (_, lines) in self.increases(metrics, "causeway_lost_log_lines_total") {
+            incidents.note(FindingKind::LogLinesLost, "log lines were dropped", None, lines);
+        }
         for (_, events) in self.increases(metrics, "causeway_damaged_records_total") {
             incidents.note(FindingKind::DamageFound, "reads have found damaged records", None, events);
         }

@@ -115,7 +115,7 @@ impl NodeCollector {
         if let Ok(bytes) = self.node.disk().disk_bytes() {
             gauge("causeway_disk_bytes", "Size of the node's data on disk.", bytes);
         }
-        if let Ok(space) = self.node.inspector().disk_space() {
+        if let Some(space) = self.node.inspector().disk_space() {
             gauge("causeway_disk_size_bytes", "Size of the data's file system.", space.size);
             gauge("causeway_disk_free_bytes", "Available space on the data's file system.", space.free);
         }

@@ -24,10 +24,17 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
     // The count begins at 0, so refusals before the first check are included.
     let mut overloads: Vec<OverloadWatch> = limits.iter().map(|_| OverloadWatch::default()).collect();
     let mut reserve = DiskReserveWatch::default();
+    let mut was_stalled = false;
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
+        // The check for findings reads from the disk, so it may hang before it can log a stall.
+        let is_stalled = node.health().disk_stall().is_some();
+        if is_stalled && !was_stalled {
+            tracing::error!("the disk hangs: writes wait until it answers");
+        }
+        was_stalled = is_stalled;
         for (limit, overload) in limits.iter().zip(&mut overloads) {
             let refused = (limit.refused)();
             if refused > overload.refused {

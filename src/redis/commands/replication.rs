@@ -23,9 +23,13 @@ fn offset(node: &NodeHandle) -> i64 {
 }
 
 /// A read-only node that Sentinel clients are sent to is a master, too, because their libraries check the role.
+/// A stalled node stays a master unless a peer serves, because shared storage can stall all nodes at once.
 fn is_master(node: &NodeHandle, state: ServiceState) -> bool {
     if node.ordering().is_unavailable() || node.health().is_removed() {
         return false;
+    }
+    if state == ServiceState::Stalled {
+        return node.roles().directory(SentinelDemand::None).is_available || !node.inspector().reaches_serving_peer();
     }
     if state != ServiceState::ReadOnly {
         return state == ServiceState::Serving;

@@ -54,6 +54,7 @@ impl CommitState {
         if batch.skips_sync || appends.iter().any(|append| append.op.evicted_keys() > 0) {
             engine.directory.allow_caches()?;
         }
+        let wait = engine.directory.waits.begin();
         let durable = appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, floor))?;
         // A commit to caches skips this check, and leaves it to the node's regular check of its directory.
         if !batch.skips_sync {
@@ -63,6 +64,7 @@ impl CommitState {
             && !is_cut_off
             && engine.directory.allow_pointers()
             && engine.files.link(&durable);
+        drop(wait);
         let pointers = if may_point { value_files::pointers(batch, &durable) } else { NewPointers::new() };
         // Readers don't see the changes before the next snapshot is published.
         if value_file_gc.is_behind() {
@@ -109,6 +111,7 @@ impl CommitState {
 
     /// Continues the log after `position` in a new file. If that fails and the file may exist, no commit may follow.
     pub(super) fn rotate(&mut self, position: u64, base: Base) -> Result<(), StorageError> {
+        let _wait = self.keys.engine().directory.waits.begin();
         self.failed = true;
         let outcome = self.appender.rotate(position, base);
         self.failed = outcome.is_err() && self.appender.may_have_rotated(position);
@@ -118,6 +121,7 @@ impl CommitState {
     /// Drops the sections of the log up to a position. Returns the new floor.
     pub(super) fn drop_log(&mut self, log: &OpLog, through: u64) -> Result<VersionVector, StorageError> {
         let before = self.floor.clone();
+        let _wait = self.keys.engine().directory.waits.begin();
         let trimmed = log.trim(through);
         self.ancestry.join(&mut self.floor, &log.first_vector());
         match trimmed {

@@ -58,6 +58,7 @@ impl JournalFile {
 
     /// Replaces the file atomically and durably.
     pub fn replace(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let _wait = self.directory.waits.begin();
         self.open = None;
         self.directory.check_in_place()?;
         self.directory.allow_journal()?;
@@ -72,6 +73,7 @@ impl JournalFile {
 
     /// Appends durably to the file that [`replace`](Self::replace) has made.
     pub fn append(&mut self, mut bytes: Vec<u8>) -> io::Result<()> {
+        let _wait = self.directory.waits.begin();
         let path = self.directory.path().join(JOURNAL);
         let OpenJournal { file, end, length } = self.open.take().ok_or(io::ErrorKind::NotFound).at(&path)?;
         let new_end = end + bytes.len() as u64;

@@ -59,8 +59,8 @@ use super::damage::{Damage, DamageCount, DamageTracker};
 use super::files::{self, FileResult};
 use super::oplog;
 use super::{
-    BatchLimit, CommitBatch, DiskSpace, Holds, LogHold, LogId, LogSection, LogSize, MergeBase, OpenError, PeerState,
-    Snapshot, Storage, StorageError, StoreIdentity, StoredOp, check_order,
+    BatchLimit, CommitBatch, DiskSpace, DiskWaits, Holds, LogHold, LogId, LogSection, LogSize, MergeBase, OpenError,
+    PeerState, Snapshot, Storage, StorageError, StoreIdentity, StoredOp, check_order,
 };
 
 const STORE: &str = "store";
@@ -132,6 +132,7 @@ pub struct DiskStorage {
     generations: Generations,
     census: Census,
     is_cut_off: AtomicBool,
+    last_disk_bytes: AtomicU64,
     path: PathBuf,
 }
 
@@ -193,7 +194,9 @@ impl DiskStorage {
         });
         let path = path.to_owned();
         let census = Census::default();
-        Ok((Self { log_id, shared, commits, generations, census, is_cut_off: false.into(), path }, recovered))
+        let is_cut_off = AtomicBool::new(false);
+        let last_disk_bytes = AtomicU64::new(0);
+        Ok((Self { log_id, shared, commits, generations, census, is_cut_off, last_disk_bytes, path }, recovered))
     }
 
     /// Returns the ops in these ranges, in order of position, as many as `limit` allows (at least one, if there is
@@ -258,7 +261,11 @@ impl DiskStorage {
     /// Returns when all commits so far are on the disk. Commits that skip their sync go on meanwhile. After an error, all
     /// commits fail.
     pub fn sync_log(&self) -> Result<(), StorageError> {
-        Ok(self.generations.directory.log_syncs.sync()?)
+        Ok(self.generations.directory.sync_log()?)
+    }
+
+    pub fn waits(&self) -> &Arc<DiskWaits> {
+        &self.generations.directory.waits
     }
 
     /// Keeps all ops committed from now on in the log, until the hold is dropped.
@@ -283,6 +290,7 @@ impl DiskStorage {
     /// commits fail. A commit itself checks only the lock file, and that its log file exists.
     pub fn check_in_place(&self) -> Result<(), StorageError> {
         let mut commits = self.lock_commits()?;
+        let _wait = self.waits().begin();
         let checks = [
             self.generations.directory.check_in_place(),
             commits.keys.generation.check_in_place(),
@@ -324,8 +332,12 @@ impl DiskStorage {
         Ok(self.shared.log.size())
     }
 
+    /// Returns the size of all files. During a stall, it returns the last result, because the disk might not answer.
     pub fn disk_bytes(&self) -> Result<u64, StorageError> {
-        directory::bytes(&self.path).map_err(StorageError::File)
+        if self.waits().stall().is_none() {
+            self.last_disk_bytes.store(directory::bytes(&self.path)?, Relaxed);
+        }
+        Ok(self.last_disk_bytes.load(Relaxed))
     }
 
     /// Locks out commits. Fails if an earlier commit failed.
@@ -419,6 +431,9 @@ impl Storage for DiskStorage {
     }
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError> {
+        let _wait = self.waits().begin();
+        // The node calls this regularly, so it also notices if a sync inside the engine hangs.
+        self.shared.published.load().engine().wait_for_list_of_tables();
         directory::space(&self.path).map_err(StorageError::File)
     }
 }

@@ -104,7 +104,7 @@ async fn bad_requests_get_documented_errors_and_change_nothing() {
 }
 
 /// Problems that no single request can cause. `api.rs` and its other modules test those that can be caused otherwise.
-const NOT_BY_INPUT: [&str; 16] = [
+const NOT_BY_INPUT: [&str; 17] = [
     "not-authenticated",
     "not-allowed",
     "too-many-siblings",
@@ -116,6 +116,7 @@ const NOT_BY_INPUT: [&str; 16] = [
     "context-not-reached",
     "overloaded",
     "catching-up",
+    "disk-stalled",
     "draining",
     "read-only",
     "too-many-incarnations",

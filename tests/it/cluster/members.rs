@@ -198,6 +198,47 @@ async fn removed_node_leaves_the_service_until_its_peers_list_it_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn removed_node_names_the_peer_that_has_not_undone_its_removal() {
+    let mut group = Group::start(&[0, 1, 2]).await;
+    for id in [0, 1] {
+        group.run(id, &Config::without(&[0, 1], &[2])).await;
+    }
+    group.api(2).until_finding_says("removed", "waits for node 0 and node 1 to").await;
+    group.api(0).until_finding_at("removed-sender", &[0, 1]).await;
+    group.stop(0).await;
+    group.run(1, &Config::of(&[0, 1, 2])).await;
+    for id in [1, 2] {
+        group.api(id).until_finding_says("removed", "waits for node 0 to").await;
+        assert_eq!(group.api(id).findings().await.iter().filter(|finding| finding["kind"] == "removed").count(), 1);
+    }
+
+    // The finding's remedy for a node that is gone for good.
+    for id in [1, 2] {
+        group.run(id, &Config::without(&[1, 2], &[0])).await;
+    }
+    group.api(2).set("again", "value").await;
+    group.api(1).until_reads("again", "value").await;
+    group.api(2).until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn last_node_reports_a_removed_one_while_that_runs() {
+    let mut group = Group::start(&[0, 1, 2]).await;
+    group.stop(1).await;
+    group.stop(2).await;
+    group.run(0, &Config::without(&[0], &[1, 2])).await;
+    group.api(0).until_healthy().await;
+
+    group.run(2, &Config::of(&[0, 1, 2])).await;
+    group.api(2).set("refused", "value").await;
+    assert_eq!(group.api(0).until_finding_says("removed-sender", "from node 2").await["severity"], "critical");
+    assert_eq!(ask(group.port(0), &["status", "--check"]).code, Some(1));
+    until(async || group.log(0).contains("removed-sender").then_some(()), async || group.log(0)).await;
+    group.stop(2).await;
+    group.api(0).until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unlisted_node_is_accepted_and_reported() {
     let mut group = Group::start(&[0, 1, 2]).await;
     group.api(0).set("old", "value").await;

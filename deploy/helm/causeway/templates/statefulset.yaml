@@ -141,7 +141,7 @@ spec:
           # A node is ready when it has the writes that it missed. A node that is cut off stays ready and accepts writes.
           readinessProbe:
             httpGet:
-              path: /readyz/strict
+              path: /readyz/strict?stand_in=1
               port: clients
               scheme: {{ $scheme }}
             periodSeconds: 2

@@ -82,6 +82,7 @@ kinds! {
     ContextNotReached SERVICE_UNAVAILABLE "context-not-reached" "This node lacks what the context includes",
     Overloaded SERVICE_UNAVAILABLE "overloaded" "Too much at once",
     CatchingUp SERVICE_UNAVAILABLE "catching-up" "This node has not caught up with its peers",
+    DiskStalled SERVICE_UNAVAILABLE "disk-stalled" "The disk of this node hangs",
     Draining SERVICE_UNAVAILABLE "draining" "This node is being drained",
     ReadOnly SERVICE_UNAVAILABLE "read-only" "This node is read-only",
     TooManyIncarnations SERVICE_UNAVAILABLE "too-many-incarnations" "This node was restarted too often",

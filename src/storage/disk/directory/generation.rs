@@ -76,6 +76,7 @@ impl Generations {
         let path = path(&self.store, number);
         files::remove_dir(&path)?;
         let generation = self.generation(number, path, false)?;
+        let _wait = self.directory.waits.begin();
         files::sync_dir(&self.store)?;
         Ok(generation)
     }

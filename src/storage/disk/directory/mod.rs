@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::{STORE, migration};
 use crate::files::{self, FileResult};
 use crate::oplog::LogSyncs;
-use crate::{DiskSpace, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, has_redis_name};
+use crate::{DiskSpace, DiskWaits, LogId, OpenError, REDIS_FILE_REMEDY, StorageError, StoreIdentity, has_redis_name};
 
 pub(super) const IDENTITY: &str = "identity";
 const UNFINISHED_IDENTITY: &str = "identity.new";
@@ -31,6 +31,9 @@ pub(crate) struct LockedDirectory {
     path: PathBuf,
     /// The content of the identity file.
     pub(super) identity: Mutex<StoredIdentity>,
+    /// Held while that file is written, so that readers of `identity` never wait for the disk.
+    updating: Mutex<()>,
+    pub(super) waits: Arc<DiskWaits>,
     has_hard_links: OnceLock<bool>,
     /// The syncs of the op log. The log and the engines of all generations share this state.
     pub(super) log_syncs: Arc<LogSyncs>,
@@ -57,6 +60,8 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
     Ok(LockedDirectory {
         path: path.to_owned(),
         identity: Mutex::new(stored),
+        updating: Mutex::default(),
+        waits: Arc::default(),
         has_hard_links: OnceLock::new(),
         log_syncs: Arc::default(),
         lock,
@@ -96,6 +101,11 @@ impl LockedDirectory {
         *self.has_hard_links.get_or_init(|| are_links_coherent(&self.path.join(STORE)))
     }
 
+    pub(super) fn sync_log(&self) -> io::Result<()> {
+        let _wait = self.waits.begin();
+        self.log_syncs.sync()
+    }
+
     pub(super) fn check_in_place(&self) -> io::Result<()> {
         files::check_exists(&self.path.join(IDENTITY))?;
         self.check_lock()
@@ -115,11 +125,12 @@ impl LockedDirectory {
     }
 
     pub(super) fn update(&self, change: impl FnOnce(&mut StoredIdentity)) -> io::Result<()> {
-        let mut identity = self.identity.lock();
-        let mut changed = identity.clone();
+        let _updating = self.updating.lock();
+        let _wait = self.waits.begin();
+        let mut changed = self.identity.lock().clone();
         change(&mut changed);
         write_identity(&self.path, &changed)?;
-        *identity = changed;
+        *self.identity.lock() = changed;
         Ok(())
     }
 }

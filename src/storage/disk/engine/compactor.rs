@@ -6,8 +6,8 @@
 //! records are tombstones, which listings have to skip, all tables are compacted. [`table_gc`] runs when nothing
 //! else is to do.
 //!
-//! Another program can fill the disk in the middle of a flush or a compaction. That is no failure of the thread, which tries
-//! again each second. A writer that needs the result waits for one more try, and then gets the error.
+//! Another program can fill the disk, or use up a quota, in the middle of a flush or a compaction. That is no failure of the
+//! thread, which tries again each second. A writer that needs the result waits for one more try, and then gets the error.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -30,9 +30,8 @@ use super::unfinished_tables::UnfinishedTables;
 use super::write_buffer::WriteBuffer;
 use crate::StorageError;
 use crate::damage::DamageTracker;
-use crate::disk::directory;
+use crate::disk::directory::{self, LockedDirectory};
 use crate::disk::record::Section;
-use crate::oplog::LogSyncs;
 
 /// Writers wait when so many write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
@@ -56,6 +55,9 @@ const LAST_BYTES: u64 = 2 << 20;
 const MIN_TOMBSTONES: u64 = 500;
 const RECORDS_PER_TOMBSTONE: u64 = 16;
 
+/// A flush renews its wait for the disk after so many bytes of records.
+const PROGRESS_BYTES: usize = 16 << 10;
+
 /// The size of the tables that a compaction writes.
 const TABLE_BYTES: u64 = 32 << 20;
 
@@ -78,7 +80,7 @@ struct CompactorShared {
     tree: AnyTree,
     versions: ReadVersions,
     damage: DamageTracker,
-    log_syncs: Arc<LogSyncs>,
+    directory: Arc<LockedDirectory>,
     state: Mutex<CompactorState>,
     changed: Condvar,
     /// Held to add a table to level 0. A rewritten table must not get above a newer one.
@@ -107,6 +109,8 @@ struct CompactorState {
     failure: Option<String>,
     /// Counts the flushes and compactions that have found the disk full.
     full_disk_tries: u64,
+    /// Whether a quota has stopped the last of them.
+    is_over_quota: bool,
     /// The oldest first.
     sealed: VecDeque<SealedBuffer>,
     /// The position of the last checkpoint that was flushed.
@@ -135,7 +139,7 @@ impl Compactor {
         tree: AnyTree,
         versions: ReadVersions,
         damage: DamageTracker,
-        log_syncs: Arc<LogSyncs>,
+        directory: Arc<LockedDirectory>,
     ) -> io::Result<Self> {
         let tables_version = tree.current_version().id();
         let state = Mutex::new(CompactorState { may_compact: true, tables_version, ..CompactorState::default() });
@@ -143,7 +147,7 @@ impl Compactor {
             tree,
             versions,
             damage,
-            log_syncs,
+            directory,
             state,
             changed: Condvar::new(),
             level_0: Mutex::default(),
@@ -241,9 +245,11 @@ impl Compactor {
     }
 
     fn wait_until(&self, condition: impl Fn(&AnyTree, &CompactorState) -> bool) -> Result<(), StorageError> {
-        let CompactorShared { tree, changed, .. } = &*self.shared;
+        let CompactorShared { tree, changed, directory, level_0, .. } = &*self.shared;
         let mut state = self.shared.state.lock();
         let earlier_tries = state.full_disk_tries;
+        let mut wait = None;
+        let mut next_table = tree.next_table_id();
         loop {
             if let Some(failure) = &state.failure {
                 return Err(StorageError::Engine(failure.clone()));
@@ -252,9 +258,18 @@ impl Compactor {
                 return Ok(());
             }
             if state.full_disk_tries > earlier_tries {
-                return Err(table_error(tree, io::Error::from(Errno::NOSPC).into()));
+                let errno = if state.is_over_quota { Errno::DQUOT } else { Errno::NOSPC };
+                return Err(table_error(tree, io::Error::from(errno).into()));
             }
-            changed.wait(&mut state);
+            // A flush notes its own waits. The engine hides those of a compaction, so each new table counts as its progress.
+            let awaits_compaction = state.sealed.is_empty() || level_0.is_locked();
+            let earlier_table = std::mem::replace(&mut next_table, tree.next_table_id());
+            if awaits_compaction && next_table == earlier_table {
+                wait.get_or_insert_with(|| directory.waits.begin());
+            } else {
+                wait = None;
+            }
+            changed.wait_for(&mut state, CHECK_INTERVAL);
         }
     }
 }
@@ -278,7 +293,7 @@ impl CompactorShared {
             let bytes = buffer.memory_bytes();
             let is_written = self.attempt("write a table", move || {
                 // After a power cut, no table may have an op that the log lacks.
-                self.log_syncs.sync()?;
+                self.directory.sync_log()?;
                 let _flushing = self.flushing.lock();
                 self.write_unless_full(|| self.write_tables(&buffer))
             });
@@ -308,6 +323,7 @@ impl CompactorShared {
         let written = self.unfinished.track(&self.tree, work).map_err(|error| table_error(&self.tree, error))?;
         if let Err(error) = &written {
             tracing::warn!("the storage engine waits for disk space to write a table: {error}");
+            self.state.lock().is_over_quota = error.kind() == io::ErrorKind::QuotaExceeded;
             self.note_full_disk();
         }
         Ok(written.is_ok())
@@ -335,9 +351,20 @@ impl CompactorShared {
         let mut tables = Vec::new();
         for section in Section::ALL {
             let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
+            // The engine writes and syncs between two records, and after the last one.
+            let mut wait = self.directory.waits.begin();
+            let mut bytes = 0;
+            let inside = inside.inspect(|record| {
+                bytes += record.key.user_key.len() + record.value.len();
+                if bytes >= PROGRESS_BYTES {
+                    bytes = 0;
+                    wait.renew();
+                }
+            });
             tables.extend(self.tree.flush_to_tables(inside.map(Ok))?.into_iter().flat_map(|(tables, _)| tables));
         }
         let _level_0 = self.level_0.lock();
+        let _wait = self.directory.waits.begin();
         self.tree.register_tables(&tables, None, None, &[], self.versions.oldest_needed())
     }
 

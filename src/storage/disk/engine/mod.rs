@@ -143,7 +143,7 @@ impl Engine {
         let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
         let versions = ReadVersions::new(seqno.clone());
-        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone(), directory.log_syncs.clone())
+        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone(), directory.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
@@ -206,6 +206,11 @@ impl Engine {
     /// Waits until there is room for a write. Fails if there never will be, or if the disk is too full to make room.
     pub(super) fn wait_for_room(&self) -> Result<(), StorageError> {
         self.compactor.wait_for_room(self.sealed_bytes)
+    }
+
+    /// Waits while the tree syncs a new list of its tables. It holds a lock meanwhile, which commits and reads of tables need.
+    pub(super) fn wait_for_list_of_tables(&self) {
+        drop(self.reader.tree.current_version());
     }
 
     /// Whether the write buffer should be sealed.

@@ -1,0 +1,91 @@
+//! Notices a disk that hangs. A thread in a system call can't report that itself, so it leaves the start of its wait here.
+//!
+//! A wait covers the writes before a sync, too: a frozen file system already stops those. It must not cover long
+//! computations or locks, or a busy node would seem stalled.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// A longer wait for the disk is a *stall*.
+pub const MAX_DISK_WAIT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub struct DiskWaits {
+    /// The start of each wait that is under way.
+    starts: Mutex<Vec<Instant>>,
+}
+
+/// A wait that lasts until this is dropped.
+#[must_use]
+pub(crate) struct DiskWait<'a> {
+    waits: &'a DiskWaits,
+    start: Instant,
+}
+
+impl DiskWaits {
+    pub(crate) fn begin(&self) -> DiskWait<'_> {
+        let start = Instant::now();
+        self.starts.lock().push(start);
+        DiskWait { waits: self, start }
+    }
+
+    /// Returns how long the oldest wait has lasted, if it is a stall.
+    pub fn stall(&self) -> Option<Duration> {
+        self.stall_at(Instant::now())
+    }
+
+    fn stall_at(&self, now: Instant) -> Option<Duration> {
+        self.starts.lock().iter().map(|start| now - *start).max().filter(|waited| *waited > MAX_DISK_WAIT)
+    }
+}
+
+impl DiskWait<'_> {
+    /// Begins the wait anew, because its work has advanced.
+    pub(crate) fn renew(&mut self) {
+        *self = self.waits.begin();
+    }
+}
+
+impl Drop for DiskWait<'_> {
+    fn drop(&mut self) {
+        let mut starts = self.waits.starts.lock();
+        let index = starts.iter().position(|start| *start == self.start).expect("each wait has an entry");
+        starts.swap_remove(index);
+        drop(starts);
+        // A short stall can fall between two checks for findings.
+        let waited = self.start.elapsed();
+        if waited > MAX_DISK_WAIT && self.waits.stall().is_none() {
+            tracing::warn!("the disk has answered after {} s", waited.as_secs());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oldest_wait_is_a_stall_after_ten_seconds() {
+        let waits = DiskWaits::default();
+        let oldest = waits.begin();
+        let start = oldest.start;
+        let too_long = Duration::from_millis(10_001);
+        drop(waits.begin());
+        let newer = waits.begin();
+        assert_eq!(waits.stall_at(start + Duration::from_secs(10)), None);
+        assert_eq!(waits.stall_at(start + too_long), Some(too_long));
+        drop((oldest, newer));
+        assert_eq!(waits.stall_at(start + 2 * too_long), None);
+    }
+
+    #[test]
+    fn renewed_wait_forgets_its_first_start() {
+        let start = Instant::now() - 2 * MAX_DISK_WAIT;
+        let waits = DiskWaits { starts: Mutex::new(vec![start]) };
+        let mut wait = DiskWait { waits: &waits, start };
+        assert!(waits.stall().is_some());
+        wait.renew();
+        assert_eq!(waits.stall_at(start + 3 * MAX_DISK_WAIT), None);
+    }
+}
