@@ -88,8 +88,7 @@ impl Roles {
             return Some(PeerNews::Voter(voter.clone().into()));
         }
         let has_answered_push = self.views.latest().links[link.0].protocol.is_some();
-        // The peer may have gone back to release 0.4.0 since that push.
-        (has_answered_push && report.old_order.is_none()).then_some(PeerNews::Outsider(NodeId(report.node)))
+        has_answered_push.then_some(PeerNews::Outsider(NodeId(report.node)))
     }
 
     /// Returns the report for this node's peers.

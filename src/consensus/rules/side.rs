@@ -119,14 +119,10 @@ impl SideRule {
     }
 
     fn writer(&mut self, durable: &View, reports: &VoterReports<'_>) -> Option<VoterId> {
-        if apart_peers(reports).any(|peer| peer.side.is_none()) {
-            // A node of release 0.5.0 sends its writes to the lowest node.
-            return Some(apart_peers(reports).map(|peer| peer.voter).fold(reports.own.voter, Ord::min));
-        }
         let report = self.report.as_mut()?;
         let claim = report.supported?;
         let is_unanimous =
-            apart_peers(reports).filter_map(|peer| peer.side.as_ref()).all(|side| side.supported == Some(claim));
+            apart_peers(reports).all(|peer| peer.side.as_ref().and_then(|side| side.supported) == Some(claim));
         let claimant = reports.report_of(claim.voter)?;
         let has_begun = claim.voter == reports.own.voter || claimant.side.as_ref()?.has_written;
         report.has_written |= is_unanimous && has_begun;

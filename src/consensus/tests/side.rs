@@ -108,11 +108,6 @@ fn writer_needs_the_time_and_the_ops_of_each_peer() {
 }
 
 #[test]
-fn side_with_release_0_5_writes_at_its_lowest_node() {
-    assert_eq!(Side::new().tick(), [at(0); 2], "no report has a side yet");
-}
-
-#[test]
 fn new_primary_awaits_the_last_write_for_two_seconds() {
     let mut side = Side::play(&[
         ("node 0 writes", |_| {}, [at(0); 2]),

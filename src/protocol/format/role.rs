@@ -1,9 +1,7 @@
 //! Role reports, with which nodes choose the primary for Sentinel clients, and find the members of their group. Their request is a
 //! [`ReportRequest`](super::report::ReportRequest). Replication does not depend on them.
 
-use minicbor::decode::Error as DecodeError;
-use minicbor::encode::{Error as EncodeError, Write};
-use minicbor::{Decode, Decoder, Encode, Encoder};
+use minicbor::{Decode, Encode};
 
 use super::group::reports::VoterReport;
 use super::{FormatError, dto};
@@ -46,9 +44,7 @@ pub struct RoleReport {
     /// The address of the node's Sentinel port.
     #[n(10)]
     pub sentinel: Option<ClientAddress>,
-    /// Set by a node of release 0.4.0 that has ordered databases, and by a node of 0.5.0 that has such a peer.
-    #[n(11)]
-    pub old_order: Option<OldOrder>,
+    // Releases 0.4.0 and 0.5.0 have a field 11.
     /// `None` if the node has no ordered databases.
     #[n(12)]
     pub voter: Option<VoterReport>,
@@ -71,22 +67,6 @@ impl RoleReport {
 
     pub(crate) fn reaches(&self, node: u32) -> bool {
         self.reached.contains(&node)
-    }
-}
-
-/// Shows that a node has ordered databases, although it may have no voter report. The content of the field is skipped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OldOrder;
-
-impl<C> Encode<C> for OldOrder {
-    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), EncodeError<W::Error>> {
-        to.array(0)?.ok()
-    }
-}
-
-impl<C> Decode<'_, C> for OldOrder {
-    fn decode(from: &mut Decoder<'_>, _: &mut C) -> Result<Self, DecodeError> {
-        from.skip().map(|()| Self)
     }
 }
 

@@ -53,7 +53,7 @@ impl Standing {
     }
 }
 
-/// A node's state as a voter, which its peers get in the role report. Release 0.5.0 skips the fields from 11 on.
+/// A node's state as a voter, which its peers get in the role report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct VoterReport {
@@ -95,7 +95,7 @@ pub struct VoterReport {
     /// The term whose primary has just failed to answer a bundle of this node.
     #[n(13)]
     pub unanswered_term: Option<u64>,
-    /// Set while the node is cut off, and for a few seconds afterwards. Release 0.5.0 never sets this field.
+    /// Set while the node is cut off, and for a few seconds afterwards.
     #[n(14)]
     pub side: Option<SideReport>,
     /// The [voters](super::GroupMembers::voters) of the node's group, by its log. Release 0.6.0 skips this field and the next.

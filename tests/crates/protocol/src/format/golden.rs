@@ -5,12 +5,10 @@ use std::fmt::Debug;
 
 use causeway_protocol::causality::CausalContext;
 use causeway_protocol::format::forwarding::BatchOutcome;
-use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::format::group::{calls, journal};
 use causeway_protocol::format::message::{decode_answer, encode_answer};
 use causeway_protocol::format::removal::Sweep;
 use causeway_protocol::format::report::{decode_report, decode_request, encode_report, encode_request};
-use causeway_protocol::format::role::{OldOrder, RoleReport};
 use causeway_protocol::format::siblings::KeyRecord;
 use causeway_protocol::format::{
     FormatError, ancestry, base, checkpoint, context, file_usage, identity, message, op, role, siblings, state_transfer,
@@ -165,15 +163,6 @@ fn stored_archive_has_its_parts() {
 fn statement_of_an_old_release_is_refused() {
     let error = decode_answer(&unhex(fixture!("protocol6/answer.hex").trim())).unwrap_err();
     assert!(matches!(error, FormatError::Protocol { found: Protocol { oldest: 1, newest: 6 }, .. }), "{error}");
-}
-
-#[test]
-fn role_reports_show_the_order_of_release_0_4() {
-    let read = |stored: &str| role::decode(&unhex(stored.trim())).unwrap();
-    let expected = RoleReport { old_order: Some(OldOrder), ..fifth::role_report_with_peers() };
-    assert_eq!(read(fixture!("protocol5/role_report_with_order.hex")), expected);
-    let RoleReport { old_order, voter, .. } = read(fixture!("protocol6/role_report_while_upgrading.hex"));
-    assert_eq!((old_order, voter.unwrap().standing), (Some(OldOrder), Standing::Upgrading));
 }
 
 #[test]
