@@ -47,6 +47,7 @@ step_faults() {
     three_nodes_are_exact_through_each_kind_of_fault
     node_recovers_from_full_disk_at_commit node_recovers_from_full_disk_at_flush full_disk_refuses_writes_and_recovers_without_restart
     node_survives_a_disk_that_another_program_fills_completely full_nodes_do_not_block_each_other
+    flush_goes_on_after_a_full_disk_or_quota hung_sync_of_a_commit_is_a_stall
   )
   unset CAUSEWAY_TEST_FULL_SIZE
   for name in "${names[@]}"; do

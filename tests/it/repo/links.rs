@@ -14,6 +14,7 @@ const RELEASED_LINKS: &[&str] = &[
     "docs/configuration.md",
     "docs/failover.md",
     "docs/formats.md",
+    "docs/help/troubleshooting.md#findings",
     "docs/http/api.md",
     "docs/internals/formats.md",
     "docs/operating/configuration.md",
