@@ -22,6 +22,10 @@ pub(crate) fn lone_episode(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
             vec![at_primary(0, 7_500, pick(rng, &[cut, cut, cut, disk]))]
         }
         // Batches whose node does not know whether the primary has them.
+        3 if start.is_multiple_of(2) => vec![
+            at_primary(0, 500, Action::Cut(Refused, CutShape::Outbound)),
+            at_primary(200, 300, Action::Cut(Refused, CutShape::Inbound)),
+        ],
         3 => vec![
             at_primary(0, 3_500, Action::Busy),
             at_primary(0, 100, Action::Cut(Answers, CutShape::Outbound)),

@@ -73,6 +73,7 @@ const FAULTS_BUGS: &[Bug] = &[
     bug("group-founded-without-the-ops-of-others", FORMING)
         .replace("«vectors.flat_map(VersionVector::entries).collect()»", "VersionVector::new()"),
     bug("group-founded-without-all-nodes", FORMING).replace("«!reports.is_complete()»", "false"),
+    bug("group-founded-without-all-nodes", LIFECYCLE).replace("«reports.is_complete()»", "true"),
     bug("rest-of-a-doomed-log-dropped", LIFECYCLE).replace("if «applies_rest» {", "false"),
     bug("majority-setting-ignored", STANDING).replace("if «reports.options.needs_majority» ||", "false"),
     // Removed nodes.
