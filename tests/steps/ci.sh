@@ -59,7 +59,7 @@ step_faults() {
 
 # A few hundred seeds of each simulator. So few need not meet every rare situation; the step `simulation` of `soak` checks that.
 step_seeds() {
-  local simulator_seconds=1200 suite
+  local simulator_seconds=1200 suite kind
   yield_processors
   need_build
   # Checks only that each planted bug still has its place in the source.
@@ -68,6 +68,7 @@ step_seeds() {
   for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
   for suite in types hyperloglogs streams invalidations mixed; do simulate run 500 --few "--$suite"; done
   simulate_consensus run 200 --few
+  for kind in superseded rivals undone; do simulate_consensus run 20 --few --kind "$kind"; done
 }
 
 step_python() {
