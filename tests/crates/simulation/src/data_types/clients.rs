@@ -121,7 +121,8 @@ impl SmallCluster {
         let before: Vec<_> = requests.iter().map(|(key, _)| self.read(node, *key)).collect();
         let now = self.nodes[node].with_staged(self.time, |_, now| now.0);
         let SimulatedMember { held: past, release, .. } = self.nodes[node];
-        let is_removal = requests.iter().any(|(_, request)| matches!(request, KeyRequest::Removal));
+        let is_removal =
+            entries.iter().any(|(_, change)| matches!(change, Change::RemoveExpired(_) | Change::RemoveSpent(_)));
         let is_old = release != Release::Current && !is_removal;
         let old_write = is_old.then(|| OldWrite::begin(&self.nodes[node], &entries, &replaces, now));
         let release = if self.layout.forms.is_secret() { Release::Current } else { release };
