@@ -139,10 +139,9 @@ impl PeerVersions {
     /// peer that was never heard may run the release before. `held` returns [`StoredVersions::held`].
     pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
         let spoken = |address| self.known.get(address).copied().unwrap_or(Protocol::OWN.oldest);
-        match self.addresses.iter().map(spoken).min() {
-            Some(oldest_peer) if oldest_peer < Protocol::OWN.newest => oldest_peer.max(held() as u32),
-            _ => Protocol::OWN.newest,
-        }
+        // Rust 1.95 miscompiles a `match` on `min()` here if `held` is a constant: the result can exceed the newest version.
+        let common = self.addresses.iter().map(spoken).fold(Protocol::OWN.newest, u32::min);
+        if common < Protocol::OWN.newest { common.max(held() as u32) } else { common }
     }
 
     pub(super) fn note(&mut self, before: &View, view: &View) {
