@@ -44,7 +44,7 @@ step_test() {
 step_faults() {
   local filter='none()' name names=(
     kills_lose_no_large_value kill_during_state_transfer_loses_nothing large_delete_is_exact_after_a_kill
-    three_nodes_are_exact_through_each_kind_of_fault
+    superseded_group_joins_its_successor removal_that_is_undone_loses_no_acknowledged_write
     node_recovers_from_full_disk_at_commit node_recovers_from_full_disk_at_flush full_disk_refuses_writes_and_recovers_without_restart
     node_survives_a_disk_that_another_program_fills_completely full_nodes_do_not_block_each_other
     flush_goes_on_after_a_full_disk_or_quota hung_sync_of_a_commit_is_a_stall
