@@ -49,6 +49,8 @@ struct Features {
     has_uneven_limits: bool,
     has_meetings: bool,
     has_power_cuts: bool,
+    /// Whether a node searches after each request that it has not committed.
+    has_early_searches: bool,
     /// How many disks are replaced while another member is away.
     replaced_disks: usize,
 }
@@ -63,6 +65,7 @@ pub fn generate(seed: u64) -> MixedScenario {
         has_uneven_limits: rng.bool(),
         has_meetings: rng.bool(),
         has_power_cuts: rng.bool(),
+        has_early_searches: false,
         replaced_disks: rng.usize(0..4),
     };
     Mixer::new(features, rng).mix(seed)
@@ -77,6 +80,7 @@ pub fn generate_invalidations(seed: u64) -> MixedScenario {
         has_uneven_limits: false,
         has_meetings: seed % 2 == 1,
         has_power_cuts: false,
+        has_early_searches: seed % 4 >= 2,
         replaced_disks: 0,
     };
     let mut scenario = Mixer::new(features, Rng::with_seed(seed)).mix(seed);
@@ -131,6 +135,9 @@ impl Mixer {
     fn sequel(&mut self, next: &Move) -> Option<MixedMove> {
         match *next {
             Move::Remove { node, .. } | Move::ReadContext(node) => Some(MixedMove::Search(node)),
+            Move::Request { node, commits: false, .. } if self.features.has_early_searches => {
+                Some(MixedMove::Search(node))
+            }
             Move::Deliver { from, .. } if self.features.has_power_cuts && self.rng.u8(0..4) == 0 => {
                 Some(MixedMove::PowerCut(from))
             }
