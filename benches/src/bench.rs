@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::load::{Pace, Target, Workload};
 use crate::report::{Report, Row};
+use crate::scenarios::Dataset;
 use crate::servers::Build;
 use crate::waiting::until_idle;
 
@@ -42,6 +43,8 @@ pub(crate) struct Options {
     /// The directory for the data; must be on a disk.
     #[arg(long, default_value_os_t = build_directory())]
     directory: PathBuf,
+    #[command(flatten)]
+    pub(crate) dataset: Dataset,
 }
 
 pub(crate) struct Bench {
@@ -61,6 +64,7 @@ impl Bench {
         tempfile::env::override_temp_dir(directory.path()).unwrap();
         if options.smoke {
             options = Options { rounds: 1, seconds: 0.1, keys: 1_000, ..options };
+            options.dataset.percent = 2;
         }
         Self { options, report: Report::default(), _directory: directory }
     }

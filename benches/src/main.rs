@@ -5,6 +5,7 @@
 //! says more than a single number. It never judges a time. As in the kit, a wrong answer or any other failure is a panic.
 #![allow(clippy::unwrap_used)]
 
+mod answers;
 mod bare;
 mod bench;
 mod load;
@@ -21,6 +22,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::bench::{Bench, Options};
 use crate::scenarios::Scenario;
+use crate::servers::is_installed;
 
 /// Measures Causeway beside Valkey. See docs/internals/benchmarks.md.
 #[derive(Parser)]
@@ -70,8 +72,6 @@ fn main() -> ExitCode {
 
 /// Returns a message for each program that the run needs, and that is missing.
 fn missing_programs(scenarios: &[Scenario], options: &Options) -> Vec<String> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_installed = |program: &str| std::env::split_paths(&path).any(|directory| directory.join(program).is_file());
     let tools = BTreeSet::from_iter(scenarios.iter().flat_map(|scenario| scenario.tools()));
     let tools = tools.into_iter().filter(|tool| !is_installed(tool)).map(|tool| format!("{tool} is not in PATH"));
     let binaries = options.baseline.iter().chain([&options.binary]).filter(|binary| !binary.exists());

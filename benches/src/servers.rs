@@ -17,6 +17,11 @@ pub(crate) const VALKEY: &str = "valkey-server";
 pub(crate) const DURABLE: [&str; 6] =
     ["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"];
 
+pub(crate) fn is_installed(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
+}
+
 /// A binary of Causeway.
 pub(crate) struct Build {
     /// The name in the tables.
@@ -79,7 +84,7 @@ pub(crate) fn strace(traced: &str, delayed: &str, delay: Duration) -> Vec<String
 pub(crate) struct RespServers {
     /// The measured build is the first.
     pub(crate) targets: Vec<Target>,
-    _nodes: Vec<RedisNode>,
+    pub(crate) nodes: Vec<RedisNode>,
     _valkey: Option<RealRedis>,
 }
 
@@ -93,11 +98,11 @@ impl RespServers {
             nodes.push(node);
         }
         targets.extend(valkey.as_ref().map(valkey_target));
-        Self { targets, _nodes: nodes, _valkey: valkey }
+        Self { targets, nodes, _valkey: valkey }
     }
 }
 
-/// Three nodes with Redis ports.
+/// Nodes with Redis ports.
 pub(crate) struct RespCluster {
     pub(crate) cluster: Cluster,
     /// Has the ports of all nodes.
@@ -105,7 +110,7 @@ pub(crate) struct RespCluster {
 }
 
 impl RespCluster {
-    /// Starts the nodes, and writes at each, so that each has heard from the others. `delay` applies each way between two
+    /// Starts three nodes, and writes at each, so that each has heard from the others. `delay` applies each way between two
     /// nodes, but not to clients. If it is zero, no link lies between the nodes.
     pub(crate) fn start(build: &Build, delay: Duration, settings: &[(&str, &str)]) -> Self {
         let ports: [u16; NODES] = free_ports();

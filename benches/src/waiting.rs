@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use causeway_testkit::usage::cpu_time;
+use causeway_testkit::usage::{cpu_time, thread_cpu_times};
 use causeway_testkit::{Api, Process, send, until_within};
 use reqwest::Method;
 use tokio::runtime::Runtime;
@@ -25,6 +25,20 @@ pub(crate) fn until<T>(condition: impl AsyncFnMut() -> Option<T>, describe: impl
 /// Returns the CPU time that these processes have used so far.
 pub(crate) fn total_cpu_time(processes: &[u32]) -> Duration {
     processes.iter().map(|process| cpu_time(*process).unwrap()).sum()
+}
+
+/// Runs `work`, and also returns the exact CPU time that a process has used meanwhile. Threads that have ended don't count.
+pub(crate) fn with_cpu_time<T>(process: u32, work: impl FnOnce() -> T) -> (T, Duration) {
+    /// The kernel updates the CPU time of a thread when it goes to sleep, which is a moment after its reply.
+    const FALLING_ASLEEP: Duration = Duration::from_micros(500);
+    let cpu_times = || {
+        std::thread::sleep(FALLING_ASLEEP);
+        thread_cpu_times(process).expect("the server has ended, maybe for lack of memory")
+    };
+    let before = cpu_times();
+    let result = work();
+    let growth = cpu_times().into_iter().map(|(id, time)| time - before.get(&id).copied().unwrap_or_default());
+    (result, growth.sum())
 }
 
 /// Waits until processes are idle, for example until a node has finished its compactions.

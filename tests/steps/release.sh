@@ -203,6 +203,7 @@ step_benches() {
   need_build
   need_docker
   need_package valgrind valgrind
+  need_conda_package kvrocks 2.14.0
   PATH=$PATH:$(tests/tools/valkey)
   timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json"
 }

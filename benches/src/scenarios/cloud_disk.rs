@@ -1,4 +1,4 @@
-//! Readers beside writers on a disk with slow syncs, as in a cloud. A server that syncs on its only thread holds up its
+//! Writers, alone and beside readers, on a disk with slow syncs, as in a cloud. A server that syncs on its only thread holds up its
 //! readers, too.
 
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use causeway_testkit::redis::RealRedis;
 
 use crate::bench::Bench;
-use crate::load::{Pace, Shape, run_together};
-use crate::report::ms;
-use crate::servers::{DURABLE, RespServers, VALKEY, strace};
+use crate::load::{Pace, Shape, Workload, run_together};
+use crate::report::{median, ms};
+use crate::servers::{DURABLE, RespServers, VALKEY, http_target, strace};
 use crate::waiting::block_on;
 
 const READERS: usize = 48;
@@ -43,4 +43,30 @@ pub(super) fn run(bench: &Bench) {
         row.add_quantiles("write ", &written.latencies_ms);
         bench.settle(target);
     });
+    compare_writers(bench, "SET", &Vec::from_iter(servers.targets.iter().map(|target| target.load([shape.set()]))));
+    let nodes =
+        servers.targets.iter().zip(&servers.nodes).map(|(target, node)| http_target(target.name, &node.process));
+    let loads = Vec::from_iter(nodes.map(|node| node.load([shape.http_write(1, shape.uniform())])));
+    compare_writers(bench, "HTTP writes", &loads);
+}
+
+fn compare_writers(bench: &Bench, name: &str, loads: &[Workload]) {
+    let time = bench.round_time();
+    let closed = [WRITERS, 64].map(|clients| (format!("by {clients} clients"), clients, Pace::For(time)));
+    let open =
+        [500.0, 3_000.0].map(|per_second| (format!("at {per_second} a second"), 64, Pace::Fixed { per_second, time }));
+    for (writers, clients, pace) in closed.into_iter().chain(open) {
+        let case = format!("{name} {writers}, with syncs delayed by {SYNC_DELAY:?}");
+        bench.compare(&case, loads.iter().map(|load| (load.target.name, load)), |load, row| {
+            // A single client waits for exactly one sync.
+            let alone = load.run(1, Pace::For(time / 5));
+            let sync_ms = alone.latencies_ms.iter().copied().fold(f64::INFINITY, f64::min);
+            let written = load.run(clients, pace);
+            row.add("writes/s", written.per_second());
+            row.add_quantiles("", &written.latencies_ms);
+            row.add("p50 in syncs", median(&written.latencies_ms).unwrap() / sync_ms);
+            row.add("p50 ms of 1 client", median(&alone.latencies_ms).unwrap());
+            bench.settle(&load.target);
+        });
+    }
 }

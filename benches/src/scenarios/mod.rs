@@ -1,6 +1,7 @@
 //! The scenarios. `docs/internals/benchmarks.md` says what each measures.
 
 mod cloud_disk;
+mod collections;
 mod commands;
 mod distance;
 mod failover;
@@ -15,6 +16,7 @@ mod writes;
 
 use clap::ValueEnum;
 
+pub(crate) use self::collections::Dataset;
 use self::redis::GENERATOR;
 use crate::bench::Bench;
 use crate::servers::VALKEY;
@@ -23,6 +25,8 @@ use crate::servers::VALKEY;
 pub(crate) enum Scenario {
     /// Strings, collections and scripts at one node, beside Valkey
     Redis,
+    /// The CPU time of everyday uses of collections, beside Valkey and Kvrocks
+    Collections,
     /// The instructions of one GET, SET and HSET, beside Valkey
     Instructions,
     /// SET in a cache database, beside Valkey without a log
@@ -58,7 +62,7 @@ impl Scenario {
     pub(crate) fn tools(self) -> &'static [&'static str] {
         match self {
             Self::Reads | Self::Distance | Self::Keys | Self::Restarts => &[],
-            Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
+            Self::Collections | Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
             Self::Redis => &[VALKEY, GENERATOR],
             Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
             Self::Caches => &[VALKEY, GENERATOR, "strace"],
@@ -71,6 +75,7 @@ impl Scenario {
     pub(crate) fn run(self, bench: &Bench) {
         match self {
             Self::Redis => redis::run(bench),
+            Self::Collections => collections::run(bench),
             Self::Instructions => instructions::run(bench),
             Self::Caches => redis::run_caches(bench),
             Self::CloudDisk => cloud_disk::run(bench),

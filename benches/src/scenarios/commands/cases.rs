@@ -1,6 +1,7 @@
 //! Reads `cases.txt`, which explains its form.
 
 use super::data;
+use crate::answers::AnswerCheck;
 
 /// A script that leaves `ARGV[1]` / 200 small objects in `jobs`.
 const JOBS: &str = "local jobs = {} for i = 1, ARGV[1] / 200 + 1 do \
@@ -35,15 +36,6 @@ pub(super) struct CommandCase {
     pub(super) is_repeatable: bool,
     before: &'static str,
     after: &'static str,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum AnswerCheck {
-    Same,
-    Unordered,
-    Length,
-    Success,
-    NodeOnly,
 }
 
 /// The pipelines of one run of a case, written as for the kit's client. `before` and `after` may be empty.

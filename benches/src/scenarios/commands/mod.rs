@@ -17,10 +17,11 @@ use causeway_testkit::redis::strings;
 use causeway_testkit::usage::memory;
 use fastrand::Rng;
 
-use self::cases::{AnswerCheck, CommandCase};
+use self::cases::CommandCase;
 use self::sample::{Bystanders, CommandSample};
 use self::servers::{ComparedServers, RespServer};
 use self::summary::CaseResult;
+use crate::answers::AnswerCheck;
 use crate::bench::Bench;
 
 /// A case that has run for so long is not repeated, and may leave work in the background.

@@ -1,26 +1,21 @@
 //! One run of a case on one server, and the other clients that wait meanwhile.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use causeway_testkit::redis::{Client, encode};
-use causeway_testkit::usage::thread_cpu_times;
+use causeway_testkit::redis::Client;
 use causeway_testkit::{Api, send};
 use reqwest::Method;
 
-use super::cases::{AnswerCheck, CaseCommands};
+use super::cases::CaseCommands;
 use super::servers::RespServer;
-use crate::waiting::block_on;
+use crate::answers::AnswerDigest;
+use crate::waiting::{block_on, with_cpu_time};
 
 /// A bystander pauses for so long before each request. So it adds nothing to the CPU time of a shorter command.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The kernel updates the CPU time of a thread when it goes to sleep, which is a moment after its reply.
-const FALLING_ASLEEP: Duration = Duration::from_micros(500);
-/// How much of an answer a message quotes.
-const QUOTED_BYTES: usize = 60;
 
 pub(super) const BYSTANDER_ROLES: [&str; 3] = ["reader", "writer", "/livez"];
 
@@ -36,14 +31,9 @@ impl CommandSample {
         if !commands.before.is_empty() {
             clients[0].call(&commands.before);
         }
-        let cpu_times = || {
-            thread::sleep(FALLING_ASLEEP);
-            thread_cpu_times(server.process).expect("the server has ended, maybe for lack of memory")
-        };
-        let before = cpu_times();
-        let answer = bystanders.during(|| run_clients(&clients, &commands.measured));
-        let growth = cpu_times().into_iter().map(|(id, time)| time - before.get(&id).copied().unwrap_or_default());
-        let cpu_micros = growth.sum::<Duration>().as_secs_f64() * 1e6;
+        let run = || bystanders.during(|| run_clients(&clients, &commands.measured));
+        let (answer, cpu_time) = with_cpu_time(server.process, run);
+        let cpu_micros = cpu_time.as_secs_f64() * 1e6;
         if answer.is_ok() && !commands.after.is_empty() {
             // A node closes its connections when the primary moves.
             server.connect().call(&commands.after);
@@ -59,66 +49,6 @@ fn run_clients(clients: &[Client], pipelines: &[String]) -> io::Result<Vec<Answe
             Vec::from_iter(pairs.map(|(client, commands)| scope.spawn(|| AnswerDigest::of(client, commands))));
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     })
-}
-
-/// Stands for the replies to a pipeline, which may be large.
-#[derive(Debug, Default)]
-pub(super) struct AnswerDigest {
-    beginning: String,
-    items: u64,
-    ordered_hash: u64,
-    unordered_hash: u64,
-}
-
-impl AnswerDigest {
-    /// Sends a pipeline, and adds each string, number and length of an array in its replies. The kit's client would keep
-    /// a whole reply, and parse it again after each read.
-    fn of(client: &Client, commands: &str) -> io::Result<Self> {
-        (&client.stream).write_all(&encode(commands))?;
-        let mut replies = BufReader::new(&client.stream);
-        let mut digest = Self::default();
-        let mut line = String::new();
-        let mut string = Vec::new();
-        let mut missing = commands.split("; ").count();
-        while missing > 0 {
-            missing -= 1;
-            line.clear();
-            replies.read_line(&mut line)?;
-            match line.trim_end().split_at_checked(1).ok_or(ErrorKind::UnexpectedEof)? {
-                ("-", error) => return Err(io::Error::other(error)),
-                ("$", length) if length != "-1" => {
-                    string.resize(length.parse::<usize>().unwrap() + "\r\n".len(), 0);
-                    replies.read_exact(&mut string)?;
-                    digest.add(&string);
-                }
-                ("*", count) if count != "-1" => {
-                    missing += count.parse::<usize>().unwrap();
-                    digest.add(line.as_bytes());
-                }
-                _ => digest.add(line.as_bytes()),
-            }
-        }
-        Ok(digest)
-    }
-
-    fn add(&mut self, item: &[u8]) {
-        if self.beginning.len() + item.len() <= QUOTED_BYTES {
-            self.beginning += &String::from_utf8_lossy(item);
-        }
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(item);
-        self.items += 1;
-        self.ordered_hash = self.ordered_hash.wrapping_add(hash.wrapping_mul(self.items));
-        self.unordered_hash = self.unordered_hash.wrapping_add(hash);
-    }
-
-    pub(super) fn matches(&self, other: &Self, check: AnswerCheck) -> bool {
-        match check {
-            AnswerCheck::Same => self.ordered_hash == other.ordered_hash,
-            AnswerCheck::Unordered => self.unordered_hash == other.unordered_hash,
-            AnswerCheck::Length => self.items == other.items,
-            AnswerCheck::Success | AnswerCheck::NodeOnly => true,
-        }
-    }
 }
 
 /// Clients that send small requests while a case runs.

@@ -3,6 +3,7 @@
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::command::KillOnDrop;
@@ -10,10 +11,11 @@ use crate::process::command_under;
 use crate::redis::client::Client;
 use crate::{free_ports, until};
 
-/// An empty `redis-server` 7.2 or `valkey-server`, which ends when this is dropped.
+/// An empty `redis-server` 7.2, `valkey-server` or `kvrocks`, which ends when this is dropped.
 pub struct RealRedis {
     pub port: u16,
     process: KillOnDrop,
+    command: Command,
     _directory: TempDir,
 }
 
@@ -37,9 +39,18 @@ impl RealRedis {
         // `SORT … ALPHA` follows the locale.
         command.env("LC_ALL", "C");
         let process = command.current_dir(&directory).stdout(Stdio::null()).spawn().expect(program);
-        let redis = Self { port, process: KillOnDrop(process), _directory: directory };
+        let redis = Self { port, process: KillOnDrop(process), command, _directory: directory };
         until(async || TcpStream::connect(("127.0.0.1", port)).ok(), async || "Redis does not listen".into()).await;
         redis
+    }
+
+    /// Stops the server, starts it again, and waits until it has loaded its data.
+    pub async fn restart(&mut self) {
+        kill_process(Pid::from_child(&self.process.0), Signal::TERM).unwrap();
+        until(async || self.process.0.try_wait().unwrap(), async || "Redis does not stop".into()).await;
+        self.process = KillOnDrop(self.command.spawn().unwrap());
+        let answer = async || Client::try_connect(self.port).ok()?.try_call("EXISTS key").ok();
+        until(answer, async || "Redis does not answer".into()).await;
     }
 
     pub fn id(&self) -> u32 {
