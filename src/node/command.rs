@@ -1,7 +1,7 @@
 //! The messages that the owner receives.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use causeway_consensus::ReplicaTask;
 use causeway_protocol::causality::VersionVector;
@@ -80,6 +80,7 @@ pub(super) struct CommitEnd {
     /// The log position of the commit's last op.
     pub(super) through: u64,
     pub(super) is_synced: bool,
+    pub(super) duration: Duration,
 }
 
 /// The result of one piece of the committer's work.

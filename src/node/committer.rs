@@ -64,10 +64,11 @@ impl Committer {
                 free_write_buffers();
                 let began = Instant::now();
                 let outcome = attempt(|| self.commit(&batch, &checkpoint));
+                let duration = began.elapsed();
                 if outcome.is_ok() {
-                    self.observer.committed(batch.len(), began.elapsed());
+                    self.observer.committed(batch.len(), duration);
                 }
-                let end = CommitEnd { through: checkpoint.position, is_synced: !batch.skips_sync };
+                let end = CommitEnd { through: checkpoint.position, is_synced: !batch.skips_sync, duration };
                 drop(batch);
                 free_write_buffers();
                 WorkOutcome::Commit(outcome.map(|()| end))

@@ -1,10 +1,14 @@
 //! Gathering: a short wait for more writes before a commit.
 //!
 //! A commit takes as much CPU time as several short writes. Clients that write again and again fall into two groups that take turns
-//! at the disk. So if several writes are open at the end of a commit, the next one waits until as many are there again, for
-//! at most a millisecond. PostgreSQL's `commit_delay` and `commit_siblings` do much the same.
+//! at the disk. So if several writes are open at the end of a commit, the next one waits until as many are there again.
+//! PostgreSQL's `commit_delay` and `commit_siblings` do much the same.
 //!
-//! The node then counts as *busy*, and the pushes and answers of its peers wait like writes.
+//! A *short* wait ends at eight writes, or after a millisecond. But a write that misses a commit loses the time of a sync. So if the
+//! disk is slow enough for the number of open writes, a *long* wait is for all of them, and may last for most of a sync. Clients that write
+//! at their own pace don't come back after an answer, so long waits pause if they keep running out.
+//!
+//! A node that gathers counts as *busy*, and the pushes and answers of its peers wait like writes.
 
 use std::time::{Duration, Instant};
 
@@ -12,9 +16,17 @@ use causeway_protocol::replica::{BEAT_MS, HURRY_MS};
 
 /// Fewer clients never wait for each other.
 const MIN_WRITES: usize = 5;
-/// A larger group would save little, and leave the disk idle.
-pub(super) const FULL_WRITES: usize = 8;
-const MAX_WAIT: Duration = Duration::from_millis(1);
+/// On a fast disk, a larger group would save little, and leave the disk idle.
+const SHORT_WAIT_WRITES: usize = 8;
+const SHORT_WAIT: Duration = Duration::from_millis(1);
+/// The time that each further client needs to get its answer and to write again.
+const WAIT_PER_WRITE: Duration = Duration::from_micros(64);
+/// Limits the delay of the peers' pushes.
+const MAX_WAIT: Duration = Duration::from_millis(4);
+pub(super) const MAX_WRITES: usize = MAX_WAIT.div_duration_f64(WAIT_PER_WRITE) as usize;
+/// When so many long waits in a row have run out, all waits are short for the time of [`BACKOFF`].
+const MAX_TIMEOUTS: usize = 3;
+const BACKOFF: Duration = Duration::from_millis(100);
 const BEAT: Duration = Duration::from_millis(BEAT_MS);
 
 #[derive(Default)]
@@ -22,19 +34,42 @@ pub(super) struct Gathering {
     awaited: Option<AwaitedWrites>,
     busy_until: Option<Instant>,
     suspended_until: Option<Instant>,
+    /// The durations of the last two commits.
+    commit_times: [Duration; 2],
+    timeouts_in_a_row: usize,
+    backoff_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
 struct AwaitedWrites {
     count: usize,
     deadline: Instant,
+    is_long: bool,
 }
 
 impl Gathering {
+    pub(super) fn note_commit_time(&mut self, time: Duration) {
+        self.commit_times = [self.commit_times[1], time];
+    }
+
+    fn long_wait(&self, now: Instant, open_writes: usize) -> Option<AwaitedWrites> {
+        // One slow commit does not make a disk slow.
+        let sync_time = self.commit_times[0].min(self.commit_times[1]);
+        // After the time of a whole sync, nothing would be gained.
+        let wait = (sync_time * 3 / 4).min(MAX_WAIT);
+        let max_writes = wait.div_duration_f64(WAIT_PER_WRITE) as usize;
+        let backs_off = self.backoff_until.is_some_and(|until| now < until);
+        let is_useful = wait > SHORT_WAIT && open_writes <= max_writes && !backs_off;
+        is_useful.then(|| AwaitedWrites { count: open_writes, deadline: now + wait, is_long: true })
+    }
+
     /// Notes the end of a commit. `open_writes` counts its writes, and those that came meanwhile. It never extends a wait.
     pub(super) fn begin(&mut self, now: Instant, open_writes: usize) {
         if open_writes >= MIN_WRITES && self.suspended_until.is_none_or(|until| until <= now) {
-            self.awaited.get_or_insert(AwaitedWrites { count: open_writes.min(FULL_WRITES), deadline: now + MAX_WAIT });
+            let count = open_writes.min(SHORT_WAIT_WRITES);
+            let short_wait = AwaitedWrites { count, deadline: now + SHORT_WAIT, is_long: false };
+            let wait = self.long_wait(now, open_writes).unwrap_or(short_wait);
+            self.awaited.get_or_insert(wait);
             self.busy_until = Some(now + BEAT);
         }
     }
@@ -43,6 +78,16 @@ impl Gathering {
         self.busy_until.is_some_and(|until| now < until)
     }
 
+    /// Ends a wait that has its writes, or has run out of time or of room for bytes.
+    pub(super) fn finish(&mut self, queued_writes: usize) {
+        let Some(awaited) = self.awaited.take().filter(|awaited| awaited.is_long) else { return };
+        self.timeouts_in_a_row = if queued_writes < awaited.count { self.timeouts_in_a_row + 1 } else { 0 };
+        if self.timeouts_in_a_row >= MAX_TIMEOUTS {
+            self.backoff_until = Some(awaited.deadline + BACKOFF);
+        }
+    }
+
+    /// Ends a wait early.
     pub(super) fn end(&mut self) {
         self.awaited = None;
     }
@@ -71,13 +116,62 @@ mod tests {
         }
     }
 
+    fn after_commits(micros: [u64; 2]) -> Gathering {
+        let mut gathering = Gathering::default();
+        micros.into_iter().for_each(|time| gathering.note_commit_time(Duration::from_micros(time)));
+        gathering
+    }
+
+    /// Returns for how many writes the next commit waits, and for how many microseconds.
+    fn next_wait(gathering: &mut Gathering, now: Instant, open_writes: usize) -> Option<(usize, u128)> {
+        gathering.begin(now, open_writes);
+        gathering.awaited.map(|awaited| (awaited.count, (awaited.deadline - now).as_micros()))
+    }
+
+    #[test]
+    fn limits_follow_the_time_of_a_sync_within_bounds() {
+        for (micros, open_writes, wait) in [
+            ([1_300, 1_300], 12, Some((8, 1_000))),
+            ([100, 9_000], 16, Some((8, 1_000))),
+            ([9_000, 100], 16, Some((8, 1_000))),
+            ([2_000, 2_000], 4, None),
+            ([2_000, 2_000], 16, Some((16, 1_500))),
+            ([2_000, 2_000], 23, Some((23, 1_500))),
+            ([2_000, 2_000], 24, Some((8, 1_000))),
+            ([900_000, 900_000], MAX_WRITES, Some((62, 4_000))),
+            ([900_000, 900_000], MAX_WRITES + 1, Some((8, 1_000))),
+        ] {
+            assert_eq!(next_wait(&mut after_commits(micros), Instant::now(), open_writes), wait, "{micros:?}");
+        }
+    }
+
+    #[test]
+    fn long_waits_pause_while_they_keep_running_out() {
+        let mut gathering = after_commits([2_000, 2_000]);
+        let start = Instant::now();
+        // For each wait: the writes that it is for, and those that come.
+        let waits_by_ms: [(u64, &[(usize, usize)]); 4] = [
+            (0, &[(16, 15), (16, 15), (16, 16), (16, 15), (16, 15), (16, 15)]),
+            (101, &[(8, 8), (8, 8)]),
+            (102, &[(16, 15), (8, 7)]),
+            (204, &[(16, 16), (16, 15), (16, 16)]),
+        ];
+        for (ms, waits) in waits_by_ms {
+            for (awaited, queued) in waits {
+                let wait = next_wait(&mut gathering, start + Duration::from_millis(ms), 16);
+                assert_eq!(wait.map(|(count, _)| count), Some(*awaited), "after {ms} ms");
+                gathering.finish(*queued);
+            }
+        }
+    }
+
     #[test]
     fn further_commit_does_not_extend_the_wait() {
         let mut gathering = Gathering::default();
         let now = Instant::now();
         gathering.begin(now, 6);
-        gathering.begin(now + MAX_WAIT, 6);
-        assert_eq!(gathering.deadline(1), Some(now + MAX_WAIT));
+        gathering.begin(now + SHORT_WAIT, 6);
+        assert_eq!(gathering.deadline(1), Some(now + SHORT_WAIT));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::command::{Command, WorkOutcome};
-use super::gathering::{FULL_WRITES, Gathering};
+use super::gathering::{Gathering, MAX_WRITES};
 
 const WRITERS: usize = 2;
 /// So many bytes of keys and values are worth a wake-up. A writer takes no more at once, so that the disk gets them while
@@ -52,9 +52,9 @@ impl InboxState {
         (self.sleepers.len() == WRITERS && self.gathers_for().is_none()) || self.bytes >= GROUP_BYTES
     }
 
-    /// Counts the queued writes of clients, up to a full group.
+    /// Counts the queued writes of clients, up to the largest group.
     fn writes(&self) -> usize {
-        self.commands.iter().filter(|(command, _)| command.is_write()).take(FULL_WRITES).count() + self.queued_joins
+        self.commands.iter().filter(|(command, _)| command.is_write()).take(MAX_WRITES).count() + self.queued_joins
     }
 
     /// Returns how much longer the queued writes wait for more.
@@ -107,10 +107,11 @@ impl Inbox {
     pub(super) fn send_outcome(&self, outcome: WorkOutcome, writes: usize) -> Result<(), InboxClosed> {
         self.change(|state| {
             let writes = writes + std::mem::take(&mut state.taken_joins);
-            if matches!(outcome, WorkOutcome::Commit(_))
-                && state.commands.iter().all(|(command, _)| command.may_gather())
-            {
-                state.gathering.begin(Instant::now(), writes + state.writes());
+            if let WorkOutcome::Commit(Ok(end)) = &outcome {
+                state.gathering.note_commit_time(end.duration);
+                if state.commands.iter().all(|(command, _)| command.may_gather()) {
+                    state.gathering.begin(Instant::now(), writes + state.writes());
+                }
             }
             state.commands.push_front((Command::Done(outcome), 0));
             false
@@ -140,7 +141,8 @@ impl Inbox {
         if state.gathers_for().is_some() {
             return taken;
         }
-        state.gathering.end();
+        let writes = state.writes();
+        state.gathering.finish(writes);
         state.taken_joins += std::mem::take(&mut state.queued_joins);
         let before = state.bytes;
         while taken.len() < MAX_COMMANDS_IN_A_ROW
@@ -207,7 +209,7 @@ mod tests {
     /// Its wait begins in the future, so that it can't end during a test.
     fn gathering_inbox() -> Inbox {
         let inbox = Inbox::default();
-        inbox.state.lock().gathering.begin(Instant::now() + Duration::from_secs(3_600), FULL_WRITES);
+        inbox.state.lock().gathering.begin(Instant::now() + Duration::from_secs(3_600), MAX_WRITES);
         inbox
     }
 

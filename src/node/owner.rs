@@ -230,7 +230,7 @@ impl Owner {
     fn committed(&mut self, outcome: Result<CommitEnd, StorageError>) {
         self.state.backlog.end_commit();
         match outcome {
-            Ok(CommitEnd { through, is_synced }) => {
+            Ok(CommitEnd { through, is_synced, .. }) => {
                 self.history.visible(through, wall_now());
                 self.feed(if is_synced { Input::Persisted { through } } else { Input::Stored { through } });
             }

@@ -30,6 +30,9 @@ use super::step_runner::TIME_SLICE;
 const MAX_BATCHES: usize = 64;
 /// For a longer command, the cost of an op matters little.
 const MAX_COMMAND_BYTES: usize = 2 << 10;
+/// The size that an op announces before its commands are known. It is small, because many announced bytes end the node's wait for
+/// more writes, and each serving thread has an op of its own.
+const EXPECTED_OP_BYTES: usize = 256;
 
 thread_local! {
     static NEWEST: RefCell<Option<OpenOp>> = const { RefCell::new(None) };
@@ -104,7 +107,7 @@ async fn transact(node: NodeHandle, members: SharedMembers) {
     // The closure returns the senders through a channel, because the node drops the closure's result if it refuses the op.
     let (give_back, mut given_back) = oneshot::channel();
     let taken = members.clone();
-    let outcome = node.transact(MAX_COMMAND_BYTES, None, move |reader| {
+    let outcome = node.transact(EXPECTED_OP_BYTES, None, move |reader| {
         let Members { batches, results } = taken.lock().take().unwrap_or_default();
         let _ = give_back.send(results);
         Ok::<_, CommandError>(run(batches, reader))
