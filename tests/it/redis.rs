@@ -3,6 +3,7 @@
 mod access;
 mod age;
 mod blocking;
+mod cached_reads;
 mod caches;
 mod cluster;
 mod collections;
