@@ -34,8 +34,8 @@ pub(super) struct Gathering {
     awaited: Option<AwaitedWrites>,
     busy_until: Option<Instant>,
     suspended_until: Option<Instant>,
-    /// The durations of the last two commits.
-    commit_times: [Duration; 2],
+    /// The durations of the last commits.
+    commit_times: [Duration; 16],
     timeouts_in_a_row: usize,
     backoff_until: Option<Instant>,
 }
@@ -49,12 +49,13 @@ struct AwaitedWrites {
 
 impl Gathering {
     pub(super) fn note_commit_time(&mut self, time: Duration) {
-        self.commit_times = [self.commit_times[1], time];
+        self.commit_times.rotate_right(1);
+        self.commit_times[0] = time;
     }
 
     fn long_wait(&self, now: Instant, open_writes: usize) -> Option<AwaitedWrites> {
-        // One slow commit does not make a disk slow.
-        let sync_time = self.commit_times[0].min(self.commit_times[1]);
+        // The shortest commit has spent the least time on other things, such as the wait for a processor.
+        let sync_time = self.commit_times.into_iter().min()?;
         // After the time of a whole sync, nothing would be gained.
         let wait = (sync_time * 3 / 4).min(MAX_WAIT);
         let max_writes = wait.div_duration_f64(WAIT_PER_WRITE) as usize;
@@ -116,9 +117,10 @@ mod tests {
         }
     }
 
+    /// The commits take the two times in turns.
     fn after_commits(micros: [u64; 2]) -> Gathering {
         let mut gathering = Gathering::default();
-        micros.into_iter().for_each(|time| gathering.note_commit_time(Duration::from_micros(time)));
+        micros.repeat(8).into_iter().for_each(|time| gathering.note_commit_time(Duration::from_micros(time)));
         gathering
     }
 
