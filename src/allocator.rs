@@ -4,14 +4,39 @@
 //! would then need a quarter more memory. The environment variables of mimalloc override these options.
 #![allow(unsafe_code)]
 
+use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{c_int, c_long};
 use std::time::Duration;
 use std::{io, thread};
 
+use mimalloc::MiMalloc;
+
 /// One thread often frees memory that another thread allocated. With the system's allocator, this costs a sixth of all
 /// CPU time.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: NodeAllocator = NodeAllocator;
+
+/// [`MiMalloc`] asks for aligned memory each time. That takes several times the instructions of a plain request, and often a larger block.
+struct NodeAllocator;
+
+// SAFETY: each block of mimalloc is aligned to a word, and mimalloc frees and resizes the blocks of all its functions alike.
+unsafe impl GlobalAlloc for NodeAllocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if layout.align() <= align_of::<usize>() { mi_malloc(layout.size()) } else { unsafe { MiMalloc.alloc(layout) } }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        unsafe { MiMalloc.realloc(block, layout, new_size) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+}
 
 /// The number of `mi_option_purge_delay` in mimalloc.h.
 const PURGE_DELAY: c_int = 15;
@@ -22,6 +47,7 @@ const DELAYS_PER_FORCED_PURGE: u32 = 10;
 unsafe extern "C" {
     safe fn mi_option_set_default(option: c_int, value: c_long);
     safe fn mi_option_get(option: c_int) -> c_long;
+    safe fn mi_malloc(size: usize) -> *mut u8;
     safe fn mi_thread_init();
     safe fn mi_collect(force: bool);
 }
