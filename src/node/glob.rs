@@ -45,17 +45,29 @@ impl<'a> Glob<'a> {
         loop {
             match (pattern, text) {
                 ([b'*'], _) | ([], []) => return true,
-                ([b'*', rest @ ..], _) => (pattern, last_star) = (rest, Some((rest, text))),
+                ([b'*', rest @ ..], _) => {
+                    text = skip_to_start(rest, text);
+                    (pattern, last_star) = (rest, Some((rest, text)));
+                }
                 (_, []) => return false,
                 (_, [byte, following @ ..]) => match (match_byte(pattern, *byte), last_star) {
                     (Some(rest), _) => (pattern, text) = (rest, following),
                     (None, Some((rest, [_, later @ ..]))) => {
-                        (pattern, text, last_star) = (rest, later, Some((rest, later)))
+                        text = skip_to_start(rest, later);
+                        (pattern, last_star) = (rest, Some((rest, text)));
                     }
                     (None, _) => return false,
                 },
             }
         }
+    }
+}
+
+/// If the pattern begins with a plain byte, skips the text before that byte.
+fn skip_to_start<'t>(pattern: &[u8], text: &'t [u8]) -> &'t [u8] {
+    match pattern.first() {
+        None | Some(b'*' | b'?' | b'[' | b'\\') => text,
+        Some(first) => &text[text.iter().position(|byte| byte == first).unwrap_or(text.len())..],
     }
 }
 
