@@ -3,7 +3,7 @@
 
 use std::hash::BuildHasher;
 
-use causeway_protocol::types::{CollectionType, Element, KeyspaceError, MAX_SORTED_ELEMENTS, Score};
+use causeway_protocol::types::{CollectionType, Elements, MAX_SORTED_ELEMENTS, RedisOrder, Score};
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
@@ -117,16 +117,26 @@ impl ElementList {
         Self { columns, bytes, offsets: Vec::with_capacity(USUAL_ELEMENTS), hides_scores: false }
     }
 
-    pub(super) fn of(
+    pub(super) fn of(turn: &Turn, columns: Columns, mut elements: Elements<'_>) -> Result<Self> {
+        let mut list = Self::new(columns);
+        elements.visit(|element| list.push(turn, element.name, element.value).map(|()| true))?;
+        Ok(list)
+    }
+
+    /// Like [`of`](Self::of), for all elements of a hash or a set. Gives them the order that they have in Redis.
+    pub(super) fn of_all(
         turn: &Turn,
+        kind: CollectionType,
         columns: Columns,
-        elements: impl Iterator<Item = Result<Element, KeyspaceError>>,
+        mut elements: Elements<'_>,
     ) -> Result<Self> {
         let mut list = Self::new(columns);
-        for element in elements {
-            let Element { name, value, .. } = element?;
-            list.push(turn, &name, &value)?;
-        }
+        let mut order = RedisOrder::new(kind);
+        elements.visit(|element| {
+            order.note(element);
+            list.push(turn, element.name, element.value).map(|()| true)
+        })?;
+        order.sort(&mut list.offsets);
         Ok(list)
     }
 
@@ -164,7 +174,7 @@ impl ElementList {
         self.offsets.iter().map(|element| element.name(&self.bytes))
     }
 
-    pub(super) fn pairs(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> {
+    pub(super) fn pairs(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
         self.offsets.iter().map(|element| (element.name(&self.bytes), element.value(&self.bytes)))
     }
 

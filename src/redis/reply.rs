@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use causeway_protocol::types::{EntryContent, Score, ShownValue, StreamId};
+use causeway_protocol::types::{CompactBytes, EntryContent, Score, ShownValue, StreamId};
 
 use super::element_list::{ElementList, ElementPart, Grouping};
 use super::error::CommandError;
@@ -115,6 +115,12 @@ impl From<&[u8]> for Reply {
 impl From<Arc<[u8]>> for Reply {
     fn from(bytes: Arc<[u8]>) -> Self {
         Self::Bulk(bytes)
+    }
+}
+
+impl From<CompactBytes> for Reply {
+    fn from(bytes: CompactBytes) -> Self {
+        Self::Bulk(bytes.into())
     }
 }
 
@@ -243,7 +249,14 @@ impl ReplyBuffer {
     }
 
     pub(super) fn string(&mut self, kind: u8, bytes: &[u8]) {
-        self.number(kind, bytes.len());
+        // Most strings of a long reply are short, and a header of a fixed size is written without a call.
+        match bytes.len() {
+            length @ ..10 => self.bytes.extend_from_slice(&[kind, b'0' + length as u8, b'\r', b'\n']),
+            length @ 10..100 => {
+                self.bytes.extend_from_slice(&[kind, b'0' + length as u8 / 10, b'0' + length as u8 % 10, b'\r', b'\n'])
+            }
+            length => self.number(kind, length),
+        }
         self.bytes.reserve(bytes.len() + 2);
         self.bytes.extend_from_slice(bytes);
         self.bytes.extend_from_slice(b"\r\n");

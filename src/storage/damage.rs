@@ -48,14 +48,20 @@ impl DamageTracker {
 
     /// Returns the outcome of a read, and notes it if it is damage.
     pub(super) fn track_damage<T>(&self, outcome: Result<T, StorageError>) -> Result<T, StorageError> {
-        if let Err(error @ StorageError::Damaged { .. }) = &outcome {
+        outcome.map_err(|error| self.note(error))
+    }
+
+    /// Like [`track_damage`](Self::track_damage), for a read that has failed.
+    #[cold]
+    pub(super) fn note(&self, error: StorageError) -> StorageError {
+        if let StorageError::Damaged { .. } = error {
             // If no peer can repair the record, the operator must know which one it is.
             if !self.is_damaged.swap(true, Ordering::SeqCst) {
                 tracing::error!(error = error.to_string(), "found a damaged record");
             }
             self.found.count();
         }
-        outcome
+        error
     }
 
     pub(super) fn is_damaged(&self) -> bool {

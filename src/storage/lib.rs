@@ -141,7 +141,12 @@ pub trait Snapshot: Send + Sync {
 
     /// Iterates over the keys that start with `prefix` and come after `after`, in byte order. Reads no long values: see
     /// [`load`](Self::load).
-    fn walk(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_>;
+    fn walk(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
+        self.walk_with(prefix, after, Box::new(|_| true))
+    }
+
+    /// Like [`walk`](Self::walk), but only the keys that the filter accepts come with their siblings. The others have none.
+    fn walk_with<'a>(&'a self, prefix: &str, after: Option<&str>, filter: KeyFilter<'a>) -> StoredKeys<'a>;
 
     /// Returns the siblings that a walk has found, with all their values.
     fn load(&self, key: &str, siblings: Siblings) -> Result<Siblings, StorageError>;
@@ -165,6 +170,8 @@ pub trait Snapshot: Send + Sync {
 
 /// Keys with their siblings, which may have expired. The store reads them as they are asked for.
 pub type StoredKeys<'a> = Box<dyn Iterator<Item = Result<(Key, Siblings), StorageError>> + 'a>;
+
+pub type KeyFilter<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
 /// A part of a state: consecutive records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -127,7 +127,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting(
         "cache_bytes",
         Some("201326592"),
-        "Memory for caches: 2/9 for frequently read keys, 1/9 for small collections, 3/9 each for versions of keys and for blocks on disk",
+        "Memory for caches: 2/9 for frequently read keys, 1/9 for elements, 3/9 each for versions of keys and for blocks on disk",
     ),
     // Tuning: few deployments need the rest.
     setting("max_entries", Some("250000"), "Maximum number of entries in a write"),

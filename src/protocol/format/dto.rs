@@ -6,8 +6,10 @@ use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
+use super::cursor::{self, CborCursor, MajorType};
+use super::writer::CborWriter;
 use super::{FormatError, MAX_COUNTER, frame};
-use crate::causality::{Dot, Incarnation, NodeId, Origin, VersionVector};
+use crate::causality::{Dot, Origin, VersionVector};
 
 /// The maximum capacity of a list before its items are read. A list with a false length must not take memory.
 const MAX_ROOM_AHEAD: usize = 64;
@@ -76,7 +78,7 @@ struct Appended<'a>(&'a mut Vec<u8>);
 impl Write for Appended<'_> {
     type Error = Infallible;
 
-    #[inline]
+    #[inline(always)]
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         match bytes {
             [byte] => self.0.push(*byte),
@@ -93,31 +95,24 @@ pub(super) fn open<'a, T: Decode<'a, ()>>(what: &'static str, known: u8, bytes: 
 
 /// Decodes a payload without its frame. Refuses trailing bytes.
 pub(super) fn read<'a, T: Decode<'a, ()>>(what: &'static str, payload: &'a [u8]) -> Result<T, FormatError> {
-    let mut decoder = Decoder::new(payload);
-    let value = decoder.decode().map_err(|error| match error {
+    read_with(what, payload, CborCursor::decode)
+}
+
+/// Like [`read`], for a payload that is read in place.
+#[inline]
+pub(super) fn read_with<'a, T>(
+    what: &'static str,
+    payload: &'a [u8],
+    read: impl FnOnce(&mut CborCursor<'a>) -> cursor::Result<T>,
+) -> Result<T, FormatError> {
+    let mut cursor = CborCursor(payload);
+    let value = read(&mut cursor).map_err(|error| match error {
         unknown if unknown.is_unknown_variant() => {
             FormatError::malformed(what, format!("it may need a newer version: {unknown}"))
         }
         other => FormatError::malformed(what, other),
     })?;
-    if decoder.position() == payload.len() {
-        Ok(value)
-    } else {
-        Err(FormatError::malformed(what, "it has trailing bytes"))
-    }
-}
-
-/// Decodes a field that is often null. `minicbor` skips a null with its general code for any item, which takes ten times as long.
-pub(super) fn optional<'b, C, T: Decode<'b, C>>(
-    from: &mut Decoder<'b>,
-    context: &mut C,
-) -> Result<Option<T>, decode::Error> {
-    const NULL: u8 = 0xf6;
-    if from.input().get(from.position()) == Some(&NULL) {
-        from.set_position(from.position() + 1);
-        return Ok(None);
-    }
-    T::decode(from, context).map(Some)
+    if cursor.0.is_empty() { Ok(value) } else { Err(FormatError::malformed(what, "it has trailing bytes")) }
 }
 
 /// Whether `payload` is the encoding of `value` that this program writes. CBOR has many for the same value.
@@ -175,7 +170,7 @@ impl<T> Default for List<'_, T> {
 impl<C, T: Encode<C>> Encode<C> for List<'_, T> {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         let items = self.as_slice();
-        to.array(items.len() as u64)?;
+        to.head(MajorType::Array, items.len() as u64)?;
         items.iter().try_for_each(|item| item.encode(to, context))
     }
 }
@@ -191,21 +186,16 @@ impl<'b, C, T: Decode<'b, C>> Decode<'b, C> for List<'_, T> {
     }
 }
 
-#[derive(Encode, Decode)]
-struct DotDto(#[n(0)] NodeId, #[n(1)] u64, #[n(2)] u64);
-
 impl<C> Encode<C> for Dot {
-    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
         let Dot { origin: Origin { node, incarnation }, counter } = *self;
-        DotDto(node, incarnation.0, counter).encode(to, context)
+        to.head(MajorType::Array, 3)?.number(node.0.into())?.number(incarnation.0)?.number(counter)?.ok()
     }
 }
 
-/// Accepts any counter; [`check_dot`] checks it.
 impl<'b, C> Decode<'b, C> for Dot {
-    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let DotDto(node, incarnation, counter) = from.decode_with(context)?;
-        Ok(Origin::new(node, Incarnation(incarnation)).dot(counter))
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        CborCursor::within(from, CborCursor::dot)
     }
 }
 

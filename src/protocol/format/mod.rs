@@ -13,6 +13,7 @@ pub mod base;
 pub mod block_counts;
 pub mod checkpoint;
 pub mod context;
+mod cursor;
 mod dto;
 mod error;
 pub mod file_usage;
@@ -29,5 +30,6 @@ pub mod role;
 pub mod siblings;
 pub mod state_transfer;
 mod value;
+mod writer;
 
 pub use error::{FormatError, MAX_COUNTER, UPGRADE_ADVICE};

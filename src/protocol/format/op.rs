@@ -8,6 +8,7 @@ use minicbor::{Decode, Encode};
 
 use super::dto::List;
 use super::value::Wide;
+use super::writer::CborWriter;
 use super::{FormatError, ancestry, dto, frame, removal};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::replica::{MAX_IDEMPOTENCY_KEY_BYTES, Op, Publication, RequestRecord, TraceContext};
@@ -162,10 +163,11 @@ struct ElementDto<'a>(
 impl<C> Encode<C> for ElementEntry {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
         let Self { name, value, replaces, meta, cause } = self;
-        match CAUSES.iter().position(|known| Some(*known) == *cause) {
-            None => (name, value, replaces, meta.as_deref()).encode(to, context),
-            Some(cause) => (name, value, replaces, meta.as_deref(), cause).encode(to, context),
-        }
+        let cause = cause.and_then(|cause| CAUSES.iter().position(|known| *known == cause));
+        let further = &mut to.begin_fields(1, &[true, true, true, cause.is_some()])?;
+        name.encode(to, context)?;
+        to.optional(further, value.as_ref())?.optional(further, Some(List::Borrowed(replaces)))?;
+        to.optional(further, meta.as_deref())?.optional(further, cause)?.ok()
     }
 }
 

@@ -5,7 +5,6 @@
 //! versions 5 and 6 for protocol 4, and 7 and 8 for protocol 5. Versions 9 and 10 have archives of parts, and exist only in the store.
 //! The records of elements have the same format.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use minicbor::bytes::ByteSlice;
@@ -13,16 +12,21 @@ use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
+use super::cursor::{self, CborCursor, MajorType};
 use super::dto::List;
-use super::value::collection_type;
+use super::value::{EncodedValue, collection_type, read_meta};
+use super::writer::CborWriter;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
-    Expiry, Meta, MinProtocol, PartArchive, RecordClass, RecordGroup, Sibling, Siblings, StringDigest, Value,
+    Expiry, Meta, MinProtocol, PartArchive, PlainRecord, RecordClass, RecordGroup, Sibling, Siblings, StringDigest,
+    Tally, Value,
 };
 
 const WHAT: &str = "key record";
 const NEWEST_VERSION: u8 = 10;
+/// How a [`SiblingsDto`] with one sibling and nothing else begins: a map of one, the field 0, an array of one.
+const ONLY_SIBLING: &[u8] = &[0xa1, 0x00, 0x81];
 
 /// A key as the store keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,18 +72,75 @@ impl KeyRecord {
 
     /// Decodes a record; it has at least one sibling.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (version, payload) = frame::open_any(WHAT, 1..=NEWEST_VERSION, bytes)?;
-        let SiblingsDto { siblings, pointers, tally, digests } = dto::read(WHAT, payload)?;
-        let mut siblings = checked(siblings.into_vec())?;
-        siblings.tally = tally.into_vec().into();
-        if version != version_of(&siblings) {
-            return Err(FormatError::malformed(WHAT, "its siblings do not match its version"));
+        EncodedRecord::open(bytes)?.key_record()
+    }
+
+    /// Reads a [`SiblingsDto`].
+    #[inline]
+    fn read(from: &mut CborCursor<'_>) -> cursor::Result<Self> {
+        let mut record = Self::default();
+        let mut tally = Tally::default();
+        for _ in 0..from.head(MajorType::Map)? {
+            match from.number()? {
+                0 => record.siblings = read_siblings(from)?,
+                1 => record.pointers = from.decode()?,
+                2 => tally = from.decode::<List<_>>()?.into_vec().into(),
+                3 => record.digests = from.decode()?,
+                _ => from.skip(1)?,
+            }
         }
-        Ok(Self { siblings, pointers: pointers.into_vec(), digests: digests.into_vec() })
+        record.siblings.tally = tally;
+        Ok(record)
     }
 }
 
-#[derive(Encode, Decode)]
+/// A record whose checksum is right. It is read in place.
+#[derive(Clone, Copy)]
+pub struct EncodedRecord<'a> {
+    version: u8,
+    payload: &'a [u8],
+}
+
+impl<'a> EncodedRecord<'a> {
+    #[inline]
+    pub fn open(bytes: &'a [u8]) -> Result<Self, FormatError> {
+        let (version, payload) = frame::open_any(WHAT, 1..=NEWEST_VERSION, bytes)?;
+        Ok(Self { version, payload })
+    }
+
+    /// Like [`open`](Self::open), without the checks. Takes only bytes that this process has opened or encoded.
+    #[inline]
+    pub fn reopen(bytes: &'a [u8]) -> Self {
+        Self { version: bytes[0], payload: &bytes[1..bytes.len() - frame::CHECKSUM_BYTES] }
+    }
+
+    #[inline]
+    fn key_record(self) -> Result<KeyRecord, FormatError> {
+        let record = dto::read_with(WHAT, self.payload, KeyRecord::read)?;
+        check(&record.siblings)?;
+        if self.version != version_of(&record.siblings) {
+            return Err(FormatError::malformed(WHAT, "its siblings do not match its version"));
+        }
+        Ok(record)
+    }
+
+    /// Decodes a record with all values; it has at least one sibling.
+    pub fn siblings(self) -> Result<Siblings, FormatError> {
+        let siblings = self.key_record()?.siblings;
+        if siblings.is_loaded() { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
+    }
+
+    /// Returns `None` if a reader needs all [`siblings`](Self::siblings).
+    pub fn plain(self) -> Option<PlainRecord<'a>> {
+        let mut from = CborCursor(self.payload.strip_prefix(ONLY_SIBLING)?);
+        let only = EncodedSibling::read(&mut from).ok()?;
+        let Meta { since, ordinal, .. } = only.meta?;
+        let value = only.value?.of_element()?;
+        from.0.is_empty().then_some(PlainRecord { since, ordinal, value })
+    }
+}
+
+#[derive(Encode)]
 #[cbor(map)]
 struct SiblingsDto<'a> {
     #[b(0)]
@@ -108,14 +169,14 @@ impl<'b, C> Decode<'b, C> for StringDigest {
 }
 
 impl<C> Encode<C> for RecordGroup {
-    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
         let (class, time) = match self.class {
-            RecordClass::Live(time) => (0_u8, time),
+            RecordClass::Live(time) => (0, time),
             RecordClass::Dead(time) => (1, time),
             RecordClass::Legacy(time) => (2, time),
             RecordClass::Note(time) => (3, time),
         };
-        (self.kind as u8, class, time, self.count).encode(to, context)
+        to.head(MajorType::Array, 4)?.number(self.kind as u64)?.number(class)?.number(time.0)?.number(self.count)?.ok()
     }
 }
 
@@ -128,46 +189,68 @@ impl<'b, C> Decode<'b, C> for RecordGroup {
     }
 }
 
-#[derive(Encode, Decode)]
-struct SiblingDto<'a> {
-    #[n(0)]
-    dot: Dot,
-    #[n(1)]
-    hlc: Hlc,
-    #[n(2)]
-    arrival: u64,
-    #[n(3)]
-    value: Option<Cow<'a, Value>>,
-    #[n(4)]
-    #[cbor(decode_with = "dto::optional")]
-    expiry: Option<Expiry>,
-    #[n(5)]
-    meta: Option<Cow<'a, Meta>>,
-    /// The number of parts in the archive, and their bytes.
-    #[b(6)]
-    archive: Option<(usize, &'a ByteSlice)>,
-}
-
+/// An array of the fields of [`EncodedSibling`], which leaves out the unset ones at its end.
 impl<C> Encode<C> for Sibling {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let value = self.value.is_loaded().then_some(Cow::Borrowed(&self.value));
-        let expiry = self.expiry.is_set().then_some(self.expiry);
-        let meta = self.meta.as_deref().map(Cow::Borrowed);
-        let archive = self.archive().map(|archive| (archive.count, archive.bytes[..].into()));
-        let Self { dot, hlc, arrival, .. } = *self;
-        SiblingDto { dot, hlc, arrival, value, expiry, meta, archive }.encode(to, context)
+        let value = self.value.is_loaded().then_some(&self.value);
+        let expiry = self.expiry.is_set().then_some(&self.expiry);
+        let meta = self.meta.as_deref();
+        let archive = self.archive().map(|archive| (archive.count, <&ByteSlice>::from(&archive.bytes[..])));
+        let further =
+            &mut to.begin_fields(3, &[value.is_some(), expiry.is_some(), meta.is_some(), archive.is_some()])?;
+        self.dot.encode(to, context)?;
+        to.number(self.hlc.0)?.number(self.arrival)?;
+        to.optional(further, value)?
+            .optional(further, expiry)?
+            .optional(further, meta)?
+            .optional(further, archive)?
+            .ok()
     }
 }
 
-impl<'b, C> Decode<'b, C> for Sibling {
-    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let SiblingDto { dot, hlc, arrival, value, expiry, meta, archive } = from.decode_with(context)?;
-        let mut value = value.map_or(Value::NotLoaded, Cow::into_owned);
-        if let (Value::Part(part), Some((count, bytes))) = (&mut value, archive) {
-            Arc::make_mut(part).archive = Some(PartArchive { count, bytes: bytes[..].into() }.into());
-        }
-        let meta = meta.map(|meta| meta.into_owned().into());
-        Ok(Self { dot, hlc, arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET), meta })
+/// A sibling whose value is still in its place in the record.
+struct EncodedSibling<'a> {
+    dot: Dot,
+    hlc: Hlc,
+    arrival: u64,
+    value: Option<EncodedValue<'a>>,
+    expiry: Option<Expiry>,
+    meta: Option<Meta>,
+    /// The number of parts in the archive, and their bytes.
+    archive: Option<(usize, &'a ByteSlice)>,
+}
+
+impl<'a> EncodedSibling<'a> {
+    #[inline(always)]
+    fn read(from: &mut CborCursor<'a>) -> cursor::Result<Self> {
+        let mut further = from.array(3)?;
+        let sibling = Self {
+            dot: from.dot()?,
+            hlc: Hlc(from.number()?),
+            arrival: from.number()?,
+            value: if from.has_field(&mut further) { Some(EncodedValue::read(from)?) } else { None },
+            expiry: from.optional(&mut further)?,
+            meta: if from.has_field(&mut further) { Some(read_meta(from)?) } else { None },
+            archive: from.optional(&mut further)?,
+        };
+        from.skip(further)?;
+        Ok(sibling)
+    }
+}
+
+fn read_sibling(from: &mut CborCursor<'_>) -> cursor::Result<Sibling> {
+    let EncodedSibling { dot, hlc, arrival, value, expiry, meta, archive } = EncodedSibling::read(from)?;
+    let mut value = value.map_or(Ok(Value::NotLoaded), EncodedValue::decode)?;
+    if let (Value::Part(part), Some((count, bytes))) = (&mut value, archive) {
+        Arc::make_mut(part).archive = Some(PartArchive { count, bytes: bytes[..].into() }.into());
+    }
+    Ok(Sibling { dot, hlc, arrival, value, expiry: expiry.unwrap_or(Expiry::UNSET), meta: meta.map(Arc::new) })
+}
+
+fn read_siblings(from: &mut CborCursor<'_>) -> cursor::Result<Siblings> {
+    match from.head(MajorType::Array)? {
+        1 => Ok(read_sibling(from)?.into()),
+        count => (0..count).map(|_| read_sibling(from)).collect::<Result<_, _>>().map(Siblings::new),
     }
 }
 
@@ -192,8 +275,7 @@ fn encode_with(siblings: &Siblings, pointers: &[ValuePointer], digests: &[(Dot, 
 
 /// Decodes a record with all values; it has at least one sibling.
 pub fn decode(bytes: &[u8]) -> Result<Siblings, FormatError> {
-    let siblings = KeyRecord::decode(bytes)?.siblings;
-    if siblings.is_loaded() { Ok(siblings) } else { Err(FormatError::malformed(WHAT, "it lacks a value")) }
+    EncodedRecord::open(bytes)?.siblings()
 }
 
 fn version_of(siblings: &Siblings) -> u8 {
@@ -207,8 +289,8 @@ fn version_of(siblings: &Siblings) -> u8 {
     whole + u8::from(!siblings.is_loaded())
 }
 
-fn checked(siblings: Vec<Sibling>) -> Result<Siblings, FormatError> {
-    for sibling in &siblings {
+fn check(siblings: &Siblings) -> Result<(), FormatError> {
+    for sibling in siblings.iter() {
         dto::check_dot(WHAT, sibling.dot)?;
     }
     if siblings.is_empty() {
@@ -216,6 +298,6 @@ fn checked(siblings: Vec<Sibling>) -> Result<Siblings, FormatError> {
     } else if dto::has_one_twice(siblings.iter().map(|sibling| sibling.dot)) {
         Err(FormatError::malformed(WHAT, "it has a sibling twice"))
     } else {
-        Ok(Siblings::new(siblings))
+        Ok(())
     }
 }

@@ -8,6 +8,8 @@ use minicbor::decode::{self, Decoder};
 use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
+use super::cursor::{self, CborCursor, MajorType, invalid};
+use super::writer::CborWriter;
 use crate::causality::{Dot, Hlc, WallMs};
 use crate::types::{
     ByteString, CollectionType, DataType, Decimal, Expiry, Field, LegacyValue, Map, Meta, Name, Number, Part, Reset,
@@ -44,7 +46,7 @@ type DecimalPartDto = (u64, Decimal, Option<(u64, Decimal)>, Option<Dot>, bool);
 impl<C> Encode<C> for Value {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
         let (kind, bytes): (u8, &[u8]) = match self {
-            Self::String(ByteString::Text(text)) => return to.str(text)?.ok(),
+            Self::String(ByteString::Text(text)) => return to.string(MajorType::Text, text.as_bytes())?.ok(),
             Self::String(ByteString::Binary(bytes)) => (BINARY, bytes),
             Self::Legacy(LegacyValue::Part(part)) => (OLD_PART, &part.to_be_bytes()),
             Self::Legacy(LegacyValue::Map(map)) => (OLD_MAP, &encode_map(map)),
@@ -62,35 +64,66 @@ impl<C> Encode<C> for Value {
             Self::Legacy(LegacyValue::Clearing) => (CLEARING, &[]),
             Self::NotLoaded => return Err(encode::Error::message("a value was not loaded")),
         };
-        to.array(2)?.u8(kind)?.bytes(bytes)?.ok()
+        to.head(MajorType::Array, 2)?.number(kind.into())?.string(MajorType::Bytes, bytes)?.ok()
     }
 }
 
 impl<'b, C> Decode<'b, C> for Value {
-    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        if from.datatype()? != Type::Array {
-            return from.str().map(Self::from);
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        CborCursor::within(from, EncodedValue::read)?.decode()
+    }
+}
+
+/// A value in its place in a record or an op.
+#[derive(Clone, Copy)]
+pub(super) struct EncodedValue<'a> {
+    /// `None` for a text.
+    kind: Option<u8>,
+    bytes: &'a [u8],
+}
+
+impl<'a> EncodedValue<'a> {
+    #[inline(always)]
+    pub(super) fn read(from: &mut CborCursor<'a>) -> cursor::Result<Self> {
+        if from.is_at(MajorType::Text) {
+            return Ok(Self { kind: None, bytes: from.string(MajorType::Text)? });
         }
-        let (kind, bytes): (u8, &ByteSlice) = from.decode_with(context)?;
-        match (kind, &bytes[..]) {
-            (BINARY, bytes) => Ok(Self::from_bytes(bytes)),
+        if from.array(2)? > 0 {
+            return Err(invalid("a value has too many fields"));
+        }
+        let kind = from.number()?.try_into().map_err(|_| invalid("the kind of a value is too large"))?;
+        Ok(Self { kind: Some(kind), bytes: from.string(MajorType::Bytes)? })
+    }
+
+    /// Returns the [value](crate::types::Element::value) of an element with this one sibling, unless that must be computed.
+    pub(super) fn of_element(self) -> Option<&'a [u8]> {
+        matches!(self.kind, None | Some(BINARY | MEMBER | SCORE)).then_some(self.bytes)
+    }
+
+    #[inline]
+    pub(super) fn decode(self) -> Result<Value, decode::Error> {
+        let Some(kind) = self.kind else {
+            return std::str::from_utf8(self.bytes).map(Value::from).map_err(decode::Error::message);
+        };
+        match (kind, self.bytes) {
+            (BINARY, bytes) => Ok(Value::from_bytes(bytes)),
             (OLD_PART, bytes) => match bytes.try_into() {
-                Ok(part) => Ok(Self::Legacy(LegacyValue::Part(i128::from_be_bytes(part).into()))),
+                Ok(part) => Ok(Value::Legacy(LegacyValue::Part(i128::from_be_bytes(part).into()))),
                 Err(_) => Err(decode::Error::message("a part of a counter must have 16 bytes")),
             },
-            (OLD_MAP, bytes) => decode_map(bytes).map(|map| Self::Legacy(LegacyValue::Map(map.into()))),
-            (PART, bytes) => Ok(Self::Part(decode_whole_part(bytes)?.into())),
-            (DECIMAL_PART, bytes) => Ok(Self::Part(decode_decimal_part(bytes)?.into())),
-            (HEAD, [kind]) => collection_type(*kind).map(Self::Head),
-            (RENEWAL, [0]) => Ok(Self::Renewal(DataType::String)),
-            (RENEWAL, [kind]) => collection_type(*kind).map(|kind| Self::Renewal(DataType::Collection(kind))),
-            (RENEWAL, []) => Ok(Self::Renewal(DataType::Counter)),
-            (MEMBER, []) => Ok(Self::Member),
+            (OLD_MAP, bytes) => decode_map(bytes).map(|map| Value::Legacy(LegacyValue::Map(map.into()))),
+            (PART, bytes) => Ok(Value::Part(decode_whole_part(bytes)?.into())),
+            (DECIMAL_PART, bytes) => Ok(Value::Part(decode_decimal_part(bytes)?.into())),
+            (HEAD, [kind]) => collection_type(*kind).map(Value::Head),
+            (RENEWAL, [0]) => Ok(Value::Renewal(DataType::String)),
+            (RENEWAL, [kind]) => collection_type(*kind).map(|kind| Value::Renewal(DataType::Collection(kind))),
+            (RENEWAL, []) => Ok(Value::Renewal(DataType::Counter)),
+            (MEMBER, []) => Ok(Value::Member),
             (SCORE, bytes) => {
-                Score::from_bytes(bytes).map(Self::Score).ok_or_else(|| decode::Error::message("a score is invalid"))
+                Score::from_bytes(bytes).map(Value::Score).ok_or_else(|| decode::Error::message("a score is invalid"))
             }
-            (TOMBSTONE, []) => Ok(Self::Tombstone),
-            (CLEARING, []) => Ok(Self::Legacy(LegacyValue::Clearing)),
+            (TOMBSTONE, []) => Ok(Value::Tombstone),
+            (CLEARING, []) => Ok(Value::Legacy(LegacyValue::Clearing)),
             (unknown, _) => Err(decode::Error::unknown_variant(unknown.into())),
         }
     }
@@ -163,7 +196,7 @@ impl<'b, C> Decode<'b, C> for Number {
 
 impl<C> Encode<C> for Name {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
-        to.bytes(self.as_bytes())?.ok()
+        to.string(MajorType::Bytes, self.as_bytes())?.ok()
     }
 }
 
@@ -174,63 +207,54 @@ impl<'b, C> Decode<'b, C> for Name {
     }
 }
 
-/// The encoding of [`Meta`]: an array that leaves out the unset fields at its end.
-#[derive(Encode, Decode)]
-struct MetaDto<'a> {
-    #[n(0)]
-    since: WallMs,
-    #[n(1)]
-    written: WallMs,
-    /// Part, run, total, time.
-    #[n(2)]
-    #[cbor(decode_with = "super::dto::optional")]
-    resets: Option<Vec<(Dot, u64, Number, WallMs)>>,
-    #[b(3)]
-    #[cbor(decode_with = "super::dto::optional")]
-    name: Option<&'a ByteSlice>,
-    #[n(4)]
-    #[cbor(decode_with = "super::dto::optional")]
-    is_apart: Option<bool>,
-    #[n(5)]
-    over: Option<u64>,
-    #[n(6)]
-    ordinal: Option<u64>,
-    #[n(7)]
-    is_hyperloglog: Option<bool>,
-}
-
+/// An array that leaves out the unset fields at its end.
 impl<C> Encode<C> for Meta {
-    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let resets = self.resets.iter().map(|it| (it.part, it.run, it.total, it.at));
-        let dto = MetaDto {
-            since: self.since,
-            written: self.written,
-            resets: (!self.resets.is_empty()).then(|| resets.collect()),
-            name: self.name.as_deref().map(Into::into),
-            is_apart: self.is_apart.then_some(true),
-            over: Some(self.over.0).filter(|over| *over > 0),
-            ordinal: Some(self.ordinal).filter(|ordinal| *ordinal > 0),
-            is_hyperloglog: self.is_hyperloglog.then_some(true),
-        };
-        dto.encode(to, context)
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        let Self { since, written, ref resets, ref name, is_apart, over: Hlc(over), ordinal, is_hyperloglog } = *self;
+        let are_set = [!resets.is_empty(), name.is_some(), is_apart, over > 0, ordinal > 0, is_hyperloglog];
+        let further = &mut to.begin_fields(2, &are_set)?;
+        to.number(since.0)?.number(written.0)?;
+        to.optional(further, (!resets.is_empty()).then_some(resets))?;
+        to.optional(further, name.as_deref().map(<&ByteSlice>::from))?;
+        to.optional(further, is_apart.then_some(true))?;
+        to.optional(further, (over > 0).then_some(over))?;
+        to.optional(further, (ordinal > 0).then_some(ordinal))?;
+        to.optional(further, is_hyperloglog.then_some(true))?.ok()
     }
 }
 
 impl<'b, C> Decode<'b, C> for Meta {
+    fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        CborCursor::within(from, read_meta)
+    }
+}
+
+#[inline(always)]
+pub(super) fn read_meta(from: &mut CborCursor<'_>) -> cursor::Result<Meta> {
+    let mut further = from.array(2)?;
+    let meta = Meta {
+        since: WallMs(from.number()?),
+        written: WallMs(from.number()?),
+        resets: from.optional(&mut further)?.unwrap_or_default(),
+        name: from.optional(&mut further)?.map(|name: &ByteSlice| Arc::from(&name[..])),
+        is_apart: from.optional(&mut further)?.unwrap_or(false),
+        over: Hlc(if from.has_field(&mut further) { from.number()? } else { 0 }),
+        ordinal: if from.has_field(&mut further) { from.number()? } else { 0 },
+        is_hyperloglog: from.optional(&mut further)?.unwrap_or(false),
+    };
+    from.skip(further)?;
+    Ok(meta)
+}
+
+impl<C> Encode<C> for Reset {
+    fn encode<W: Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        (self.part, self.run, self.total, self.at).encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Reset {
     fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let MetaDto { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog } =
-            from.decode_with(context)?;
-        let reset = |(part, run, total, at)| Reset { part, run, total, at };
-        Ok(Self {
-            since,
-            written,
-            resets: resets.unwrap_or_default().into_iter().map(reset).collect(),
-            name: name.map(|name| Arc::from(&name[..])),
-            is_apart: is_apart.unwrap_or(false),
-            over: Hlc(over.unwrap_or(0)),
-            ordinal: ordinal.unwrap_or(0),
-            is_hyperloglog: is_hyperloglog.unwrap_or(false),
-        })
+        from.decode_with(context).map(|(part, run, total, at)| Self { part, run, total, at })
     }
 }
 

@@ -14,7 +14,7 @@ use super::effect::{AppliedRemoval, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
     BlockCounts, CacheDatabases, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings,
-    RecordChange, ResetNeed, Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
+    RecordChange, RecordCursor, ResetNeed, Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -81,6 +81,8 @@ struct EndWindow {
 }
 
 impl EndWindow {
+    /// Most windows serve one command, so a new one gets few records.
+    const FIRST_RECORDS: usize = 2;
     const MAX_RECORDS: usize = 32;
     const MAX_BYTES: usize = 64 << 10;
 
@@ -145,12 +147,17 @@ impl Overlay {
                 window.write(name, after);
             }
         }
-        let records = update.elements.iter().map(|change| (change.name.clone(), (position, change.after.clone())));
+        let record = |change: &RecordChange| (change.name.clone(), (position, change.after.clone()));
         if update.elements.len() > Self::FEW_ELEMENTS.max(staged.elements.len()) {
+            // The members of a sorted set are in order, so only its score index needs sorting.
+            let members = update.elements.iter().filter(|change| !change.name.is_by_score());
+            let index = update.elements.iter().filter(|change| change.name.is_by_score());
+            let mut records = Vec::with_capacity(update.elements.len());
+            records.extend(members.chain(index).map(record));
             // Inserts in order would leave the nodes of the map half empty.
-            staged.elements.append(&mut records.collect());
+            staged.elements.append(&mut BTreeMap::from_iter(records));
         } else {
-            staged.elements.extend(records);
+            staged.elements.extend(update.elements.iter().map(record));
         }
     }
 
@@ -249,14 +256,26 @@ impl KeyStates for StagedRecords<'_> {
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
-        let Some(staged) = self.overlay.0.get(key) else { return self.stored.element(key, name) };
-        if let Some((_, record)) = staged.elements.get(name) {
-            return Ok(record.clone());
+        self.element_over(key, name, || self.stored.element(key, name))
+    }
+
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.element_over(key, name, || self.stored.element_with_value(key, name))
+    }
+
+    fn cursor(&self, key: &str, range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        let differs = |staged: &StagedKey| !staged.removals.is_empty() || staged.select(range).next().is_some();
+        if self.overlay.0.get(key).is_some_and(differs) { None } else { self.stored.cursor(key, range) }
+    }
+
+    fn read_ahead(&self, key: &str, range: &NameRange, records: usize) {
+        if !self.overlay.0.contains_key(key) {
+            self.stored.read_ahead(key, range, records);
         }
-        match staged.windows.borrow().iter().find_map(|window| window.records.get(name)) {
-            Some(record) => Ok(record.clone()),
-            None => Ok(staged.masked(name, self.stored.element(key, name)?)),
-        }
+    }
+
+    fn mask_count(&self, key: &str) -> usize {
+        self.stored.mask_count(key) + self.overlay.0.get(key).map_or(0, |staged| staged.removals.len())
     }
 
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
@@ -310,6 +329,22 @@ impl KeyStates for StagedRecords<'_> {
 }
 
 impl<'a> StagedRecords<'a> {
+    fn element_over(
+        self,
+        key: &str,
+        name: &Name,
+        stored: impl FnOnce() -> Result<Siblings, Unreadable>,
+    ) -> Result<Siblings, Unreadable> {
+        let Some(staged) = self.overlay.0.get(key) else { return stored() };
+        if let Some((_, record)) = staged.elements.get(name) {
+            return Ok(record.clone());
+        }
+        match staged.windows.borrow().iter().find_map(|window| window.records.get(name)) {
+            Some(record) => Ok(record.clone()),
+            None => Ok(staged.masked(name, stored()?)),
+        }
+    }
+
     /// Returns the index of the range's window, and fills the window if it is empty. Returns `None` if the range has no record.
     fn window(self, key: &str, staged: &'a StagedKey, range: &NameRange) -> Result<Option<usize>, Unreadable> {
         let mut windows = staged.windows.borrow_mut();
@@ -319,10 +354,11 @@ impl<'a> StagedRecords<'a> {
         }
         let rest = index.map(|index| windows[index].through.clone()).into_iter().fold(range.clone(), NameRange::after);
         let mut records = BTreeMap::new();
+        let count = if index.is_some() { EndWindow::MAX_RECORDS } else { EndWindow::FIRST_RECORDS };
         let mut through = None;
         let mut bytes = 0;
         let is_hidden = |record: &Result<_, _>| matches!(record, Ok((name, record)) if range.hides(name, record));
-        for record in self.joined(key, staged, &rest).filter(|record| !is_hidden(record)).take(EndWindow::MAX_RECORDS) {
+        for record in self.joined(key, staged, &rest).filter(|record| !is_hidden(record)).take(count) {
             let (name, record) = record?;
             bytes += record.size();
             records.insert(through.insert(name).clone(), record);

@@ -1,12 +1,12 @@
 //! Unions, intersections and differences of sorted sets. The commands for plain [sets](super::sets) use the same walk.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::cmp::Ordering;
 
 use causeway_protocol::types::CollectionType::{self, Set, SortedSet};
-use causeway_protocol::types::{Element, KeyspaceError, NameRange, Score};
+use causeway_protocol::types::{Elements, Item, Keyspace, KeyspaceError, Name, NameRange, Score};
 
-use super::sorted_sets;
+use super::elements;
 use crate::call::Call;
 use crate::element_list::{Columns, DistinctElements, ElementList};
 use crate::error::{Result, SYNTAX, error};
@@ -47,8 +47,60 @@ impl<'a> Operand<'a> {
         Self::new(call, key, if is_plain { Set } else { SortedSet })
     }
 
+    fn members<'c>(&self, call: &'c Call) -> Result<Elements<'c>> {
+        Ok(call.keys.elements(&self.key, self.kind, &NameRange::of(self.kind))?)
+    }
+
     fn weighted(&self, value: &[u8]) -> f64 {
         self.weight * Score::from_bytes(value).map_or(1.0, Score::get)
+    }
+}
+
+/// Finds the members of one operand in another. They must come in the order of their addresses.
+enum MemberFinder<'a> {
+    /// `last` has the name and the weighted score of the member at which the walk has stopped.
+    Walk {
+        members: Elements<'a>,
+        last: Option<(Vec<u8>, f64)>,
+    },
+    Lookups(Option<Item>),
+}
+
+impl MemberFinder<'_> {
+    /// Each open walk takes memory, so further operands get lookups.
+    const MAX_WALKS: usize = 8;
+
+    /// Returns the weighted score that a name has in the operand.
+    fn find(&mut self, call: &Call, operand: &Operand, name: &[u8]) -> Result<Option<f64>> {
+        let (members, last) = match self {
+            Self::Walk { members, last } => (members, last),
+            Self::Lookups(item) => {
+                return Ok(call
+                    .keys
+                    .element_of(&operand.key, item.as_ref(), name)?
+                    .map(|value| operand.weighted(&value)));
+            }
+        };
+        if last.as_ref().is_none_or(|(last, _)| by_address(last, name).is_lt()) {
+            members.visit(|member| {
+                let is_before = by_address(member.name, name).is_lt();
+                if !is_before {
+                    let (name, score) = last.get_or_insert_default();
+                    member.name.clone_into(name);
+                    *score = operand.weighted(member.value);
+                }
+                Result::<_>::Ok(is_before)
+            })?;
+        }
+        Ok(last.as_ref().filter(|(last, _)| last == name).map(|(_, score)| *score))
+    }
+}
+
+fn by_address(one: &[u8], other: &[u8]) -> Ordering {
+    if one.len().min(other.len()) <= Name::SHORT_BYTES {
+        one.cmp(other)
+    } else {
+        Name::new(Set, one).cmp(&Name::new(Set, other))
     }
 }
 
@@ -114,28 +166,36 @@ impl<'a> Combination<'a> {
         Ok(all)
     }
 
-    /// Passes the members of the result to `take`, for as long as that returns `true`. A member of a union comes once for each
-    /// operand that has it.
-    pub(super) fn walk(&self, call: &Call, mut take: impl FnMut(Arc<[u8]>, f64) -> Result<bool>) -> Result<()> {
+    /// Passes the members of the result to `take`, which can end an intersection with `false`. A member of a union comes once for
+    /// each operand that has it.
+    pub(super) fn walk(&self, call: &Call, mut take: impl FnMut(&[u8], f64) -> Result<bool>) -> Result<()> {
         let (walked, others) =
             self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });
+        let members: u64 = walked.iter().map(|operand| operand.length).sum();
+        if self.limit == 0 {
+            call.keys.expect_steps(members + others.first().map_or(0, |other| other.length.min(members)))?;
+        }
+        let mut finders = Vec::with_capacity(others.len());
+        for other in others {
+            let is_dense = other.length <= Keyspace::RECORDS_PER_LOOKUP * members;
+            finders.push(if is_dense && finders.len() < MemberFinder::MAX_WALKS {
+                MemberFinder::Walk { members: other.members(call)?, last: None }
+            } else {
+                MemberFinder::Lookups(call.keys.collection(&other.key, other.kind)?)
+            });
+        }
         for operand in walked {
-            'members: for member in call.keys.elements(&operand.key, operand.kind, &NameRange::of(operand.kind))? {
-                let Element { name, value, .. } = member?;
-                let mut score = or_zero(operand.weighted(&value));
-                for other in others {
-                    match (call.keys.element(&other.key, other.kind, &name)?, self.operation) {
-                        (Some(value), SetOperation::Intersection) => {
-                            score = (self.aggregate)(score, other.weighted(&value))
-                        }
+            operand.members(call)?.visit(|member| {
+                let mut score = or_zero(operand.weighted(member.value));
+                for (other, finder) in others.iter().zip(&mut finders) {
+                    match (finder.find(call, other, member.name)?, self.operation) {
+                        (Some(other), SetOperation::Intersection) => score = (self.aggregate)(score, other),
                         (None, SetOperation::Difference) => {}
-                        _ => continue 'members,
+                        _ => return Ok(true),
                     }
                 }
-                if !take(name, score)? {
-                    return Ok(());
-                }
-            }
+                take(member.name, score)
+            })?;
         }
         Ok(())
     }
@@ -150,19 +210,18 @@ impl<'a> Combination<'a> {
         Ok(found.cast_signed().into())
     }
 
-    /// Returns the result in the order of its scores, unless it is too large for a reply.
+    /// Returns the result, unless it is too large for a reply.
     fn result(&self, call: &Call) -> Result<ElementList> {
         let as_score = |number| Score::new(number).unwrap_or(Score::ZERO);
         let mut members = DistinctElements::new(Columns::NamesAndScores);
         members.list.hides_scores = !self.with_scores;
         self.walk(call, |name, score| {
-            if let Some(index) = members.insert(call.turn, &name, &as_score(score).to_bytes())? {
+            if let Some(index) = members.insert(call.turn, name, &as_score(score).to_bytes())? {
                 let earlier = members.list.score(index).get();
                 members.list.set_score(index, as_score((self.aggregate)(earlier, score)));
             }
             Ok(true)
         })?;
-        members.list.sort_by_value();
         Ok(members.list)
     }
 }
@@ -176,8 +235,9 @@ pub(super) fn combine(call: &mut Call, operation: SetOperation, output: Output) 
     }
     let mut members = combination.result(call)?;
     if let Some(key) = target {
-        return sorted_sets::store(call, &key, &members);
+        return elements::store(call, &key, SortedSet, &members);
     }
+    members.sort_by_value();
     members.columns = Columns::of(SortedSet, combination.with_scores);
     Ok(members.listed(call.session.resp))
 }

@@ -1,8 +1,8 @@
 //! What the commands of all collections share.
 
-use std::sync::Arc;
-
-use causeway_protocol::types::{CollectionType, Element, MAX_SORTED_ELEMENTS, Name, NameRange, sort_in_redis_order};
+use causeway_protocol::types::{
+    CollectionType, CompactBytes, Element, Elements, MAX_SORTED_ELEMENTS, Name, NameRange, sort_in_redis_order,
+};
 
 use super::scans::{ScanOptions, UNKNOWN_CURSOR, take_cursor};
 use crate::call::Call;
@@ -17,7 +17,7 @@ const SCANNED_BYTES: usize = 2 * size_of::<Element>();
 /// Replies with all elements of a collection.
 pub(super) fn all(call: &mut Call, kind: CollectionType, columns: Columns, grouping: Grouping) -> Result<Reply> {
     let key = call.key()?;
-    Ok(ElementList::of(call.turn, columns, call.keys.elements_in_redis_order(&key, kind)?)?.grouped(grouping))
+    Ok(ElementList::of_all(call.turn, kind, columns, call.keys.all_elements(&key, kind)?)?.grouped(grouping))
 }
 
 pub(super) fn count(call: &mut Call, kind: CollectionType) -> Result<Reply> {
@@ -32,17 +32,22 @@ pub(super) fn contains(call: &mut Call, kind: CollectionType) -> Result<Reply> {
 }
 
 /// Looks up each element that the arguments name, and replies with an array. `reply` converts each value.
-pub(super) fn look_up(call: &mut Call, kind: CollectionType, reply: fn(Option<Arc<[u8]>>) -> Reply) -> Result<Reply> {
+pub(super) fn look_up(
+    call: &mut Call,
+    kind: CollectionType,
+    reply: fn(Option<CompactBytes>) -> Reply,
+) -> Result<Reply> {
     let key = call.key()?;
-    if call.args.len() == 0 {
-        call.keys.collection(&key, kind)?;
-    }
     // The number of names alone may be over the limit.
     call.turn.check_reply(call.args.len().saturating_sub(1) * ELEMENT_BYTES)?;
+    let item = call.keys.collection(&key, kind)?;
+    if let Some(name) = fastrand::choice(call.args.clone()) {
+        call.keys.expect_lookups(&key, item.as_ref(), call.args.len(), name)?;
+    }
     let mut replies = Vec::with_capacity(call.args.len());
     let mut size = ReplySize::default();
     for name in call.args.clone() {
-        let value = call.keys.element(&key, kind, name)?;
+        let value = call.keys.element_of(&key, item.as_ref(), name)?;
         size.add(call.turn, 1, value.as_ref().map_or(0, |value| value.len()))?;
         replies.push(reply(value));
     }
@@ -56,6 +61,14 @@ pub(super) fn remove(call: &mut Call, kind: CollectionType) -> Result<Reply> {
         removed += usize::from(call.keys.remove_element(&key, kind, name)?);
     }
     Ok(removed.into())
+}
+
+/// Replaces the value of a key with a set or a sorted set of these members.
+pub(super) fn store(call: &mut Call, key: &str, kind: CollectionType, members: &ElementList) -> Result<Reply> {
+    call.keys.check_room_for(members.len())?;
+    call.keys.delete(key)?;
+    call.keys.fill(key, kind, members.pairs().map(|(name, value)| (name.into(), value.into())))?;
+    Ok(members.len().into())
 }
 
 /// `HSCAN`, `SSCAN` and `ZSCAN`. A pattern that begins with plain text reads only the elements with that prefix.
@@ -96,7 +109,8 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     let items = if kind == CollectionType::SortedSet {
         Reply::array(found.iter().flat_map(|it| [it.name.clone(), double_text(it.score().get()).as_bytes().into()]))
     } else {
-        ElementList::of(call.turn, Columns::of(kind, true), found.into_iter().map(Ok))?.grouped(Grouping::Flat)
+        ElementList::of(call.turn, Columns::of(kind, true), Elements::new(found.into_iter().map(Ok)))?
+            .grouped(Grouping::Flat)
     };
     Ok(Reply::array([cursor.to_string()[..].into(), items]))
 }

@@ -1,15 +1,14 @@
 //! Hashes.
 
-use std::sync::Arc;
-
 use causeway_protocol::types::CollectionType::Hash;
+use causeway_protocol::types::CompactBytes;
 
 use crate::call::Call;
 use crate::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
 use crate::numbers::{FloatOperand, integer};
 use crate::reply::Reply;
 
-fn field(call: &mut Call) -> Result<Option<Arc<[u8]>>> {
+fn field(call: &mut Call) -> Result<Option<CompactBytes>> {
     let key = call.key()?;
     let name = call.bytes()?;
     Ok(call.keys.element(&key, Hash, name)?)

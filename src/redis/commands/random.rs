@@ -67,15 +67,17 @@ fn take_uniform(call: &Call, key: &str, kind: CollectionType, count: i64, column
     repeated.sort_unstable();
     let mut repeated = repeated.into_iter().peekable();
     let mut list = ElementList::new(columns);
-    for (index, element) in (0..length).zip(call.keys.elements(key, kind, &NameRange::of(kind))?) {
-        let element = element?;
+    let mut indexes = 0..length;
+    call.keys.elements(key, kind, &NameRange::of(kind))?.visit(|element| {
+        let Some(index) = indexes.next() else { return Ok(false) };
         if count >= 0 && fastrand::u64(index..length) - index < wanted - list.len() as u64 {
-            list.push(call.turn, &element.name, &element.value)?;
+            list.push(call.turn, element.name, element.value)?;
         }
         while repeated.next_if_eq(&index).is_some() {
-            list.push(call.turn, &element.name, &element.value)?;
+            list.push(call.turn, element.name, element.value)?;
         }
-    }
+        Result::<_>::Ok((list.len() as u64) < wanted)
+    })?;
     Ok(list)
 }
 
@@ -106,9 +108,12 @@ fn choose(call: &Call, key: &str, kind: CollectionType) -> Result<Option<Name>> 
         call.keys.elements(key, kind, range)?.take(count).map(|element| Ok(element?.address)).collect()
     };
     let mut range = NameRange::of(kind);
+    // The number of elements in the range, if all branches had the same size.
+    let mut estimate = call.keys.known_len(key, kind)?.unwrap_or(0) as usize;
     loop {
-        let first = read(&range, LEAF_ELEMENTS + 1)?;
-        let last = if first.len() > LEAF_ELEMENTS { read(&range.clone().reversed(), 1)?.pop() } else { None };
+        let leaf_elements = if estimate > SMALL_COLLECTION { 1 } else { LEAF_ELEMENTS };
+        let first = read(&range, leaf_elements + 1)?;
+        let last = if first.len() > leaf_elements { read(&range.clone().reversed(), 1)?.pop() } else { None };
         let Some(last) = last else { return Ok(fastrand::choice(first)) };
         let low = &first[0].as_bytes()[1..];
         let high = &last.as_bytes()[1..];
@@ -116,12 +121,13 @@ fn choose(call: &Call, key: &str, kind: CollectionType) -> Result<Option<Name>> 
         let shared = low.iter().zip(high).take_while(|(one, other)| one == other).count();
         // Ranges can't tell apart what follows the start of long names.
         if shared >= Name::SHORT_BYTES {
-            return Ok(fastrand::choice(first));
+            return Ok(fastrand::choice(read(&range, LEAF_ELEMENTS + 1)?));
         }
         if low.len() == shared && fastrand::usize(..LEAF_ELEMENTS) == 0 {
             return Ok(first.into_iter().next());
         }
         let least = first.iter().find_map(|name| name.as_bytes()[1..].get(shared)).unwrap_or(&high[shared]);
+        estimate /= usize::from(high[shared] - least) + 1;
         let probe = Name::new(kind, &[&high[..shared], &[fastrand::u8(*least..=high[shared])]].concat());
         let Some(next) = read(&NameRange { start: Bound::Included(probe), ..range }, 1)?.pop() else { return Ok(None) };
         range = NameRange::with_prefix(kind, &next.as_bytes()[1..=shared + 1]);

@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use causeway_protocol::types::key_name::name_of;
-use causeway_protocol::types::{Cause, CollectionType, Element, End, KeyspaceError, Limit, READ_BYTES_PER_BYTE, Span};
+use causeway_protocol::types::{
+    Cause, CollectionType, CompactBytes, Element, Elements, End, KeyspaceError, Limit, READ_BYTES_PER_BYTE, Span,
+};
 use itertools::Itertools;
 
 use super::blocking::{self, take_first};
@@ -43,6 +45,7 @@ pub(super) fn range(
     ranks: Range<u64>,
     columns: Columns,
 ) -> Result<ElementList> {
+    call.keys.expect_steps(ranks.end - ranks.start)?;
     let (from, elements) = call.keys.ranked(key, kind, ranks)?;
     let mut elements = ElementList::of(call.turn, columns, elements)?;
     if from == End::Last {
@@ -127,7 +130,7 @@ pub(super) struct RangeRemoval<'a> {
 
 /// The names for one op of a removal.
 struct RemovalBatch {
-    names: Vec<Arc<[u8]>>,
+    names: Vec<CompactBytes>,
     is_last: bool,
 }
 
@@ -151,7 +154,13 @@ impl RangeRemoval<'_> {
         if let Some((spans, earlier)) = take_progress(call) {
             return self.of_spans(call, key, spans, earlier);
         }
-        let ranks = ranks(call.keys.len(key, self.kind)?);
+        let length = call.keys.len(key, self.kind)?;
+        let ranks = ranks(length);
+        if ranks.contains(&(0..1)) {
+            call.keys.expect_trims(key, self.kind, End::First)?;
+        } else if length > 0 && ranks.contains(&(length - 1..length)) {
+            call.keys.expect_trims(key, self.kind, End::Last)?;
+        }
         let walks = ranks.iter().map(|ranks| call.keys.ranked(key, self.kind, ranks.clone()).map(|(_, walk)| walk));
         let batch = self.next_batch(call, key, walks, self.most)?;
         let spans = ranks.into_iter().filter(|_| !batch.is_last).map(|ranks| span_of(call, key, self.kind, ranks));
@@ -163,7 +172,7 @@ impl RangeRemoval<'_> {
         let walks = spans.iter().map(|span| match self.value {
             None => call.keys.span(key, span, self.from),
             Some(value) => {
-                Ok(Box::new(call.keys.search(key, self.from, value, u64::MAX).map_ok(|(_, found)| found)) as _)
+                Ok(Elements::new(call.keys.search(key, self.from, value, u64::MAX).map_ok(|(_, found)| found)))
             }
         });
         let batch = self.next_batch(call, key, walks, self.most - earlier)?;

@@ -24,9 +24,23 @@ const RANDOM_CHOICES: usize = 1_000;
 pub(super) const UNKNOWN_CURSOR: CommandError =
     error("invalid cursor: it is too old or from another node; begin again with 0");
 
+/// What a walk knows of a key.
+enum WalkedKey {
+    Live(Outline),
+    /// It has expired, or was just deleted.
+    Gone,
+    /// It does not match the pattern, so its record was not decoded.
+    Unmatched,
+}
+
+fn walk_stored<'a>(snapshot: &'a dyn Snapshot, prefix: &str, after: Option<&str>, pattern: Glob<'a>) -> StoredKeys<'a> {
+    snapshot.walk_with(prefix, after, Box::new(move |key| pattern.matches(&name_of(key))))
+}
+
 /// A walk over the keys with a prefix, in byte order. It reads no long values.
 struct KeyWalk<'a> {
     snapshot: &'a dyn Snapshot,
+    pattern: Glob<'a>,
     prefix: String,
     /// `None` for all databases.
     database: Option<usize>,
@@ -40,12 +54,12 @@ struct KeyWalk<'a> {
 }
 
 impl<'a> KeyWalk<'a> {
-    fn new(call: &Call<'a, '_>, database: Option<usize>, pattern: Glob, after: Option<&str>) -> Result<Self> {
+    fn new(call: &Call<'a, '_>, database: Option<usize>, pattern: Glob<'a>, after: Option<&str>) -> Result<Self> {
         let prefix = stored_prefix(database.unwrap_or(0), &pattern.prefix());
         call.check_covered(&prefix, "all keys with the prefix")?;
         let snapshot = &*call.reader.snapshot;
-        let stored = snapshot.walk(&prefix, after);
-        let mut walk = Self { snapshot, prefix, database, stored, ahead: None, changed: None, read_bytes: 0 };
+        let stored = walk_stored(snapshot, &prefix, after, pattern);
+        let mut walk = Self { snapshot, pattern, prefix, database, stored, ahead: None, changed: None, read_bytes: 0 };
         walk.find_changed(call, after);
         Ok(walk)
     }
@@ -57,22 +71,29 @@ impl<'a> KeyWalk<'a> {
         self.changed = changed.find(|key| is_in(self.database, key)).cloned();
     }
 
-    fn of_session(call: &Call<'a, '_>, pattern: Glob) -> Result<Self> {
+    fn of_session(call: &Call<'a, '_>, pattern: Glob<'a>) -> Result<Self> {
         Self::new(call, Some(call.session.database), pattern, None)
     }
 
-    /// Returns the next key, and its outline if it is live.
-    fn next(&mut self, call: &Call) -> Result<Option<(Key, Option<Outline>)>> {
+    fn next(&mut self, call: &Call) -> Result<Option<(Key, WalkedKey)>> {
         self.read_ahead(call)?;
         let is_next = |changed: &mut Key| self.ahead.as_ref().is_none_or(|(stored, _)| *changed <= *stored);
         if let Some(key) = self.changed.take_if(is_next) {
             self.find_changed(call, Some(&key));
             self.ahead.take_if(|(stored, _)| *stored == key);
-            return Ok(Some((key.clone(), call.keys.outline(&key)?)));
+            let found = match call.keys.outline(&key)? {
+                Some(outline) if self.pattern.matches(&name_of(&key)) => WalkedKey::Live(outline),
+                Some(_) => WalkedKey::Unmatched,
+                None => WalkedKey::Gone,
+            };
+            return Ok(Some((key, found)));
         }
         let Some((key, siblings)) = self.ahead.take() else { return Ok(None) };
+        if siblings.is_empty() {
+            return Ok(Some((key, WalkedKey::Unmatched)));
+        }
         let outline = call.keys.outline_of(&key, siblings)?;
-        Ok(Some((key, outline)))
+        Ok(Some((key, outline.map_or(WalkedKey::Gone, WalkedKey::Live))))
     }
 
     fn read_ahead(&mut self, call: &Call) -> Result<()> {
@@ -82,11 +103,12 @@ impl<'a> KeyWalk<'a> {
             call.keys.step(siblings.size())?;
             if is_in(self.database, &key) {
                 self.read_bytes += siblings.iter().map(|sibling| sibling.value.size()).sum::<usize>();
-                self.ahead = Some((key, siblings)).filter(|(_, siblings)| siblings.deletable().next().is_some());
+                self.ahead = Some((key, siblings)).filter(|(_, siblings)| siblings.is_empty() || siblings.has_value());
             } else {
                 // Skip the rest of this key's database. In byte order, the other databases lie between the keys of database 0.
                 let end_of_database = format!("{}{}", DATABASES[database_of(&key)], char::MAX);
-                self.stored = self.snapshot.walk(&self.prefix, Some(end_of_database.as_str().max(&key)));
+                self.stored =
+                    walk_stored(self.snapshot, &self.prefix, Some(end_of_database.as_str().max(&key)), self.pattern);
             }
         }
         Ok(())
@@ -94,7 +116,7 @@ impl<'a> KeyWalk<'a> {
 
     fn next_live(&mut self, call: &Call) -> Result<Option<Key>> {
         while let Some((key, item)) = self.next(call)? {
-            if item.is_some() {
+            if let WalkedKey::Live(_) = item {
                 return Ok(Some(key));
             }
         }
@@ -157,10 +179,11 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
             break call.server.cursors.remember(last.into());
         }
         let has_type = |item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(item));
-        if item.is_some_and(has_type) && options.pattern.matches(&name_of(&key)) {
+        if matches!(item, WalkedKey::Live(outline) if has_type(outline)) {
             names.push(call.turn, &name_of(&key), b"")?;
         }
-        let (weight, length) = if item.is_some() { (EXPIRED_PER_KEY, ELEMENT_BYTES + key.len()) } else { (1, 0) };
+        let (weight, length) =
+            if let WalkedKey::Gone = item { (1, 0) } else { (EXPIRED_PER_KEY, ELEMENT_BYTES + key.len()) };
         (visited, bytes, last) = (visited + weight, bytes + length, Some(key));
     };
     Ok(Reply::array([cursor.to_string()[..].into(), names.grouped(Grouping::Flat)]))
@@ -171,9 +194,7 @@ pub(super) fn keys(call: &mut Call) -> Result<Reply> {
     let mut walk = KeyWalk::of_session(call, pattern)?;
     let mut names = ElementList::new(Columns::Names);
     while let Some(key) = walk.next_live(call)? {
-        if pattern.matches(&name_of(&key)) {
-            names.push(call.turn, &name_of(&key), b"")?;
-        }
+        names.push(call.turn, &name_of(&key), b"")?;
     }
     Ok(names.grouped(Grouping::Flat))
 }
@@ -218,7 +239,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
-        if item.is_some_and(|item| !matches!(item.data_type, DataType::Collection(_))) {
+        if let WalkedKey::Live(Outline { data_type: DataType::String | DataType::Counter, .. }) = item {
             call.keys.delete_stored(&key)?;
         } else {
             call.keys.delete(&key)?;

@@ -3,7 +3,7 @@
 use causeway_protocol::types::CollectionType::Set;
 
 use super::combinations::{Combination, SetOperation};
-use super::random;
+use super::{elements, random};
 use crate::call::Call;
 use crate::element_list::{Columns, DistinctElements, ElementList, Grouping};
 use crate::error::{Result, SYNTAX, error};
@@ -63,7 +63,7 @@ fn result(call: &mut Call, operation: SetOperation) -> Result<ElementList> {
     let keys = call.all_keys()?;
     let combination = Combination::of_sets(call, operation, keys, 0)?;
     let mut members = DistinctElements::new(Columns::Names);
-    combination.walk(call, |name, _| members.insert(call.turn, &name, b"").map(|_| true))?;
+    combination.walk(call, |name, _| members.insert(call.turn, name, b"").map(|_| true))?;
     Ok(members.list)
 }
 
@@ -76,12 +76,7 @@ pub(super) fn read_combined(call: &mut Call, operation: SetOperation) -> Result<
 pub(super) fn store_combined(call: &mut Call, operation: SetOperation) -> Result<Reply> {
     let key = call.key()?;
     let members = result(call, operation)?;
-    call.keys.check_room_for(members.len())?;
-    call.keys.delete(&key)?;
-    for member in members.names() {
-        call.keys.put_element(&key, Set, member, b"")?;
-    }
-    Ok(members.len().into())
+    elements::store(call, &key, Set, &members)
 }
 
 pub(super) fn sintercard(call: &mut Call) -> Result<Reply> {

@@ -188,6 +188,10 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
         RangeRemoval::trim(SortedSet).of_ranks(call, &key, |length| [ranks.within(length)])
     } else {
         let span = span(by, call.bytes()?, call.bytes()?)?;
+        if by == RangeBy::Score {
+            // Nearly always, the scores are times, and the oldest go.
+            call.keys.expect_trims(&key, SortedSet, End::First)?;
+        }
         RangeRemoval::trim(SortedSet).of_span(call, &key, span)
     };
     Ok(removed?.cast_signed().into())
@@ -231,7 +235,7 @@ fn take_range(call: &mut Call, fixed: Option<(RangeBy, End)>, stores: bool) -> R
             let span = if from == End::First { span(by, start, stop) } else { span(by, stop, start) }?;
             let members = call.keys.span_after(&key, &span, from, u64::try_from(offset).unwrap_or(0))?;
             let limit = if offset < 0 { 0 } else { usize::try_from(limit).unwrap_or(usize::MAX) };
-            ElementList::of(call.turn, columns, members.take(limit))?
+            ElementList::of(call.turn, columns, members.at_most(limit))?
         }
     };
     Ok(members)
@@ -256,15 +260,5 @@ pub(super) fn range(call: &mut Call, fixed: Option<(RangeBy, End)>) -> Result<Re
 pub(super) fn zrangestore(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let members = take_range(call, None, true)?;
-    store(call, &key, &members)
-}
-
-/// Replaces the value of a key with these members.
-pub(super) fn store(call: &mut Call, key: &str, members: &ElementList) -> Result<Reply> {
-    call.keys.check_room_for(members.len())?;
-    call.keys.delete(key)?;
-    for (index, name) in members.names().enumerate() {
-        call.keys.put_score(key, name, members.score(index))?;
-    }
-    Ok(members.len().into())
+    elements::store(call, &key, SortedSet, &members)
 }

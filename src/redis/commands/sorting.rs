@@ -3,10 +3,9 @@
 mod bounded;
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
-use causeway_protocol::types::{DataType, Element, End, Item, KeyspaceError, Score, Span};
+use causeway_protocol::types::{CompactBytes, DataType, Element, End, Item, KeyspaceError, Score, Span};
 
 use self::bounded::BoundedSort;
 use crate::call::Call;
@@ -105,7 +104,7 @@ impl<'a> SortOptions<'a> {
 }
 
 /// Returns the string that `prefix*suffix` names for an element, or the field of `prefix*suffix->field`. `#` is the element.
-fn look_up(call: &Call, pattern: &[u8], element: &[u8]) -> Result<Option<Arc<[u8]>>> {
+fn look_up(call: &Call, pattern: &[u8], element: &[u8]) -> Result<Option<CompactBytes>> {
     if pattern == b"#" {
         return Ok(Some(element.into()));
     }
@@ -115,7 +114,7 @@ fn look_up(call: &Call, pattern: &[u8], element: &[u8]) -> Result<Option<Arc<[u8
     let name = [&pattern[..star], element, &rest[..arrow.unwrap_or(rest.len())]].concat();
     let key = call.key_in(call.session.database, &name)?;
     let Some(arrow) = arrow else {
-        return Ok(call.keys.get(&key)?.filter(Item::is_string).map(|item| item.value.bytes().into()));
+        return Ok(call.keys.get(&key)?.filter(Item::is_string).map(|item| item.value.bytes()[..].into()));
     };
     match call.keys.element(&key, Hash, &rest[arrow + 2..]) {
         Err(KeyspaceError::WrongType) => Ok(None),

@@ -180,9 +180,6 @@ fn change<'a>(
         for update in updates {
             changes.note(update);
             states.insert(&update.key, &update.siblings);
-            if !update.elements.is_empty() || !update.removals.is_empty() {
-                keys.small_collections.replace(&update.key, checkpoint.position, None);
-            }
         }
         if !op.parents.is_empty() {
             changes.records.push(record::ancestry(op.dot.origin, &op.parents));

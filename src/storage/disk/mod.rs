@@ -77,7 +77,7 @@ pub struct DiskOptions {
     pub page_bytes: u64,
     /// Cache for the siblings of frequently read keys.
     pub hot_bytes: u64,
-    /// Cache for the elements of small collections.
+    /// Cache for the elements of collections.
     pub collection_bytes: u64,
     /// Buffer for changes that are not in a table yet.
     pub write_buffer_bytes: u64,
@@ -441,6 +441,10 @@ impl Storage for DiskStorage {
 impl KeyStates for DiskStorage {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable> {
         Ok(self.shared.published.load().uncached_in_line(key)?)
+    }
+
+    fn mask_count(&self, key: &str) -> usize {
+        self.shared.published.load().mask_count(key)
     }
 
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {

@@ -8,20 +8,20 @@ use causeway_protocol::causality::{Dot, VersionVector};
 use causeway_protocol::format;
 use causeway_protocol::replica::Checkpoint;
 use causeway_protocol::types::{
-    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordClass, RecordGroup,
-    Removal, ResetNeed, Siblings, StringDigest, StringPart, Unreadable,
+    Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor, Removal,
+    ResetNeed, Siblings, StringDigest, StringPart, Unreadable,
 };
 
 use super::caches::empty_ranges::Listing;
-use super::caches::small::{SMALL_RECORDS, SmallCollection};
 use super::directory::generation::KeyStore;
+use super::elements::cached::CachedWalk;
 use super::engine::read_versions::ReadVersion;
 use super::engine::{Engine, UserKey, UserValue};
 use super::indexes::removal_key;
 use super::record::{self, RecordKey, RecordRange};
 use super::values::out_of_line;
 use super::values::pages::PagedValue;
-use crate::{BatchLimit, KeyChunk, LimitedBatch, Snapshot, StorageError, StoredKeys};
+use crate::{BatchLimit, KeyChunk, KeyFilter, LimitedBatch, Snapshot, StorageError, StoredKeys};
 
 #[derive(Clone)]
 pub(crate) struct DiskSnapshot {
@@ -101,23 +101,6 @@ impl DiskSnapshot {
         })
     }
 
-    /// Returns all records of a key's elements if they are a few values of one type, and caches them.
-    fn small_collection(&self, key: &str) -> Result<Option<SmallCollection>, StorageError> {
-        if let Some(cached) = self.keys.small_collections.get(key, self.position) {
-            return Ok(Some(cached));
-        }
-        let tally = self.uncached_in_line(key)?.tally;
-        let count = tally.records();
-        let Some(kind) = tally.groups().first().map(|group| group.kind) else { return Ok(None) };
-        let has_values = |group: &RecordGroup| group.kind == kind && matches!(group.class, RecordClass::Live(_));
-        // Lists and sorted sets are read in parts, and may have many deleted records between the others.
-        if count > SMALL_RECORDS || kind.is_ranked() || !tally.groups().iter().all(has_values) {
-            return Ok(None);
-        }
-        let small = SmallCollection::read(self.element_records(key, &NameRange::of(kind)).take(count as usize))?;
-        Ok(small.inspect(|small| self.keys.small_collections.keep(key, self.position, small)))
-    }
-
     /// Whether a newer snapshot would read other tables. The old ones stay on disk for this one.
     pub(super) fn reads_old_tables(&self) -> bool {
         self.tables_version != self.engine().compactor.tables_version()
@@ -185,11 +168,14 @@ impl Snapshot for DiskSnapshot {
         self
     }
 
-    fn walk(&self, prefix: &str, after: Option<&str>) -> StoredKeys<'_> {
-        Box::new(self.listed(record::prefix_range(RecordKey::Siblings, prefix, after)).map(|record| {
+    fn walk_with<'a>(&'a self, prefix: &str, after: Option<&str>, filter: KeyFilter<'a>) -> StoredKeys<'a> {
+        Box::new(self.listed(record::prefix_range(RecordKey::Siblings, prefix, after)).map(move |record| {
             let (key, record) = record?;
-            let decoded = text(&key).and_then(|key| Ok((key.into(), out_of_line::decode(key, &record)?.siblings)));
-            self.engine().track_damage(decoded)
+            let key = self.engine().track_damage(text(&key))?;
+            if !filter(key) {
+                return Ok((key.into(), Siblings::default()));
+            }
+            Ok((key.into(), self.engine().track_damage(out_of_line::decode(key, &record))?.siblings))
         }))
     }
 
@@ -277,6 +263,10 @@ impl KeyStates for DiskSnapshot {
         Ok(whole)
     }
 
+    fn mask_count(&self, key: &str) -> usize {
+        self.version.elements.mask_count(key)
+    }
+
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {
         let Some(counts) = self.version.block_counts(key, kind) else { return Ok(None) };
         if let Some(since) = counts.needed_life(&self.uncached_in_line(key)?) {
@@ -286,22 +276,27 @@ impl KeyStates for DiskSnapshot {
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
-        match self.keys.small_collections.get(key, self.position) {
-            Some(small) => Ok(small.get(name)),
-            None => Ok(self.engine().element(&self.version, key, name)?),
-        }
+        Ok(self.engine().element(&self.version, key, name, true)?)
+    }
+
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        Ok(self.engine().element(&self.version, key, name, false)?)
     }
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_> {
-        match if range.is_ranked() { Ok(None) } else { self.small_collection(key) } {
-            Ok(Some(SmallCollection(all))) => {
-                let first = all.iter().position(|(name, _)| range.contains(name)).unwrap_or(0);
-                let end = all.iter().rposition(|(name, _)| range.contains(name)).map_or(0, |last| last + 1);
-                let inside = (first..end).map(move |at| Ok(all[at].clone()));
-                if range.is_reverse { Box::new(inside.rev()) } else { Box::new(inside) }
-            }
-            Ok(None) => Box::new(self.element_records(key, range).map(|record| Ok(record?))),
-            Err(error) => Box::new(std::iter::once(Err(error.into()))),
+        match CachedWalk::new(self.engine(), &self.version, key, range) {
+            Some(walk) => walk.whole_records(),
+            None => Box::new(self.element_records(key, range).map(|record| Ok(record?))),
+        }
+    }
+
+    fn cursor(&self, key: &str, range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        Some(Box::new(CachedWalk::new(self.engine(), &self.version, key, range)?))
+    }
+
+    fn read_ahead(&self, key: &str, range: &NameRange, records: usize) {
+        if let Some(walk) = CachedWalk::new(self.engine(), &self.version, key, range) {
+            walk.read_ahead(records);
         }
     }
 }

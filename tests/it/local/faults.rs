@@ -8,8 +8,8 @@ use causeway_protocol::causality::VersionVector;
 use causeway_protocol::replica::{Checkpoint, KeyStates, Unreadable};
 use causeway_protocol::types::{Address, ElementRecords, Key, Name, NameRange, Removal, Siblings};
 use causeway_storage::{
-    BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, MergeBase, PeerState, Snapshot, StateBuilder,
-    Storage, StorageError, StoredKeys,
+    BatchLimit, CommitBatch, Damage, DiskSpace, DiskStorage, KeyChunk, KeyFilter, MergeBase, PeerState, Snapshot,
+    StateBuilder, Storage, StorageError, StoredKeys,
 };
 
 pub(crate) struct Faulty {
@@ -148,7 +148,7 @@ impl Snapshot for UnreadableSnapshot {
         self
     }
 
-    fn walk(&self, _: &str, _: Option<&str>) -> StoredKeys<'_> {
+    fn walk_with<'a>(&'a self, _: &str, _: Option<&str>, _: KeyFilter<'a>) -> StoredKeys<'a> {
         let damaged = StorageError::Damaged { record: "a key".to_owned(), problem: "its checksum is wrong".to_owned() };
         Box::new(std::iter::once(Err(damaged)))
     }

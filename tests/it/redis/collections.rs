@@ -8,7 +8,7 @@ use serde_json::json;
 
 /// The most that a write of one short element may add to the log.
 const MAX_OP_BYTES: usize = 300;
-/// One op removes at most 10,000 elements.
+/// One op names at most 10,000 removed elements.
 const MORE_THAN_ONE_OP: usize = 12_000;
 
 fn names(count: usize) -> impl Iterator<Item = String> {
@@ -238,4 +238,31 @@ async fn only_small_collections_are_sorted() {
     let long = "v".repeat((256 << 10) - 3);
     assert_eq!(client.call(&format!("HSET long z {long} a v; HKEYS long")), json!(["z", "a"]));
     assert_eq!(client.call("HSET long a vv; HKEYS long"), json!(["a", "z"]));
+}
+
+/// An operand of up to four times the size of the first is walked, and a larger one gets lookups. So do all after the ninth.
+#[tokio::test]
+async fn combinations_agree_with_a_model_by_walks_and_by_lookups() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    let mut random = fastrand::Rng::with_seed(1);
+    let name = |number: usize| format!("{}{number}", "x".repeat([0, 30, 254, 300][number % 4]));
+    for (size, operands) in [(5, 1), (20, 1), (80, 1), (81, 1), (80, 10)] {
+        let mut expected = [(); 2].map(|()| BTreeSet::from_iter((0..20).map(|number| name(3 * number))));
+        client.call("FLUSHDB");
+        client.call_in_batches("SADD 0", expected[0].clone());
+        let mut keys = "0".to_owned();
+        for key in 1..=operands {
+            let members = Vec::from_iter(random.choose_multiple(0..90, size).into_iter().map(name));
+            expected[0].retain(|member| members.contains(member));
+            expected[1].retain(|member| !members.contains(member));
+            client.call_in_batches(&format!("ZADD {key}"), members.iter().map(|member| format!("0 {member}")));
+            keys += &format!(" {key}");
+        }
+        for (command, expected) in ["ZINTER", "ZDIFF"].into_iter().zip(expected) {
+            let arguments = format!("{} {keys}", operands + 1);
+            let commands = format!("{command} {arguments}; {command}STORE result {arguments}; ZRANGE result 0 -1");
+            client.expect(&commands, json!([expected, expected.len(), expected]));
+        }
+    }
 }

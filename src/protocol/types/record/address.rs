@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::compact_bytes::CompactBytes;
 use super::data_type::CollectionType;
 use super::score::Score;
 use crate::causality::WallMs;
@@ -22,7 +23,7 @@ pub type Key = Arc<str>;
 /// The [legacy records](super::legacy) of a type have the next byte, so that a walk meets them after its elements. The
 /// [score index](crate::types::score_index_changes) comes last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(Arc<[u8]>);
+pub struct Name(CompactBytes);
 
 fn tag(kind: CollectionType) -> u8 {
     2 * kind as u8
@@ -36,32 +37,44 @@ impl Name {
     pub const SHORT_BYTES: usize = 256;
 
     pub fn new(kind: CollectionType, name: &[u8]) -> Self {
-        let (short, rest) = name.split_at(name.len().min(Name::SHORT_BYTES));
-        let hash = if rest.is_empty() { &[][..] } else { &xxh3_128(name).to_be_bytes() };
-        Self([tag(kind)].into_iter().chain(short.iter().copied()).chain(hash.iter().copied()).collect())
+        if name.len() <= Name::SHORT_BYTES {
+            return Self(CompactBytes::concat([&[tag(kind)], name]));
+        }
+        Self(CompactBytes::concat([&[tag(kind)], &name[..Name::SHORT_BYTES], &xxh3_128(name).to_be_bytes()]))
     }
 
     pub(super) fn legacy(kind: CollectionType, name: &[u8]) -> Self {
-        Self([&[tag(kind) + 1][..], name].concat().into())
+        Self(CompactBytes::concat([&[tag(kind) + 1], name]))
     }
 
     /// Returns the address that this member of a sorted set has in the score index.
     pub(crate) fn by_score(&self, score: Score) -> Self {
-        Self([&[BY_SCORE][..], &score.to_bytes(), &self.0[1..]].concat().into())
+        Self(CompactBytes::concat([&[BY_SCORE], &score.to_bytes(), &self.0[1..]]))
     }
 
     /// Returns the score and the member of an address in the score index.
     pub(crate) fn score_and_member(&self) -> Option<(Score, Self)> {
         let (score, member) = self.0.strip_prefix(&[BY_SCORE])?.split_at_checked(Score::BYTES)?;
-        let member = [tag(CollectionType::SortedSet)].into_iter().chain(member.iter().copied()).collect();
+        let member = CompactBytes::concat([&[tag(CollectionType::SortedSet)], member]);
         Some((Score::from_bytes(score)?, Self(member)))
     }
 
+    /// Returns the score, if it has one, and the name in the [bytes](Self::as_bytes) of an address.
+    #[inline]
+    pub(crate) fn split(address: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
+        match address.split_first()? {
+            (&BY_SCORE, rest) => rest.split_at_checked(Score::BYTES).map(|(score, name)| (Some(score), name)),
+            (_, name) => Some((None, name)),
+        }
+    }
+
+    #[inline]
     pub fn is_by_score(&self) -> bool {
         self.0[0] == BY_SCORE
     }
 
     /// Returns `None` unless the bytes are [those of a name](Self::as_bytes).
+    #[inline]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (tag, name) = match bytes.split_first()? {
             (&BY_SCORE, rest) => {
@@ -74,16 +87,19 @@ impl Name {
         CollectionType::of_number(tag / 2).filter(|_| has_valid_length).map(|_| Self(bytes.into()))
     }
 
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
+    #[inline]
     pub fn kind(&self) -> CollectionType {
         let tag = if self.is_by_score() { tag(CollectionType::SortedSet) } else { self.0[0] };
         CollectionType::of_number(tag / 2).expect("a name has a valid type")
     }
 
     /// Like [`kind`](Self::kind), but `None` for a [legacy record](super::legacy), which is no element.
+    #[inline]
     pub fn element_type(&self) -> Option<CollectionType> {
         self.0[0].is_multiple_of(2).then(|| self.kind())
     }
@@ -94,6 +110,7 @@ impl Name {
     }
 
     /// Returns the element's name, unless it is too long for the address.
+    #[inline]
     pub fn short(&self) -> Option<&[u8]> {
         Some(&self.0[1..]).filter(|name| name.len() <= Name::SHORT_BYTES)
     }
@@ -182,7 +199,7 @@ impl NameRange {
         let tag = self.tag().unwrap_or(0);
         let short = Name::SHORT_BYTES + usize::from(self.is_by_score()) * Score::BYTES;
         let name =
-            |bytes: &[u8], more: &[u8]| Name([&[tag][..], &bytes[..bytes.len().min(short)], more].concat().into());
+            |bytes: &[u8], more: &[u8]| Name(CompactBytes::concat([&[tag], &bytes[..bytes.len().min(short)], more]));
         let after_hashes = [u8::MAX; size_of::<u128>() + 1];
         let bound = |end: &[u8]| Bound::Excluded(name(end, if end.len() > short { &after_hashes } else { &[] }));
         let range = Self { start: Bound::Included(name(start, &[])), end: end.map_or(self.end, bound), ..self };

@@ -53,10 +53,11 @@ impl RemovalMask {
             return record;
         }
         let stays = |sibling: &&Sibling| sibling.value.is_tombstone() || !self.has_seen(sibling);
-        let mut left = Siblings::new(record.unpacked().iter().filter(stays).cloned().collect());
-        if left.len() == record.unpacked_len() {
-            left = record;
-        }
+        let left = if record.unpacked().iter().all(|sibling| stays(&sibling)) {
+            record
+        } else {
+            Siblings::new(record.unpacked().iter().filter(stays).cloned().collect())
+        };
         // The score index lists only members.
         if name.is_by_score() && !left.has_value() { Siblings::default() } else { left }
     }

@@ -47,7 +47,8 @@ impl CollectionType {
         matches!(self, Self::Hash | Self::SortedSet)
     }
 
+    #[inline]
     pub fn of_number(number: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| *kind as u8 == number)
+        Self::ALL.get(usize::from(number).checked_sub(1)?).copied()
     }
 }

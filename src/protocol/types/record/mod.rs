@@ -6,6 +6,7 @@ mod archive;
 mod block_counts;
 mod bulk_removal;
 mod cache_databases;
+mod compact_bytes;
 mod data_type;
 mod entry;
 mod expiry;
@@ -30,6 +31,7 @@ pub(crate) use block_counts::MixedMembers;
 pub use block_counts::{BlockCounts, BlockCut};
 pub use bulk_removal::RemovalMask;
 pub use cache_databases::CacheDatabases;
+pub use compact_bytes::CompactBytes;
 pub use data_type::{CollectionType, DataType};
 pub use entry::{BulkRemoval, Cause, ElementEntry, Entry, Invalidation, KeyCause};
 pub(super) use expiry::MIN_GRACE_MS;
@@ -45,7 +47,9 @@ pub use part::{Part, Reset};
 pub use score::Score;
 pub use siblings::{RecordChange, Sibling, Siblings};
 pub(crate) use states::join;
-pub use states::{ElementRecords, KeyStates, ResetNeed, StringPart, Unreadable};
+pub use states::{
+    ElementRecord, ElementRecords, KeyStates, PlainRecord, RecordCursor, ResetNeed, StringPart, Unreadable,
+};
 pub use stream::{ConsumerGroup, EntryContent, PendingEntry, StreamId, StreamState};
 pub(crate) use stream::{Lane, Lanes, NoteKind, decode_note, encode_note, merged_note, name_hash};
 pub(super) use string::write_msgpack;

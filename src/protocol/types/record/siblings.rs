@@ -313,6 +313,7 @@ impl Siblings {
 
     fn set(&mut self, kept: Vec<Sibling>, added: Option<Sibling>) {
         self.all = match added {
+            Some(added) if kept.is_empty() => Some(Arc::new([added])),
             Some(added) => Some(kept.into_iter().chain([added]).collect()),
             None if kept.is_empty() => None,
             None => Some(kept.into()),

@@ -9,7 +9,7 @@ use super::block_counts::BlockCounts;
 use super::data_type::CollectionType;
 use super::siblings::Siblings;
 use super::string::StringDigest;
-use crate::causality::{Dot, Origin};
+use crate::causality::{Dot, Origin, WallMs};
 
 /// A stored record that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,6 +18,28 @@ pub struct Unreadable(pub String);
 
 /// The records of some elements, in order. A store reads them as they are asked for.
 pub type ElementRecords<'a> = Box<dyn Iterator<Item = Result<(Name, Siblings), Unreadable>> + 'a>;
+
+/// What a reader needs of a record that has one sibling: a string, a member or a score. Nearly all elements have such a record.
+#[derive(Clone, Copy)]
+pub struct PlainRecord<'a> {
+    pub since: WallMs,
+    pub ordinal: u64,
+    pub value: &'a [u8],
+}
+
+pub enum ElementRecord<'a> {
+    /// With the [bytes](Name::as_bytes) of its address, which has the whole name.
+    Plain(&'a [u8], PlainRecord<'a>),
+    Whole(Name, Siblings),
+}
+
+/// Reads the records of a range in their place in a store.
+pub trait RecordCursor {
+    fn next(&mut self) -> Result<Option<ElementRecord<'_>>, Unreadable>;
+
+    /// Counts the remaining records, and decodes none.
+    fn count(&mut self) -> Result<u64, Unreadable>;
+}
 
 /// Why a bulk removal must name an element, and leave a tombstone with its resets.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +100,25 @@ pub trait KeyStates {
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;
 
+    /// Like [`element`](Self::element), but a record that has only tombstones may be missing.
+    fn element_with_value(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
+        self.element(key, name)
+    }
+
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
+
+    /// Returns a quicker way through [`elements`](Self::elements), if there is one for this range.
+    fn cursor(&self, _key: &str, _range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
+        None
+    }
+
+    /// Lets a store cache the first records of a range, because later commands are likely to need them.
+    fn read_ahead(&self, _key: &str, _range: &NameRange, _records: usize) {}
+
+    /// Returns how many bulk removals of a key the store still applies to each record that it reads.
+    fn mask_count(&self, _key: &str) -> usize {
+        0
+    }
 
     /// Returns the counts of a list or a sorted set, if the store has them. Without them, a read by rank walks from an end.
     fn block_counts(&self, _key: &str, _kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable> {

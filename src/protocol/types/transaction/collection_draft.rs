@@ -1,6 +1,6 @@
 //! The draft of a collection: its changed elements, which lie over the stored ones.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
@@ -15,8 +15,8 @@ pub(super) const ELEMENT_BYTES: usize = 64;
 
 pub(super) struct CollectionDraft {
     pub(super) changes: ElementChanges,
-    /// For a ranked type, the written elements by their [ranked addresses](Element::ranked_address).
-    ranked: BTreeMap<Name, Element>,
+    /// For a ranked type, the written elements by their [ranked addresses](Element::ranked_address), once a command has needed them.
+    ranked: OnceCell<BTreeMap<Name, Element>>,
     /// For each [`End`], the last element that was popped there. The draft has changed all stored elements between the end and
     /// that element, so walks skip them.
     popped: [Option<Name>; 2],
@@ -52,11 +52,28 @@ impl CollectionDraft {
         let changes = ElementChanges { kind, continued: None, elements: BTreeMap::new(), trim: None, bytes: 0 };
         Self {
             changes,
-            ranked: BTreeMap::new(),
+            ranked: OnceCell::new(),
             popped: [None, None],
             runs: ChangedRuns::default(),
             counts: Cell::default(),
         }
+    }
+
+    /// Returns the draft of a collection that begins with these changes.
+    pub(super) fn with(kind: CollectionType, elements: BTreeMap<Name, Box<ElementChange>>) -> Self {
+        let mut draft = Self::new(kind);
+        draft.changes.bytes = elements.values().map(|change| bytes(change)).sum();
+        draft.changes.elements = elements;
+        draft
+    }
+
+    fn ranked(&self) -> &BTreeMap<Name, Element> {
+        self.ranked.get_or_init(|| {
+            let mut ranked = BTreeMap::new();
+            let written = self.changes.elements.iter().filter_map(|(address, change)| element(address, change));
+            ranked.extend(written.map(|element| (element.ranked_address(), element)));
+            ranked
+        })
     }
 
     /// Iterates over the records in a range as the transaction sees them.
@@ -66,7 +83,7 @@ impl CollectionDraft {
             let read = move |part| self.walk_stored(&key, records, part);
             let stored =
                 self.runs.walk(range.clone(), read, |element| !self.changes.elements.contains_key(&element.address));
-            let written = range.select(&self.ranked).map(|(address, element)| (address.clone(), element));
+            let written = range.select(self.ranked()).map(|(address, element)| (address.clone(), element));
             return Box::new(join(stored, written, range.is_reverse).map(|joined| {
                 let (address, stored, written) = joined?;
                 Ok((address, written.cloned().or(stored.flatten())))
@@ -104,24 +121,24 @@ impl CollectionDraft {
             count_change(Arc::make_mut(&mut counts), before, element(&address, &change));
             self.counts.set(Some(counts));
         }
-        let is_ranked = self.changes.kind.is_ranked();
-        if let Some(earlier) = self.changes.elements.get(&address) {
-            self.changes.bytes -= bytes(earlier);
-            if is_ranked && let Some(replaced) = element(&address, earlier) {
-                self.ranked.remove(&replaced.ranked_address());
+        if let Some(ranked) = self.ranked.get_mut() {
+            if let Some(replaced) = self.changes.elements.get(&address).and_then(|earlier| element(&address, earlier)) {
+                ranked.remove(&replaced.ranked_address());
+            }
+            if let Some(written) = element(&address, &change) {
+                ranked.insert(written.ranked_address(), written);
             }
         }
         self.changes.bytes += bytes(&change);
-        if is_ranked && let Some(written) = element(&address, &change) {
-            self.ranked.insert(written.ranked_address(), written);
+        if let Some(earlier) = self.changes.elements.insert(address, change.into()) {
+            self.changes.bytes -= bytes(&earlier);
         }
-        self.changes.elements.insert(address, change.into());
     }
 
     /// Returns the element that would be shown without a change. Only its place in the order is exact.
     fn stored_element(&self, address: &Name, change: &ElementChange) -> Option<Element> {
         let collection = self.changes.continued.as_ref().filter(|_| !self.has_trimmed(address))?;
-        let name = change.stored.long_name().unwrap_or(&change.name).clone();
+        let name = change.stored.long_name().map_or_else(|| change.name.clone(), |name| name.clone().into());
         Some(Element { value: collection.value(&name, &change.stored)?, address: address.clone(), name, ordinal: 0 })
     }
 
@@ -137,17 +154,17 @@ impl CollectionDraft {
     }
 
     /// Returns the element at an end of a list, if the transaction has pushed it there. No stored element lies beyond it.
-    pub(super) fn pushed_at(&self, end: End) -> Option<&Element> {
-        let (address, element) = match end {
-            End::First => self.ranked.first_key_value(),
-            End::Last => self.ranked.last_key_value(),
+    pub(super) fn pushed_at(&self, end: End) -> Option<Element> {
+        let (address, change) = match end {
+            End::First => self.changes.elements.first_key_value(),
+            End::Last => self.changes.elements.last_key_value(),
         }?;
-        (self.changes.elements.get(address)?.cause == Some(Cause::Push(end))).then_some(element)
+        element(address, change).filter(|_| change.cause == Some(Cause::Push(end)))
     }
 
     /// Whether the transaction has written a value to a part of a list.
     pub(super) fn has_written(&self, range: &NameRange, value: &[u8]) -> bool {
-        range.select(&self.ranked).any(|(_, element)| *element.value == *value)
+        range.select(self.ranked()).any(|(_, element)| *element.value == *value)
     }
 
     /// Removes all elements of a list but the `count` that have the addresses `kept`.
@@ -164,7 +181,7 @@ impl CollectionDraft {
             .elements
             .iter()
             .filter(|(address, change)| spared.contains(address) && change.stored.has_value());
-        let unchanged = count - self.ranked.len() as u64;
+        let unchanged = count - self.ranked().len() as u64;
         let count = unchanged + changed.count() as u64;
         self.changes.trim = Some(ListTrim { spared, count });
     }
@@ -173,7 +190,7 @@ impl CollectionDraft {
     pub(super) fn remove_written(&mut self, is_removed: impl Fn(&Name) -> bool) {
         // The counts become invalid, because the caller removes stored elements, too.
         self.counts.take();
-        let removed: Vec<_> = self.ranked.keys().filter(|address| is_removed(address)).cloned().collect();
+        let removed: Vec<_> = self.ranked().keys().filter(|address| is_removed(address)).cloned().collect();
         for address in removed {
             let earlier = self.changes.elements[&address].clone();
             self.insert(address, ElementChange { value: None, cause: Some(Cause::Trim), ..*earlier });

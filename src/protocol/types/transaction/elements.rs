@@ -1,16 +1,12 @@
 //! The commands for collections of all types.
 
-use std::sync::Arc;
-
 use super::collection_draft::{CollectionDraft, ELEMENT_BYTES};
 use super::draft::{Draft, Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{Cause, CollectionType, End, Name, NameRange, Siblings, Unreadable};
-use crate::types::view::{Collection, Element, ShownValue, Walk};
+use crate::types::record::{Cause, CollectionType, CompactBytes, End, Name, NameRange, Siblings};
+use crate::types::view::{Collection, Element, ShownValue};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
-
-pub(super) type Elements<'a> = Box<dyn Iterator<Item = Result<Element>> + 'a>;
 
 /// The place of an element that a command is about to change, and what is there.
 pub(super) struct ElementSlot<'a> {
@@ -24,7 +20,7 @@ pub(super) struct ElementSlot<'a> {
     stored: Siblings,
     /// Whether an element with another name has the address.
     is_taken: bool,
-    pub(super) value: Option<Arc<[u8]>>,
+    pub(super) value: Option<CompactBytes>,
     /// What earlier commands of the transaction did to the element.
     pub(super) edit: Option<ElementEdit>,
     cause: Option<Cause>,
@@ -47,7 +43,7 @@ impl ElementSlot<'_> {
 /// What a command makes of an element.
 pub(super) struct NewElement {
     /// `None` removes it.
-    pub(super) value: Option<Arc<[u8]>>,
+    pub(super) value: Option<CompactBytes>,
     pub(super) edit: ElementEdit,
     pub(super) cause: Option<Cause>,
 }
@@ -69,7 +65,7 @@ impl Keyspace<'_> {
     }
 
     /// Returns the number of elements, unless they must be counted.
-    fn known_len(&self, key: &str, kind: CollectionType) -> Result<Option<u64>> {
+    pub fn known_len(&self, key: &str, kind: CollectionType) -> Result<Option<u64>> {
         match self.collection(key, kind)?.as_ref().and_then(Item::collection) {
             Some(collection) => Ok(collection.count),
             None => Ok(Some(0)),
@@ -92,9 +88,15 @@ impl Keyspace<'_> {
         }
     }
 
-    pub fn element(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<Arc<[u8]>>> {
-        let Some(item) = self.collection(key, kind)? else { return Ok(None) };
-        let mut stored = item.collection();
+    pub fn element(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<CompactBytes>> {
+        self.element_of(key, self.collection(key, kind)?.as_ref(), name)
+    }
+
+    /// Like [`element`](Self::element), for a caller that has the key's present [collection](Self::collection).
+    pub fn element_of(&self, key: &str, item: Option<&Item>, name: &[u8]) -> Result<Option<CompactBytes>> {
+        self.step(0)?;
+        let mut stored = item.and_then(Item::collection);
+        let Some(&Collection { kind, .. }) = stored else { return Ok(None) };
         if let Edit::Elements(draft) = self.edit_of(key) {
             let address = Name::new(kind, name);
             if let Some(change) = draft.changes.elements.get(&address) {
@@ -115,26 +117,6 @@ impl Keyspace<'_> {
         }
         let record = self.records.element(key, address)?;
         Ok(record.unpacked().parts().count() + record.resets().count())
-    }
-
-    /// Iterates over the elements in a range of this type.
-    pub fn elements(&self, key: &str, kind: CollectionType, range: &NameRange) -> Result<Elements<'_>> {
-        let item = self.collection(key, kind)?;
-        Ok(match (item.as_ref().and_then(Item::collection), self.edit_of(key)) {
-            (None, _) => Box::new(std::iter::empty()),
-            (Some(_), Edit::Elements(draft)) => Box::new(self.metered(draft.walk(key, self.records, range))),
-            (Some(stored), _) => Box::new(self.metered(stored.walk(key, self.records, range)).take(stored.most())),
-        })
-    }
-
-    /// Iterates over the elements of a walk, and counts a step for each record, also for a hidden one.
-    fn metered<'w>(&'w self, walk: Walk<'w>) -> impl Iterator<Item = Result<Element>> + 'w {
-        let step = |record: Result<(Name, Option<Element>), Unreadable>| {
-            let (_, element) = record?;
-            self.step(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;
-            Ok(element)
-        };
-        walk.map(step).filter_map(Result::transpose)
     }
 
     /// Writes an element, and returns whether it is new. The value of a member of a set is empty.
@@ -217,13 +199,15 @@ impl Keyspace<'_> {
             let value = value.filter(|_| !is_taken);
             return Ok(ElementSlot { stored, is_taken, value, edit: Some(edit), cause, ordinal, ..slot });
         }
-        let has_records = match &slot.continued {
-            Some(collection) => collection.records > 0,
-            None => !self.stored(key)?.tally.is_empty(),
+        slot.stored = match &slot.continued {
+            Some(Collection { records: 0, .. }) => Siblings::default(),
+            // All records are elements, so none has only tombstones.
+            Some(collection) if collection.count == Some(collection.records) => {
+                self.records.element_with_value(key, &slot.address)?
+            }
+            None if self.stored(key)?.tally.is_empty() => Siblings::default(),
+            _ => self.records.element(key, &slot.address)?,
         };
-        if has_records {
-            slot.stored = self.records.element(key, &slot.address)?;
-        }
         if let Some(collection) = &slot.continued
             && !draft.is_some_and(|draft| draft.has_trimmed(&slot.address))
         {

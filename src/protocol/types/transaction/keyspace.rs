@@ -7,7 +7,6 @@ use std::ops::Bound;
 use super::causes::in_order_of_commands;
 use super::collection_draft::ELEMENT_BYTES;
 use super::draft::{Draft, Edit, Item, Outline};
-use super::elements::NewElement;
 use super::key_version::KeyVersion;
 use super::limits::{KeyspaceError, KeyspaceLimits, Limit, OpSettings, Result};
 use super::list_search::SearchedLists;
@@ -208,9 +207,7 @@ impl<'a> Keyspace<'a> {
         self.check_room_for(self.len(from, collection.kind)? as usize)?;
         let elements = self.elements_to_write(from, collection.kind)?;
         self.delete_stored(to)?;
-        for element in elements {
-            self.write_element(to, collection.kind, &element.name, NewElement::written(Some(&element.value), None))?;
-        }
+        self.fill(to, collection.kind, elements.into_iter().map(|element| (element.name, element.value)))?;
         if collection.kind == CollectionType::Stream {
             self.copy_groups(from, to)?;
         }
@@ -277,8 +274,10 @@ impl<'a> Keyspace<'a> {
             (_, Some(item)) => size.bytes += item.value.size(),
         }
         self.size += size;
-        if let Some(earlier) = self.drafts.insert(key.into(), Draft { item, edit, size, source: self.source_of(key) }) {
-            self.size -= earlier.size;
+        let draft = Draft { item, edit, size, source: self.source_of(key) };
+        match self.drafts.get_mut(key) {
+            Some(earlier) => self.size -= std::mem::replace(earlier, draft).size,
+            None => _ = self.drafts.insert(key.into(), draft),
         }
         self.check_op()
     }

@@ -94,7 +94,7 @@ fn between(before: &[u8], after: &[u8], step: PathStep) -> Option<Vec<u8>> {
 impl Keyspace<'_> {
     pub fn push(&mut self, key: &str, end: End, value: &[u8]) -> Result<()> {
         let outermost = match self.edit_of(key) {
-            Edit::Elements(draft) if let Some(pushed) = draft.pushed_at(end) => Some(pushed.clone()),
+            Edit::Elements(draft) if let Some(pushed) = draft.pushed_at(end) => Some(pushed),
             _ => self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose()?,
         };
         let position = self.next_step(end).beyond(outermost.as_ref(), end);

@@ -12,9 +12,9 @@ use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::draft::Edit;
-use super::elements::Elements;
 use super::keyspace::Keyspace;
 use super::limits::Result;
+use super::walk::Elements;
 use crate::types::record::CollectionType::List;
 use crate::types::record::{End, Key, Name, NameRange};
 use crate::types::view::Element;

@@ -83,10 +83,24 @@ impl<'a> Keyspace<'a> {
         self.steps.get()
     }
 
+    /// Fails early if a command may not take so many more steps.
+    pub fn expect_steps(&self, steps: u64) -> Result<()> {
+        match self.supervisor {
+            Some(supervisor) if steps > STEPS_PER_CHECK => supervisor.check_steps(self.steps.get() + steps),
+            _ => Ok(()),
+        }
+    }
+
     /// Counts a step that reads so many bytes. The keyspace does that for all its own lookups and walks.
+    #[inline]
     pub fn step(&self, bytes: usize) -> Result<()> {
+        self.add_steps(1 + (bytes / BYTES_PER_STEP) as u64)
+    }
+
+    #[inline]
+    pub(super) fn add_steps(&self, steps: u64) -> Result<()> {
         let before = self.steps.get();
-        let after = before + 1 + (bytes / BYTES_PER_STEP) as u64;
+        let after = before + steps;
         self.steps.set(after);
         match self.supervisor {
             Some(supervisor) if after / STEPS_PER_CHECK > before / STEPS_PER_CHECK => supervisor.check_steps(after),

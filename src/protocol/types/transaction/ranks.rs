@@ -4,14 +4,14 @@
 //! A transaction begins with the counts of the store, or else with one block. Its changes correct them, and its walks add fences.
 
 use std::cell::Cell;
-use std::ops::{Bound, Range};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use super::draft::Edit;
 use super::keyspace::Keyspace;
 use super::limits::Result;
 use crate::types::record::{BlockCounts, BlockCut, CollectionType, End, Key, Name, NameRange};
-use crate::types::view::Element;
+use crate::types::view::{Collection, Element};
 
 /// A walk leaves a fence after so many elements, or after more if it would leave more than [`MAX_CUTS`].
 const CUT_DISTANCE: u64 = 32;
@@ -30,14 +30,14 @@ impl Keyspace<'_> {
         let start = match &range.start {
             _ if range.start == whole.start => 0,
             Bound::Unbounded => 0,
-            Bound::Included(first) => self.count_below(key, kind, first, Name::lt)?,
-            Bound::Excluded(before) => self.count_below(key, kind, before, Name::le)?,
+            Bound::Included(first) => self.count_below(key, kind, first, Bound::Excluded)?,
+            Bound::Excluded(before) => self.count_below(key, kind, before, Bound::Included)?,
         };
         let end = match &range.end {
             _ if range.end == whole.end => self.len(key, kind)?,
             Bound::Unbounded => self.len(key, kind)?,
-            Bound::Included(last) => self.count_below(key, kind, last, Name::le)?,
-            Bound::Excluded(after) => self.count_below(key, kind, after, Name::lt)?,
+            Bound::Included(last) => self.count_below(key, kind, last, Bound::Included)?,
+            Bound::Excluded(after) => self.count_below(key, kind, after, Bound::Excluded)?,
         };
         Ok(start..end.max(start))
     }
@@ -47,14 +47,18 @@ impl Keyspace<'_> {
         key: &str,
         kind: CollectionType,
         bound: &Name,
-        is_below: fn(&Name, &Name) -> bool,
+        as_end: fn(Name) -> Bound<Name>,
     ) -> Result<u64> {
+        let end = as_end(bound.clone());
+        if let Some(count) = self.count_stored_below(key, kind, bound, &end)? {
+            return Ok(count);
+        }
         self.with_counts(key, kind, |counts| {
             let block = counts.block_of(bound);
             let first = counts.ranks(block).start;
             let found =
                 self.search_block(key, counts, block, &[End::First, End::Last], |from, rank, element| {
-                    match (from, is_below(&element.ranked_address(), bound)) {
+                    match (from, (Bound::Unbounded, end.as_ref()).contains(&element.ranked_address())) {
                         (End::First, false) => Some(rank),
                         (End::Last, true) => Some(rank + 1),
                         _ => None,
@@ -62,6 +66,37 @@ impl Keyspace<'_> {
                 })?;
             Ok(found.unwrap_or(first))
         })
+    }
+
+    /// Lets the store count the records in the block of `bound`, if each of them is an element.
+    fn count_stored_below(
+        &self,
+        key: &str,
+        kind: CollectionType,
+        bound: &Name,
+        end: &Bound<Name>,
+    ) -> Result<Option<u64>> {
+        // The values of other types can be large, so each record must count as its own steps.
+        if kind != CollectionType::SortedSet || matches!(self.edit_of(key), Edit::Elements(_)) {
+            return Ok(None);
+        }
+        let Some((collection, counts)) = self.stored_counts(key, kind)? else { return Ok(None) };
+        let block = counts.block_of(bound);
+        if counts.next_to_walk().is_some() || !counts.has_only_elements(block) {
+            return Ok(None);
+        }
+        let below = NameRange { end: end.clone(), ..counts.range(block) };
+        let Some(mut cursor) = collection.cursor(key, self.records, &below) else { return Ok(None) };
+        let count = cursor.count()?;
+        self.add_steps(count)?;
+        Ok(Some(counts.ranks(block).start + count))
+    }
+
+    /// Returns the stored collection and its counts, if these are of the shown elements.
+    fn stored_counts(&self, key: &str, kind: CollectionType) -> Result<Option<(Collection, Arc<BlockCounts>)>> {
+        let Some(collection) = self.continued(key, self.collection(key, kind)?.as_ref()) else { return Ok(None) };
+        let Some(counts) = self.records.block_counts(key, kind)? else { return Ok(None) };
+        Ok(counts.hold_for(&collection, &self.stored(key)?.tally).then_some((collection, counts)))
     }
 
     pub(super) fn element_at(&self, key: &str, kind: CollectionType, wanted: u64) -> Result<Option<Element>> {
@@ -133,10 +168,7 @@ impl Keyspace<'_> {
 
     fn first_counts(&self, key: &str, kind: CollectionType, length: u64) -> Result<Arc<BlockCounts>> {
         let mut counts = Arc::new(BlockCounts::new(kind, BlockCounts::DEFAULT_CAPACITY));
-        if let Some(collection) = self.continued(key, self.collection(key, kind)?.as_ref())
-            && let Some(stored) = self.records.block_counts(key, kind)?
-            && stored.hold_for(&collection, &self.stored(key)?.tally)
-        {
+        if let Some((_, stored)) = self.stored_counts(key, kind)? {
             counts = stored;
             if let Edit::Elements(draft) = self.edit_of(key) {
                 draft.correct(Arc::make_mut(&mut counts));

@@ -11,11 +11,11 @@
 //! HSET h y 1 | HSET h b 1     4, 4   a: 2, z: 3, b: 4, y: 4     (concurrent)
 //! ```
 
-use super::elements::Elements;
 use super::keyspace::Keyspace;
 use super::limits::Result;
+use super::walk::Elements;
 use crate::types::record::{CollectionType, NameRange, whole_number};
-use crate::types::view::Element;
+use crate::types::view::{Element, ElementRef};
 
 /// Redis' default for `hash-max-listpack-entries` and for `set-max-intset-entries`. Larger collections have no order there.
 pub const MAX_SORTED_ELEMENTS: usize = 512;
@@ -23,6 +23,12 @@ pub const MAX_SORTED_ELEMENTS: usize = 512;
 const MAX_SORTED_BYTES: usize = 256 << 10;
 
 impl Keyspace<'_> {
+    /// Iterates over all elements by name, for a caller that will read them all.
+    pub fn all_elements(&self, key: &str, kind: CollectionType) -> Result<Elements<'_>> {
+        self.expect_steps(self.known_len(key, kind)?.unwrap_or(0))?;
+        self.elements(key, kind, &NameRange::of(kind))
+    }
+
     /// Iterates over all elements: [sorted](sort_in_redis_order) if the collection is small, and otherwise by name.
     pub fn elements_in_redis_order(&self, key: &str, kind: CollectionType) -> Result<Elements<'_>> {
         let mut rest = self.elements(key, kind, &NameRange::of(kind))?;
@@ -31,36 +37,71 @@ impl Keyspace<'_> {
         while is_small(first.len(), bytes) {
             let Some(element) = rest.next().transpose()? else {
                 sort_in_redis_order(&mut first);
-                return Ok(Box::new(first.into_iter().map(Ok)));
+                return Ok(Elements::new(first.into_iter().map(Ok)));
             };
-            bytes += bytes_of(&element);
+            bytes += bytes_of(element.borrowed());
             first.push(element);
         }
-        Ok(Box::new(first.into_iter().map(Ok).chain(rest)))
+        Ok(Elements::new(first.into_iter().map(Ok).chain(rest)))
     }
 }
 
-/// Sorts the elements of a small collection: fields by insertion, whole numbers in a set by value, and a sorted set by
-/// score. All others keep their order.
-pub fn sort_in_redis_order(elements: &mut [Element]) {
-    let Some(first) = elements.first() else { return };
-    if !is_small(elements.len(), elements.iter().map(bytes_of).sum()) {
-        return;
+/// Finds the order of a small collection: fields by insertion, whole numbers in a set by value, and a sorted set by score. All
+/// other elements keep their order.
+pub struct RedisOrder {
+    kind: CollectionType,
+    bytes: usize,
+    /// The sort key and the index of each element; `None` once they are known to keep their order.
+    keys: Option<Vec<(u64, usize)>>,
+}
+
+impl RedisOrder {
+    pub fn new(kind: CollectionType) -> Self {
+        Self { kind, bytes: 0, keys: Some(Vec::with_capacity(16)) }
     }
-    match first.address.kind() {
-        CollectionType::Hash => elements.sort_by_key(|field| field.ordinal),
-        CollectionType::Set if elements.iter().all(|member| whole_number(&member.name).is_some()) => {
-            elements.sort_by_cached_key(|member| whole_number(&member.name));
+
+    /// Notes the next element in the order of the names.
+    #[inline]
+    pub fn note(&mut self, element: ElementRef<'_>) {
+        let Some(keys) = &mut self.keys else { return };
+        self.bytes += bytes_of(element);
+        let key = match self.kind {
+            CollectionType::Hash => Some(element.ordinal),
+            CollectionType::Set => whole_number(element.name).map(|number| number.abs_diff(i64::MIN)),
+            CollectionType::SortedSet => Some(u64::from_be_bytes(element.score().to_bytes())),
+            CollectionType::List | CollectionType::Stream => None,
+        };
+        match key.filter(|_| is_small(keys.len() + 1, self.bytes)) {
+            Some(key) => keys.push((key, keys.len())),
+            None => self.keys = None,
         }
-        CollectionType::SortedSet => elements.sort_by_cached_key(|member| (member.score(), member.name.clone())),
-        CollectionType::Set | CollectionType::List | CollectionType::Stream => {}
     }
+
+    /// Sorts items that stand for the noted elements.
+    pub fn sort<T: Clone>(self, items: &mut Vec<T>) {
+        if let Some(mut keys) = self.keys {
+            keys.sort_by_key(|(key, _)| *key);
+            *items = keys.into_iter().map(|(_, index)| items[index].clone()).collect();
+        }
+    }
+}
+
+/// Gives elements their [`RedisOrder`].
+pub fn sort_in_redis_order(elements: &mut Vec<Element>) {
+    let Some(kind) = elements.first().map(|first| first.address.kind()) else { return };
+    if kind == CollectionType::SortedSet {
+        // Long names have another order than their addresses.
+        elements.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+    let mut order = RedisOrder::new(kind);
+    elements.iter().for_each(|element| order.note(element.borrowed()));
+    order.sort(elements);
 }
 
 fn is_small(count: usize, bytes: usize) -> bool {
     count <= MAX_SORTED_ELEMENTS && bytes <= MAX_SORTED_BYTES
 }
 
-fn bytes_of(element: &Element) -> usize {
+fn bytes_of(element: ElementRef<'_>) -> usize {
     element.name.len() + element.value.len()
 }

@@ -2,21 +2,16 @@
 //!
 //! No record has the rank of its element, because any peer may insert before it. [`ranks`](super::ranks) finds it by local counts.
 
-use std::collections::VecDeque;
-use std::iter::{self, Peekable};
+use std::iter;
 use std::ops::{Bound, Range};
 
-use super::elements::Elements;
 use super::keyspace::Keyspace;
 use super::limits::Result;
+use super::ties::{MAX_TIE_BYTES, MAX_TIES, TieOrder};
+use super::walk::Elements;
 use crate::types::record::CollectionType::{self, SortedSet};
 use crate::types::record::{End, Name, NameRange, Score};
 use crate::types::view::Element;
-
-/// Long names that share their beginning have the order of their hashes in the store. So many of them, of so many bytes, are
-/// sorted in memory. More stay in that order.
-const MAX_TIES: usize = 256;
-const MAX_TIE_BYTES: usize = 16 << 20;
 
 /// Walking over so many elements is quicker than asking the counts.
 const SHORT_WALK: u64 = 32;
@@ -103,56 +98,6 @@ impl Span {
     }
 }
 
-/// Puts long names that share their beginning into the order of their bytes.
-struct TieSorter<'a> {
-    elements: Peekable<Elements<'a>>,
-    is_by_score: bool,
-    is_reverse: bool,
-    ready: VecDeque<Element>,
-    /// An element of the ties that are too many to be sorted.
-    unsorted: Option<Element>,
-}
-
-impl Iterator for TieSorter<'_> {
-    type Item = Result<Element>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if let Some(ready) = self.ready.pop_front() {
-            return Some(Ok(ready));
-        }
-        let first = match self.elements.next()? {
-            Ok(long) if long.address.short().is_none() => long,
-            other => return Some(other),
-        };
-        let is_tied = |other: &Element| {
-            other.address.short().is_none()
-                && other.name[..Name::SHORT_BYTES] == first.name[..Name::SHORT_BYTES]
-                && (!self.is_by_score || other.value == first.value)
-        };
-        if self.unsorted.as_ref().is_some_and(is_tied) {
-            return Some(Ok(first));
-        }
-        let mut ties = vec![first.clone()];
-        let mut bytes = first.name.len();
-        let are_few = |ties: &[Element], bytes| ties.len() <= MAX_TIES && bytes <= MAX_TIE_BYTES;
-        while are_few(&ties, bytes)
-            && let Some(Ok(tie)) = self.elements.next_if(|next| next.as_ref().is_ok_and(is_tied))
-        {
-            bytes += tie.name.len();
-            ties.push(tie);
-        }
-        if are_few(&ties, bytes) {
-            ties.sort_by(
-                |one, other| if self.is_reverse { other.name.cmp(&one.name) } else { one.name.cmp(&other.name) },
-            );
-        } else {
-            self.unsorted = Some(first);
-        }
-        self.ready = ties.into();
-        self.ready.pop_front().map(Ok)
-    }
-}
-
 /// Returns the addresses of a member with a long name and of its ties.
 fn ties_of(member: &Element) -> NameRange {
     let all = Span::all(SortedSet);
@@ -181,17 +126,9 @@ impl Keyspace<'_> {
         range: &NameRange,
         unsorted: Option<Element>,
     ) -> Result<Elements<'_>> {
-        let mut elements = self.elements(key, kind, range)?;
-        if kind == SortedSet {
-            elements = Box::new(TieSorter {
-                elements: elements.peekable(),
-                is_by_score: range.is_by_score(),
-                is_reverse: range.is_reverse,
-                ready: VecDeque::new(),
-                unsorted,
-            });
-        }
-        Ok(elements)
+        let elements = self.elements(key, kind, range)?;
+        let order = TieOrder { is_by_score: range.is_by_score(), is_reverse: range.is_reverse };
+        Ok(if kind == SortedSet { elements.with_sorted_ties(order, unsorted) } else { elements })
     }
 
     /// Iterates over the elements of a span, from one end.
@@ -202,7 +139,9 @@ impl Keyspace<'_> {
             return Ok(elements);
         }
         let span = span.clone();
-        Ok(Box::new(elements.filter(move |element| element.as_ref().map_or(true, |element| span.contains(element)))))
+        Ok(Elements::new(
+            elements.filter(move |element| element.as_ref().map_or(true, |element| span.contains(element))),
+        ))
     }
 
     /// Like [`span`](Self::span), without the first `offset` elements.
@@ -212,10 +151,10 @@ impl Keyspace<'_> {
         {
             let count = (ranks.end - ranks.start).saturating_sub(offset);
             if count == 0 {
-                return Ok(Box::new(iter::empty()));
+                return Ok(Elements::new(iter::empty()));
             }
             let rank = if from == End::First { ranks.start + offset } else { ranks.end - 1 - offset };
-            return Ok(Box::new(self.walk_from_rank(key, span.kind, rank, from)?.take(count as usize)));
+            return Ok(self.walk_from_rank(key, span.kind, rank, from)?.at_most(count as usize));
         }
         skip(self.span(key, span, from)?, offset)
     }
@@ -277,7 +216,7 @@ impl Keyspace<'_> {
 
     /// Iterates from the element with a rank, away from one end.
     fn walk_from_rank(&self, key: &str, kind: CollectionType, rank: u64, from: End) -> Result<Elements<'_>> {
-        let Some(element) = self.element_at(key, kind, rank)? else { return Ok(Box::new(iter::empty())) };
+        let Some(element) = self.element_at(key, kind, rank)? else { return Ok(Elements::new(iter::empty())) };
         let whole = NameRange::in_order(kind).read_from(from);
         let mut unsorted = None;
         if element.address.short().is_none() {
@@ -296,9 +235,9 @@ impl Keyspace<'_> {
         let range = whole.after(element.ranked_address());
         let key = key.to_owned();
         let rest = iter::once_with(move || {
-            self.in_order(&key, kind, &range, unsorted).unwrap_or_else(|error| Box::new(iter::once(Err(error))))
+            self.in_order(&key, kind, &range, unsorted).unwrap_or_else(|error| Elements::new(iter::once(Err(error))))
         });
-        Ok(Box::new(iter::once(Ok(element)).chain(rest.flatten())))
+        Ok(Elements::new(iter::once(Ok(element)).chain(rest.flatten())))
     }
 
     /// Iterates over the elements with these ranks, from the end that is nearer to them. Returns that end, too.
@@ -306,10 +245,10 @@ impl Keyspace<'_> {
         let after = self.len(key, kind)?.saturating_sub(ranks.end);
         let (from, skipped) = if ranks.start <= after { (End::First, ranks.start) } else { (End::Last, after) };
         if ranks.is_empty() {
-            return Ok((from, Box::new(iter::empty())));
+            return Ok((from, Elements::new(iter::empty())));
         }
         let elements = self.span_after(key, &Span::all(kind), from, skipped)?;
-        Ok((from, Box::new(elements.take((ranks.end - ranks.start) as usize))))
+        Ok((from, elements.at_most((ranks.end - ranks.start) as usize)))
     }
 
     pub fn rank(&self, key: &str, kind: CollectionType, name: &[u8]) -> Result<Option<u64>> {

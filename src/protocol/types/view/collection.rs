@@ -2,14 +2,12 @@
 //! command costs what it touches, a removal takes the elements that it had seen, and an element that another node added
 //! meanwhile stays. Elements of an earlier [life](super::life) are hidden.
 
-use std::sync::Arc;
-
 use super::legacy::{self, LegacyLayer};
 use super::{number, scores, stream};
 use crate::causality::WallMs;
 use crate::types::record::{
-    CollectionType, Key, KeyStates, Name, NameRange, Score, Sibling, Siblings, Tally, Unreadable, Value, join,
-    write_msgpack,
+    CollectionType, CompactBytes, Key, KeyStates, Name, NameRange, PlainRecord, RecordCursor, Score, Sibling, Siblings,
+    Tally, Unreadable, Value, join, write_msgpack,
 };
 
 /// A collection as the record of its key describes it. Its methods read the elements from the same state.
@@ -35,17 +33,40 @@ pub struct Collection {
 pub struct Element {
     pub address: Name,
     /// In a list, the position.
-    pub name: Arc<[u8]>,
+    pub name: CompactBytes,
     /// Empty for a member of a set. In a sorted set, the bytes of the [score](Self::score).
-    pub value: Arc<[u8]>,
+    pub value: CompactBytes,
     /// Of a field, its [number in the order of insertion](crate::types::Meta::ordinal).
     pub ordinal: u64,
 }
 
+/// An [`Element`] whose bytes are borrowed.
+#[derive(Clone, Copy)]
+pub struct ElementRef<'a> {
+    pub name: &'a [u8],
+    pub value: &'a [u8],
+    pub ordinal: u64,
+}
+
+impl ElementRef<'_> {
+    pub fn score(self) -> Score {
+        Score::from_bytes(self.value).unwrap_or(Score::ZERO)
+    }
+
+    pub fn to_element(self, kind: CollectionType) -> Element {
+        let Self { name, value, ordinal } = self;
+        Element { address: Name::new(kind, name), name: name.into(), value: value.into(), ordinal }
+    }
+}
+
 impl Element {
+    pub fn borrowed(&self) -> ElementRef<'_> {
+        ElementRef { name: &self.name, value: &self.value, ordinal: self.ordinal }
+    }
+
     /// Returns the score of a member of a sorted set.
     pub fn score(&self) -> Score {
-        Score::from_bytes(&self.value).unwrap_or(Score::ZERO)
+        self.borrowed().score()
     }
 
     /// Returns the element's address in the [order that clients see](NameRange::in_order).
@@ -113,9 +134,18 @@ impl Collection {
         }
     }
 
-    pub(crate) fn get(&self, key: &str, records: &dyn KeyStates, name: &[u8]) -> Result<Option<Arc<[u8]>>, Unreadable> {
-        let record =
-            if self.records > 0 { records.element(key, &Name::new(self.kind, name))? } else { Siblings::default() };
+    pub(crate) fn get(
+        &self,
+        key: &str,
+        records: &dyn KeyStates,
+        name: &[u8],
+    ) -> Result<Option<CompactBytes>, Unreadable> {
+        let address = Name::new(self.kind, name);
+        let record = match self.records {
+            0 => Siblings::default(),
+            _ if self.legacy.lies_beneath() => records.element(key, &address)?,
+            _ => records.element_with_value(key, &address)?,
+        };
         Ok(self.value(name, &record))
     }
 
@@ -142,25 +172,72 @@ impl Collection {
         if range.is_by_score() && self.records > 0 {
             return self.walk_by_score(key, records, range);
         }
-        let stored = (self.records > 0).then(|| records.elements(key, range)).into_iter().flatten();
         let collection = self.clone();
+        let stored = (self.records > 0).then(|| records.elements(key, range)).into_iter().flatten();
         Box::new(join(stored, self.legacy.names_in(range).into_iter(), range.is_reverse).map(move |joined| {
             let (address, record, name) = joined?;
-            let record = record.unwrap_or_default();
-            // A tombstone lacks its long name, and must not be taken for the field with the empty name.
-            if name.is_none() && !record.has_value() {
-                return Ok((address, None));
-            }
-            let name = name.unwrap_or_else(|| name_of(&address, &record));
-            let Some(value) = collection.value(&name, &record) else { return Ok((address, None)) };
-            let ordinal = collection.ordinal(&record);
-            Ok((address.clone(), Some(Element { address, name, value, ordinal })))
+            let element = collection.element(&address, &record.unwrap_or_default(), name.map(Into::into));
+            Ok((address, element))
         }))
+    }
+
+    /// Returns a cursor that has all records which [`walk`](Self::walk) would read, if the store has one.
+    pub(crate) fn cursor<'a>(
+        &self,
+        key: &str,
+        records: &'a dyn KeyStates,
+        range: &NameRange,
+    ) -> Option<Box<dyn RecordCursor + 'a>> {
+        // Only a walk skips runs of hidden elements.
+        if self.legacy.is_absent() && !self.has_earlier_life && self.records > 0 {
+            records.cursor(key, range)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the element of a record from a cursor, if it is shown.
+    #[inline]
+    pub(crate) fn plain_element<'a>(&self, address: &'a [u8], record: PlainRecord<'a>) -> Option<ElementRef<'a>> {
+        let PlainRecord { since, ordinal, value } = record;
+        let (score, name) = Name::split(address)?;
+        (since >= self.since && score.is_none_or(|score| score == value)).then_some(ElementRef { name, value, ordinal })
+    }
+
+    /// Like [`plain_element`](Self::plain_element), for any record. The score index lacks long names, so it may read another.
+    pub(crate) fn whole_element(
+        &self,
+        key: &str,
+        records: &dyn KeyStates,
+        address: &Name,
+        record: &Siblings,
+    ) -> Result<Option<Element>, Unreadable> {
+        let Some((score, address)) = address.score_and_member() else { return Ok(self.element(address, record, None)) };
+        if self.score(record) != Some(score) {
+            return Ok(None);
+        }
+        let name = match address.short() {
+            Some(name) => name.into(),
+            None => name_of(&address, &records.element(key, &address)?),
+        };
+        Ok(Some(Element { address, name, value: score.to_bytes().into(), ordinal: 0 }))
+    }
+
+    /// Returns the element of a record, if it is shown. `name` is set if the legacy layer has the element.
+    fn element(&self, address: &Name, record: &Siblings, name: Option<CompactBytes>) -> Option<Element> {
+        // A tombstone lacks its long name, and must not be taken for the field with the empty name.
+        if name.is_none() && !record.has_value() {
+            return None;
+        }
+        let name = name.unwrap_or_else(|| name_of(address, record));
+        let value = self.value(&name, record)?;
+        Some(Element { address: address.clone(), name, value, ordinal: self.ordinal(record) })
     }
 
     fn walk_by_score<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
         let index = if self.legacy.hides_some_of(self.since) {
-            legacy::score_index(records.elements(key, &NameRange::of(self.kind)), range, |sibling| self.shows(sibling))
+            let members = records.elements(key, &NameRange::of(self.kind));
+            legacy::score_index(members, range, |sibling| self.shows(sibling))
         } else {
             records.elements(key, range)
         };
@@ -168,14 +245,8 @@ impl Collection {
         let key = Key::from(key);
         Box::new(index.map(move |record| {
             let (indexed, record) = record?;
-            let Some((score, address)) = indexed.score_and_member() else { return Ok((indexed, None)) };
-            if collection.score(&record) != Some(score) {
-                return Ok((indexed, None));
-            }
-            let record = if address.short().is_some() { record } else { records.element(&key, &address)? };
-            let name = name_of(&address, &record);
-            let value = score.to_bytes().into();
-            Ok((indexed, Some(Element { address, name, value, ordinal: 0 })))
+            let element = collection.whole_element(&key, records, &indexed, &record)?;
+            Ok((indexed, element))
         }))
     }
 
@@ -236,7 +307,7 @@ impl Collection {
     }
 
     /// Returns the value of an element from the record at its address. Another long name may have the same address.
-    pub(crate) fn value(&self, name: &[u8], record: &Siblings) -> Option<Arc<[u8]>> {
+    pub(crate) fn value(&self, name: &[u8], record: &Siblings) -> Option<CompactBytes> {
         if name.len() <= Name::SHORT_BYTES {
             return self.own_value(name, record);
         }
@@ -246,7 +317,7 @@ impl Collection {
         }
     }
 
-    fn own_value(&self, name: &[u8], record: &Siblings) -> Option<Arc<[u8]>> {
+    fn own_value(&self, name: &[u8], record: &Siblings) -> Option<CompactBytes> {
         if self.kind == CollectionType::SortedSet {
             return Some(self.score(record)?.to_bytes().into());
         }
@@ -254,7 +325,7 @@ impl Collection {
         match record.as_slice() {
             _ if self.legacy.lies_beneath() => self.legacy.value(name, record, shown),
             [only @ Sibling { value: Value::String(string), .. }] if self.shows(only) => {
-                Some(string.clone().into_bytes())
+                Some(string.clone().into_bytes().into())
             }
             _ if self.kind == CollectionType::Stream => stream::value(name, shown),
             _ => number::element_value(record, shown, None),
@@ -263,9 +334,9 @@ impl Collection {
 }
 
 /// Returns the whole name of an element that is shown.
-fn name_of(address: &Name, record: &Siblings) -> Arc<[u8]> {
+fn name_of(address: &Name, record: &Siblings) -> CompactBytes {
     match address.short() {
         Some(name) => name.into(),
-        None => record.long_name().cloned().unwrap_or_default(),
+        None => record.long_name().cloned().unwrap_or_default().into(),
     }
 }

@@ -30,7 +30,7 @@ mod stream;
 pub(super) mod values;
 
 pub(super) use collection::Walk;
-pub use collection::{Collection, Element};
+pub use collection::{Collection, Element, ElementRef};
 pub use event_flags::EventFlags;
 pub use garbage::DueGarbage;
 pub use key::{KeyCount, KeyCounts, KeySummary, ShownSpan};

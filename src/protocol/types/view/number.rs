@@ -10,11 +10,9 @@
 //! a1: "10.5", b1: whole part 1, c1: decimal 0.25    11.75
 //! ```
 
-use std::sync::Arc;
-
 use super::legacy;
 use crate::causality::{Dot, Hlc};
-use crate::types::record::{ByteString, Number, Part, Precision, Reset, Sibling, Siblings};
+use crate::types::record::{CompactBytes, Number, Part, Precision, Reset, Sibling, Siblings};
 
 #[derive(Clone, Copy)]
 pub(super) struct WrittenNumber {
@@ -88,11 +86,11 @@ pub(super) fn element_value<'a>(
     record: &Siblings,
     shown: impl Iterator<Item = &'a Sibling> + Clone,
     base: Option<WrittenNumber>,
-) -> Option<Arc<[u8]>> {
+) -> Option<CompactBytes> {
     let newest = &shown.clone().max_by_key(|sibling| sibling.age())?.value;
     let has_parts = shown.clone().any(|sibling| sibling.value.is_part());
     if has_parts && (newest.is_part() || newest.base(precision_of(shown.clone())).is_some()) {
         return Some(sum(record, shown, base).to_string().as_bytes().into());
     }
-    Some(newest.string().cloned().map(ByteString::into_bytes).unwrap_or_default())
+    Some(newest.string().map(|string| string.clone().into_bytes().into()).unwrap_or_default())
 }

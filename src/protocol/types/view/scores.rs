@@ -117,6 +117,15 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     if let [only @ Sibling { value: Value::Score(score), .. }] = record.as_slice() {
         return counts(only).then_some(*score);
     }
+    // Most members of a leaderboard have only the part of one origin.
+    if let [only @ Sibling { value: Value::Part(part), .. }] = record.as_slice()
+        && let Part { total, base: None, archive: None, .. } = **part
+        && only.meta().resets.is_empty()
+        && let ScoreChange { high, low } = ScoreChange::of_total(total)
+        && (high + low).is_finite()
+    {
+        return Score::new(high + low).filter(|_| counts(only));
+    }
     let (score, is_exact) = rounded_score(record, &counts)?;
     // If the sum must be rounded, its last bit can depend on the order of its terms, and nodes pack their parts differently.
     if is_exact || !record.is_packed() { Some(score) } else { Some(rounded_score(&record.unpacked(), &counts)?.0) }
@@ -174,9 +183,12 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
 /// Reduces a record with one life to a single sibling: its newest value, with the whole score. A bulk removal that takes all
 /// values of the member takes this sibling, too. A removal that takes only some writes the member's index records again.
 fn summed(record: Siblings) -> Siblings {
+    if record.len() <= 1 {
+        return record;
+    }
     let Some(newest) = record.values().max_by_key(|sibling| sibling.age()) else { return record };
     let since = newest.meta().since;
-    if record.len() == 1 || record.values().any(|sibling| sibling.meta().since != since) {
+    if record.values().any(|sibling| sibling.meta().since != since) {
         return record;
     }
     let Some(score) = score(&record, |_| true) else { return record };
@@ -195,6 +207,7 @@ pub(crate) fn score_index_diff(member: &Name, before: &Siblings, after: &Sibling
     if member.element_type() != Some(SortedSet) {
         return changes;
     }
+    changes.reserve_exact(2);
     let before = summed(for_index(member, before));
     for name in listings(member, &before) {
         if changes.iter().all(|change| change.name != name) {
@@ -216,6 +229,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::causality::{Hlc, Incarnation, NodeId, Origin};
 
     fn number() -> impl Strategy<Value = f64> {
         let scaled = (-1e3..1e3, -30..30).prop_map(|(digits, power): (f64, i32)| digits * 10_f64.powi(power));
@@ -223,6 +237,14 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn score_of_one_part_is_its_rounded_sum(high in number(), low in number()) {
+            let part = Part { total: ScoreChange { high, low }.to_total(), ..Part::empty(1) };
+            let dot = Origin::new(NodeId(0), Incarnation(1)).dot(1);
+            let record = Siblings::from(Sibling::new(dot, Hlc(1), 1, Value::Part(part.into())));
+            prop_assert_eq!(score(&record, |_| true), rounded_score(&record, &|_| true).map(|(score, _)| score));
+        }
+
         #[test]
         fn base_and_part_give_the_sum_of_one_node(base in number(), amounts in prop::collection::vec(number(), 1..200)) {
             let mut score = base;

@@ -1,23 +1,21 @@
 //! What readers see of the records of a stream, besides what they see of any list.
 
-use std::sync::Arc;
-
 use rmp::encode::ByteBuf;
 
 use super::collection::Element;
 use crate::types::record::{
-    Cause, CollectionType, ElementEntry, Entry, EntryContent, NoteKind, Sibling, Siblings, StreamId, StreamState,
-    decode_note, merged_note, write_msgpack,
+    Cause, CollectionType, CompactBytes, ElementEntry, Entry, EntryContent, NoteKind, Sibling, Siblings, StreamId,
+    StreamState, decode_note, merged_note, write_msgpack,
 };
 
 /// Returns the value of an entry or a note from its shown siblings.
-pub(super) fn value<'a>(name: &[u8], shown: impl Iterator<Item = &'a Sibling>) -> Option<Arc<[u8]>> {
+pub(super) fn value<'a>(name: &[u8], shown: impl Iterator<Item = &'a Sibling>) -> Option<CompactBytes> {
     let mut shown = Vec::from_iter(shown);
     shown.sort_unstable_by_key(|sibling| sibling.age());
     let values = Vec::from_iter(shown.into_iter().map(bytes));
     match NoteKind::of(name).and_then(|kind| merged_note(kind, &values)) {
         Some(merged) => Some(merged.into()),
-        None => values.last().copied().map(Arc::from),
+        None => values.last().copied().map(Into::into),
     }
 }
 

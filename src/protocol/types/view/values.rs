@@ -8,9 +8,8 @@ use crate::types::record::{CollectionType, KeyStates, Siblings, Unreadable};
 
 /// Returns the values of a key, expired ones included. Only legacy forms depend on `now`.
 pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<'_>> {
-    if let Some((head, collection)) = heads::only_collection(siblings) {
-        let combined = Some(ShownValue::Collection(collection));
-        return vec![KeyValue { combined, members: vec![head], newest: head, life: Life::of_head(head) }];
+    if let Some(only) = only_collection(siblings) {
+        return vec![only];
     }
     let mut values = legacy::values(siblings, now).unwrap_or_else(|| with_heads(siblings, port));
     let has_counter = values.iter().any(KeyValue::is_counter);
@@ -22,6 +21,12 @@ pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<
         }
     }
     values
+}
+
+fn only_collection(siblings: &Siblings) -> Option<KeyValue<'_>> {
+    let (head, collection) = heads::only_collection(siblings)?;
+    let combined = Some(ShownValue::Collection(collection));
+    Some(KeyValue { combined, members: vec![head], newest: head, life: Life::of_head(head) })
 }
 
 /// Returns the values that have a life of their own: all but plain strings.
@@ -66,6 +71,9 @@ pub(crate) fn on_redis<'a>(
     key: &str,
     records: &dyn KeyStates,
 ) -> Result<Option<KeyValue<'a>>, Unreadable> {
+    if let Some(only) = only_collection(siblings) {
+        return Ok(only.is_live(now).then_some(only));
+    }
     let values = present(siblings, Port::Redis, now, key, records)?;
     Ok(values.into_iter().max_by_key(|value| value.newest.age()).filter(|value| value.is_live(now)))
 }

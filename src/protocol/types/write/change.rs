@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use crate::causality::WallMs;
 use crate::types::record::{
-    ByteString, Cause, CollectionType, Expiry, Invalidation, Key, KeyCause, Name, Number, Score, Siblings, Ttl,
-    Unreadable, Value,
+    ByteString, Cause, CollectionType, CompactBytes, Expiry, Invalidation, Key, KeyCause, Name, Number, Score,
+    Siblings, Ttl, Unreadable, Value,
 };
 use crate::types::view::{Collection, ScoreChange};
 
@@ -206,9 +205,9 @@ pub(crate) struct ListTrim {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ElementChange {
-    pub(crate) name: Arc<[u8]>,
+    pub(crate) name: CompactBytes,
     /// The value afterwards.
-    pub(crate) value: Option<Arc<[u8]>>,
+    pub(crate) value: Option<CompactBytes>,
     pub(crate) edit: ElementEdit,
     pub(crate) cause: Option<Cause>,
     pub(crate) ordinal: u64,

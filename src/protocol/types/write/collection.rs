@@ -107,7 +107,7 @@ fn element_entry(
         _ => (written_value(next, address.kind(), change), next.replace_all(&change.stored)),
     };
     let over = legacy::stamp_over(next, continued, change);
-    let name = (address.short().is_none() && value.is_some()).then(|| change.name.clone());
+    let name = (address.short().is_none() && value.is_some()).then(|| change.name.clone().into());
     let is_plain = resets.is_empty() && name.is_none() && over == Hlc(0);
     let ordinal = change.ordinal;
     let (value, meta) = match value {

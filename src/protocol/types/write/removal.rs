@@ -10,6 +10,13 @@ use crate::types::view::Collection;
 /// Reading this many bytes of a value in order to remove it costs about as much as one byte in the op.
 pub const READ_BYTES_PER_BYTE: usize = 8;
 
+/// Naming more elements of one collection would hold other writes for longer than a bulk removal does. An entry that writes the
+/// collection anew may name as many as it writes.
+const MAX_NAMED_ELEMENTS: usize = 1_024;
+/// With so many masks, only the budget limits the names. Each mask slows the sweeps of its key, so these would never catch up with a client
+/// that fills and deletes the key in a loop.
+const MANY_MASKS: usize = 8;
+
 #[derive(Clone, Copy, Debug)]
 pub struct NamingBudget {
     pub elements: u64,
@@ -92,17 +99,16 @@ struct CollectionRemoval {
     remover: Remover,
     /// The stored elements that the entry names already.
     named: BTreeSet<Name>,
+    /// With more other elements, the entry has a bulk removal.
+    max_rest: u64,
 }
 
 impl CollectionRemoval {
     fn new(kind: CollectionType, remover: Remover, changes: Option<&ElementChanges>) -> Self {
-        let mut named = BTreeSet::new();
-        for (name, change) in changes.into_iter().flat_map(|changes| &changes.elements) {
-            if change.stored.has_value() {
-                named.insert(name.clone());
-            }
-        }
-        Self { kind, remover, named }
+        let changed = changes.into_iter().flat_map(|changes| &changes.elements);
+        let named = changed.filter(|(_, change)| change.stored.has_value()).map(|(name, _)| name.clone()).collect();
+        let max_rest = MAX_NAMED_ELEMENTS.max(changes.map_or(0, |changes| changes.elements.len())) as u64;
+        Self { kind, remover, named, max_rest }
     }
 
     /// Returns the number of elements that are not named yet.
@@ -114,7 +120,8 @@ impl CollectionRemoval {
         if self.rest(entry) == 0 {
             return Ok(());
         }
-        let is_small = self.rest(entry) <= entry.budgets.small.elements;
+        let is_small = self.rest(entry) <= entry.budgets.small.elements
+            && (self.rest(entry) <= self.max_rest || entry.records.mask_count(&entry.key) >= MANY_MASKS);
         if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }
     }
 

@@ -2,15 +2,14 @@
 
 use std::borrow::Cow;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use causeway_protocol::types::CollectionType::SortedSet;
-use causeway_protocol::types::{End, Score, Span};
+use causeway_protocol::types::{CompactBytes, End, Score, Span};
 
 use super::grid::{Area, Extent, Point};
 use super::{coordinates, distance, find, take_point, take_unit};
 use crate::call::Call;
-use crate::commands::sorted_sets;
+use crate::commands::elements;
 use crate::element_list::{Columns, ElementList, ReplySize};
 use crate::error::{Result, SYNTAX, error};
 use crate::numbers::double;
@@ -44,7 +43,7 @@ struct GeoSearch<'a> {
 }
 
 struct FoundMember {
-    name: Arc<[u8]>,
+    name: CompactBytes,
     score: Score,
     meters: f64,
 }
@@ -176,7 +175,7 @@ impl<'a> GeoSearch<'a> {
             let distance = Score::new(meters / self.unit).filter(|_| self.stores_distances);
             members.push(call.turn, &name, &distance.unwrap_or(score).to_bytes())?;
         }
-        sorted_sets::store(call, target, &members)
+        elements::store(call, target, SortedSet, &members)
     }
 
     fn find_in(&self, call: &Call, area: Area) -> Result<Vec<FoundMember>> {
@@ -185,24 +184,25 @@ impl<'a> GeoSearch<'a> {
         let mut size = ReplySize::default();
         // A member takes the memory of several short elements, first here and then in the reply.
         let elements = 4 + 6 * self.details();
-        'ranges: for scores in area.score_ranges() {
+        let has_enough = |found: &[FoundMember]| self.takes_any && found.len() == most;
+        for scores in area.score_ranges() {
             let [start, end] = [scores.start, scores.end].map(|score| Score::new(score as f64).unwrap_or(Score::ZERO));
             let span = Span::of_scores(Bound::Included(start), Bound::Excluded(end));
-            for member in call.keys.span_after(&self.key, &span, End::First, 0)? {
-                let member = member?;
+            call.keys.span(&self.key, &span, End::First)?.visit(|member| {
                 let score = member.score();
-                let Some(meters) = area.meters_to(Point::of_score(score.get())) else { continue };
+                let Some(meters) = area.meters_to(Point::of_score(score.get())) else { return Ok(true) };
                 size.add(call.turn, elements, member.name.len())?;
-                found.push(FoundMember { name: member.name, score, meters });
-                if self.takes_any && found.len() == most {
-                    break 'ranges;
-                }
+                found.push(FoundMember { name: member.name.into(), score, meters });
                 // Drop surplus members early, so that the memory grows with `COUNT` and not with the area.
                 if found.len() / 2 > most {
                     self.keep_first(&mut found, most);
                     size = ReplySize::default();
                     size.add(call.turn, elements * most, found.iter().map(|member| member.name.len()).sum())?;
                 }
+                Result::<_>::Ok(!has_enough(&found))
+            })?;
+            if has_enough(&found) {
+                break;
             }
         }
         self.keep_first(&mut found, most);

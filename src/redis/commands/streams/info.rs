@@ -132,7 +132,7 @@ impl StreamReport<'_, '_, '_> {
         let mut rows = Vec::new();
         for consumer in self.call.keys.consumers(at)? {
             let (name, seen_ms) = consumer?;
-            let pending = counts.get(&*name).copied().unwrap_or(0).cast_signed().into();
+            let pending = counts.get(&name).copied().unwrap_or(0).cast_signed().into();
             let mut fields: InfoFields = vec![("name", name.clone().into())];
             match self.listed {
                 None => {

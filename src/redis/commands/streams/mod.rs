@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 use causeway_protocol::types::CollectionType::Stream;
 use causeway_protocol::types::key_name::name_of;
-use causeway_protocol::types::{ConsumerGroup, Element, GroupName, KeyspaceError, StreamId};
+use causeway_protocol::types::{ConsumerGroup, Element, Elements, GroupName, KeyspaceError, StreamId};
 
 use crate::call::Call;
 use crate::element_list::{Columns, ElementList};
@@ -77,7 +77,7 @@ fn exists(call: &Call, key: &str) -> Result<bool> {
 }
 
 fn entries_reply(call: &Call, entries: impl Iterator<Item = Result<Element, KeyspaceError>>) -> Result<Reply> {
-    Ok(Reply::Entries(ElementList::of(call.turn, Columns::NamesAndValues, entries)?.into()))
+    Ok(Reply::Entries(ElementList::of(call.turn, Columns::NamesAndValues, Elements::new(entries))?.into()))
 }
 
 fn no_group(message: impl Into<Cow<'static, str>>) -> CommandError {

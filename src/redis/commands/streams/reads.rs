@@ -7,7 +7,9 @@ use std::time::Duration;
 use causeway_node::WaitTarget;
 use causeway_protocol::types::CollectionType::Stream;
 use causeway_protocol::types::key_name::name_of;
-use causeway_protocol::types::{ConsumerGroup, DataType, DeliveryLimits, End, GroupName, PendingEntry, StreamId};
+use causeway_protocol::types::{
+    ConsumerGroup, DataType, DeliveryLimits, Elements, End, GroupName, PendingEntry, StreamId,
+};
 
 use super::groups::create_consumer;
 use super::{exists, group_of_key, no_group, parse_id, part_records, take_count};
@@ -122,7 +124,7 @@ pub(in crate::commands) fn xread(call: &mut Call) -> Result<Reply> {
             && is_stream(call, key)?
         {
             let entries = call.keys.entries(key, next..=StreamId::MAX, End::First)?.take(read.count);
-            let entries = ElementList::of(call.turn, Columns::NamesAndValues, entries)?;
+            let entries = ElementList::of(call.turn, Columns::NamesAndValues, Elements::new(entries))?;
             if entries.len() > 0 {
                 found.push(call, key, entries)?;
             }

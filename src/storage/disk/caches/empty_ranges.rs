@@ -213,19 +213,23 @@ impl EmptyRanges {
 
     /// Notes the keys that a commit writes. Must be called before the commit at `position` is visible.
     pub(crate) fn written(&self, position: u64, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
-        self.written_by(position, keys, |key| key);
+        self.written_by(position, &[], keys, |key| key);
     }
 
-    /// Like [`written`](Self::written), for changes whose keys would take much memory together.
+    /// Like [`written`](Self::written), for changes whose keys would take much memory together. These have a common prefix,
+    /// and so does the start of each range that has one of them.
     pub(crate) fn written_by<C, K: AsRef<[u8]>>(
         &self,
         position: u64,
+        prefix: &[u8],
         changes: impl Iterator<Item = C>,
         key_of: impl Fn(C) -> K,
     ) {
         let mut state = self.0.lock();
         state.position = position;
-        if state.ranges.is_empty() && state.listings.is_empty() {
+        let next_range = state.ranges.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)).next();
+        let has_range = next_range.is_some_and(|(start, _)| start.starts_with(prefix));
+        if !has_range && !state.listings.values().any(|listing| listing.keys.start.starts_with(prefix)) {
             return;
         }
         if state.forgets_pieces_at.is_none() {

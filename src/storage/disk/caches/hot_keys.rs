@@ -1,4 +1,4 @@
-//! A versioned cache for the siblings or the elements of frequently read keys. Only reads add entries.
+//! A versioned cache for the siblings of frequently read keys. Only reads add entries.
 //!
 //! Promises: readers find what the engine holds at their read version; memory is bounded. Commits and readers hold a
 //! shard's lock only for one look-up.
@@ -22,43 +22,37 @@ const SHARDS: u64 = 32;
 const ENTRY_BYTES: usize = 128;
 const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
-/// What a cache holds for a key.
-pub(crate) trait Cached: Clone {
-    fn memory_bytes(&self) -> usize;
+fn memory_bytes(siblings: &Siblings) -> usize {
+    siblings.iter().map(|sibling| sibling.size() + SIBLING_BYTES).sum::<usize>()
+        + size_of_val(siblings.tally.groups()) * 2
 }
 
-impl Cached for Siblings {
-    fn memory_bytes(&self) -> usize {
-        self.iter().map(|sibling| sibling.size() + SIBLING_BYTES).sum::<usize>() + size_of_val(self.tally.groups()) * 2
-    }
-}
-
-pub(crate) struct HotKeyCache<V = Siblings> {
-    shards: Vec<Mutex<CacheShard<V>>>,
+pub(crate) struct HotKeyCache {
+    shards: Vec<Mutex<CacheShard>>,
     hasher: RandomState,
 }
 
-struct CacheShard<V> {
+struct CacheShard {
     /// The position of the last commit that wrote a key of this shard, cached or not.
     changed: u64,
-    entries: Cache<Key, VersionedEntry<V>, StateWeighter, RandomState>,
+    entries: Cache<Key, VersionedEntry, StateWeighter, RandomState>,
 }
 
-struct VersionedEntry<V> {
+struct VersionedEntry {
     /// The value is valid from this position on.
     position: u64,
-    value: V,
+    value: Siblings,
 }
 
 struct StateWeighter;
 
-impl<V: Cached> Weighter<Key, VersionedEntry<V>> for StateWeighter {
-    fn weight(&self, key: &Key, entry: &VersionedEntry<V>) -> u64 {
-        (ENTRY_BYTES + key.len() + entry.value.memory_bytes()) as u64
+impl Weighter<Key, VersionedEntry> for StateWeighter {
+    fn weight(&self, key: &Key, entry: &VersionedEntry) -> u64 {
+        (ENTRY_BYTES + key.len() + memory_bytes(&entry.value)) as u64
     }
 }
 
-impl<V: Cached> HotKeyCache<V> {
+impl HotKeyCache {
     pub(crate) fn new(bytes: u64) -> Self {
         let estimate = usize::try_from(bytes / SHARDS).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
         let entries = || {
@@ -69,12 +63,12 @@ impl<V: Cached> HotKeyCache<V> {
     }
 
     /// The value of `key` in the state at `position`, if it is cached.
-    pub(crate) fn get(&self, key: &str, position: u64) -> Option<V> {
+    pub(crate) fn get(&self, key: &str, position: u64) -> Option<Siblings> {
         self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.value.clone())
     }
 
     /// Caches a value that was read from the state at `position`, unless a later commit wrote to the shard.
-    pub(crate) fn keep(&self, key: &str, position: u64, value: &V) {
+    pub(crate) fn keep(&self, key: &str, position: u64, value: &Siblings) {
         let mut shard = self.shard(key);
         if shard.changed <= position {
             shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
@@ -82,20 +76,22 @@ impl<V: Cached> HotKeyCache<V> {
     }
 
     /// Updates the cache for the commit that ends at `position`, before readers see it. `value` is `None` if it is not known.
-    pub(crate) fn replace(&self, key: &str, position: u64, value: Option<&V>) {
+    pub(crate) fn replace(&self, key: &str, position: u64, value: Option<&Siblings>) {
         let mut shard = self.shard(key);
         shard.changed = position;
-        match value {
-            None => drop(shard.entries.remove(key)),
-            // A change in place would not make room for a longer value.
-            Some(value) if shard.entries.contains_key(key) => {
-                shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
-            }
-            Some(_) => {}
+        let Some(value) = value else { return drop(shard.entries.remove(key)) };
+        let Some(mut entry) = shard.entries.get_mut(key) else { return };
+        let newer = VersionedEntry { position, value: value.clone() };
+        // A change in place would not make room for a longer value.
+        if memory_bytes(value) <= memory_bytes(&entry.value) {
+            *entry = newer;
+        } else {
+            drop(entry);
+            shard.entries.insert(key.into(), newer);
         }
     }
 
-    fn shard(&self, key: &str) -> MutexGuard<'_, CacheShard<V>> {
+    fn shard(&self, key: &str) -> MutexGuard<'_, CacheShard> {
         self.shards[(self.hasher.hash_one(key) % SHARDS) as usize].lock()
     }
 }

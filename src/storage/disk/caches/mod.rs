@@ -3,9 +3,10 @@
 //! | cache | saves | a write |
 //! |---|---|---|
 //! | hot keys | finding and decoding the record of a key | updates the entry |
-//! | small collections | the read of a range, for a hash or a set of up to 64 elements | removes the entry |
+//! | elements | seeks and walks in the tree, for the parts of collections that were read | updates the entry |
 //! | empty ranges | walks over the engine's tombstones, masked records and hidden elements | cuts the range |
 
+pub(super) mod elements;
 pub(super) mod empty_ranges;
 pub(super) mod hot_keys;
-pub(super) mod small;
+pub(super) mod stretch;

@@ -18,7 +18,6 @@ use crate::damage::{DamageCount, DamageTracker};
 use crate::disk::DiskOptions;
 use crate::disk::caches::empty_ranges::EmptyRanges;
 use crate::disk::caches::hot_keys::HotKeyCache;
-use crate::disk::caches::small::SmallCollection;
 use crate::disk::engine::Engine;
 use crate::disk::engine::strays::HiddenStrays;
 use crate::disk::migration::removals::StaleRemovals;
@@ -42,7 +41,6 @@ pub(crate) struct Generation {
 pub(crate) struct KeyStore {
     pub(crate) generation: Generation,
     pub(crate) hot: HotKeyCache,
-    pub(crate) small_collections: HotKeyCache<SmallCollection>,
     pub(crate) pages: PageCache,
     pub(crate) empty_ranges: Arc<EmptyRanges>,
     pub(crate) stale_removals: StaleRemovals,
@@ -135,7 +133,6 @@ impl KeyStore {
         Self {
             generation,
             hot: HotKeyCache::new(options.hot_bytes),
-            small_collections: HotKeyCache::new(options.collection_bytes),
             pages: PageCache::new(options.page_bytes),
             empty_ranges: Arc::default(),
             stale_removals: StaleRemovals::default(),

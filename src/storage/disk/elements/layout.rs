@@ -12,6 +12,7 @@
 use std::borrow::Cow;
 use std::ops::{Bound, Range};
 
+use crate::disk::caches::stretch::Addresses;
 use causeway_protocol::causality::Origin;
 use causeway_protocol::format;
 use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
@@ -25,7 +26,7 @@ const CARRIED: u8 = 0x91;
 const PARTS: u8 = 0x92;
 
 /// The prefix that all elements of one client's key have in the engine.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ElementPrefix(Vec<u8>);
 
 /// What a key of the engine stands for.
@@ -55,6 +56,10 @@ fn listings(record: &Siblings) -> impl Iterator<Item = ResetListing> {
     all.into_iter().dedup()
 }
 
+fn is_listed(record: &Siblings) -> bool {
+    ResetNeed::New { own: None }.applies_to(record) || ResetNeed::Carried.applies_to(record)
+}
+
 fn is_tombstone(record: &Siblings) -> bool {
     !record.is_empty() && !record.has_value()
 }
@@ -69,7 +74,7 @@ impl ElementPrefix {
         Some(Self(record::element_prefix(stored)?.into()))
     }
 
-    pub(super) fn as_bytes(&self) -> &[u8] {
+    pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
@@ -88,8 +93,13 @@ impl ElementPrefix {
         std::str::from_utf8(&self.0[1..self.0.len() - 1]).unwrap_or("…")
     }
 
+    #[inline]
     fn with(&self, area: &[u8], rest: &[u8]) -> Vec<u8> {
-        [&self.0, area, rest].concat()
+        let mut key = Vec::with_capacity(self.0.len() + area.len() + rest.len());
+        key.extend_from_slice(&self.0);
+        key.extend_from_slice(area);
+        key.extend_from_slice(rest);
+        key
     }
 
     pub(super) fn value(&self, name: &Name) -> Vec<u8> {
@@ -102,6 +112,20 @@ impl ElementPrefix {
 
     pub(super) fn values(&self, names: &NameRange) -> Range<Vec<u8>> {
         self.range(&[], names)
+    }
+
+    /// Returns the keys of [`values`](Self::values) without their prefix.
+    pub(super) fn addresses(names: &NameRange) -> Addresses {
+        Self(Vec::new()).values(names)
+    }
+
+    pub(super) fn stored(&self, addresses: &Addresses) -> Range<Vec<u8>> {
+        self.with(&[], &addresses.start)..self.with(&[], &addresses.end)
+    }
+
+    /// Returns a key of the engine without this prefix.
+    pub(super) fn address<'a>(&self, stored: &'a [u8]) -> &'a [u8] {
+        &stored[self.0.len()..]
     }
 
     pub(super) fn tombstones(&self, names: &NameRange) -> Range<Vec<u8>> {
@@ -176,6 +200,9 @@ impl ElementPrefix {
             if is_tombstone(before) {
                 put(&self.tombstone(name), None);
             }
+        }
+        if !is_listed(before) && !is_listed(after) {
+            return;
         }
         // Most increments don't change the archived parts. Their listings then stay, so the archives need no unpacking.
         let [before, after] = match before.archives().eq(after.archives()) {

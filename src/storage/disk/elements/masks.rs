@@ -38,6 +38,15 @@ impl ElementState {
         self.masks.get(prefix).cloned().unwrap_or_default()
     }
 
+    pub(crate) fn mask_count(&self, key: &str) -> usize {
+        self.masks_of(&ElementPrefix::new(key)).0.map_or(0, |masks| masks.len())
+    }
+
+    /// Whether the records of a key are stored as readers see them, so that no sweep will change one.
+    pub(super) fn is_settled(&self, prefix: &ElementPrefix) -> bool {
+        self.layout == ElementLayout::Current && !self.masks.contains_key(prefix)
+    }
+
     pub(super) fn add_mask(&mut self, prefix: ElementPrefix, sweep: u64, mask: Arc<RemovalMask>) {
         let KeyMasks(mut masks) = self.masks_of(&prefix);
         Arc::make_mut(masks.get_or_insert_default()).insert(sweep, mask);

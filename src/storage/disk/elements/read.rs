@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use causeway_protocol::format;
+use causeway_protocol::format::siblings::EncodedRecord;
 use causeway_protocol::types::{CollectionType, Name, NameRange, ResetNeed, Siblings};
 use itertools::{Either, Itertools};
 
@@ -20,8 +21,29 @@ type Result<T> = std::result::Result<T, StorageError>;
 type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
 
 impl Engine {
-    pub(crate) fn element(&self, version: &ReadVersion, key: &str, name: &Name) -> Result<Siblings> {
-        element(&self.reader, version, &ElementPrefix::new(key), name)
+    /// Unless the caller `needs_tombstones`, a record that has nothing else may be missing.
+    pub(crate) fn element(
+        &self,
+        version: &ReadVersion,
+        key: &str,
+        name: &Name,
+        needs_tombstones: bool,
+    ) -> Result<Siblings> {
+        let prefix = ElementPrefix::new(key);
+        if !version.elements.is_settled(&prefix) {
+            return element(&self.reader, version, &prefix, name);
+        }
+        let record = match self.element_cache.around(&prefix, name.as_bytes(), version.seqno) {
+            Some(stretch) => {
+                let cached = stretch.get(name.as_bytes()).map(EncodedRecord::siblings).transpose();
+                cached.map_err(|error| note_damage(&self.reader, &prefix, error))?.unwrap_or_default()
+            }
+            None => get(&self.reader, version, &prefix, &prefix.value(name))?,
+        };
+        if needs_tombstones && record.is_empty() && may_have_resets(name) {
+            return get(&self.reader, version, &prefix, &prefix.tombstone(name));
+        }
+        Ok(record)
     }
 
     pub(crate) fn elements(&self, version: &ReadVersion, key: &str, names: &NameRange) -> StoredElements {
@@ -37,8 +59,7 @@ impl Engine {
         let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
         // A range that is known to have no values may still have tombstones, until a sweep has moved them.
-        let is_settled = version.elements.layout == ElementLayout::Current && walk.masks.is_empty();
-        let values: StoredElements = if names.has_tombstones && !is_settled {
+        let values: StoredElements = if names.has_tombstones && !version.elements.is_settled(&walk.prefix) {
             let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
         } else {
@@ -88,12 +109,16 @@ pub(super) fn element(
     prefix: &ElementPrefix,
     name: &Name,
 ) -> Result<Siblings> {
-    let get = |stored: Vec<u8>| match reader.get(version, &stored)? {
-        Some(record) => decode(reader, prefix, &record),
-        None => Ok(Siblings::default()),
-    };
+    let get = |stored: Vec<u8>| get(reader, version, prefix, &stored);
     let record = version.elements.masks_of(prefix).apply(name, get(prefix.value(name))?);
     if record.is_empty() && may_have_resets(name) { get(prefix.tombstone(name)) } else { Ok(record) }
+}
+
+fn get(reader: &TreeReader, version: &ReadVersion, prefix: &ElementPrefix, stored: &[u8]) -> Result<Siblings> {
+    match reader.get(version, stored)? {
+        Some(record) => decode(reader, prefix, &record),
+        None => Ok(Siblings::default()),
+    }
 }
 
 /// The elements of one key. The engine keeps what an iterator reads only while its read version is held.
@@ -182,15 +207,20 @@ impl ElementWalk {
             Some(ElementPlace::Value(name) | ElementPlace::Tombstone(name) | ElementPlace::ResetIndex(name)) => {
                 Ok(name)
             }
-            None => self.reader.damage.track_damage(Err(damaged(&self.prefix, "its address is invalid"))),
+            None => Err(note_damage(&self.reader, &self.prefix, "its address is invalid")),
         }
     }
 }
 
 pub(super) fn decode(reader: &TreeReader, prefix: &ElementPrefix, record: &[u8]) -> Result<Siblings> {
-    reader.damage.track_damage(format::siblings::decode(record).map_err(|error| damaged(prefix, error)))
+    format::siblings::decode(record).map_err(|error| note_damage(reader, prefix, error))
 }
 
-fn damaged(prefix: &ElementPrefix, problem: impl std::fmt::Display) -> StorageError {
-    StorageError::damaged(format!("an element of key '{}'", prefix.key_text()), problem)
+#[cold]
+pub(super) fn note_damage(
+    reader: &TreeReader,
+    prefix: &ElementPrefix,
+    problem: impl std::fmt::Display,
+) -> StorageError {
+    reader.damage.note(StorageError::damaged(format!("an element of key '{}'", prefix.key_text()), problem))
 }

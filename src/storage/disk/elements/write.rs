@@ -6,6 +6,9 @@ use causeway_protocol::replica::{AppliedRemoval, RecordChange};
 use super::layout::ElementPrefix;
 use crate::disk::engine::{Engine, EngineWrite};
 
+/// A larger write drops its key from the cache. Other writes would wait for corrections that no reader may need.
+const MAX_CORRECTED_RECORDS: usize = 4_096;
+
 impl Engine {
     /// Hides what the removals have taken, and plans their sweeps.
     pub(crate) fn put_removals(&self, write: &EngineWrite, removals: &[(&str, &AppliedRemoval)]) {
@@ -17,6 +20,7 @@ impl Engine {
                 removals.iter().filter(|(_, removal)| !removal.extents.is_empty())
             {
                 let prefix = ElementPrefix::new(key);
+                self.element_cache.forget(&prefix, write.visible_from());
                 for gap in gaps {
                     self.element_gaps.removed(write.visible_from(), prefix.values(&gap.names), gap.records);
                 }
@@ -32,12 +36,23 @@ impl Engine {
     pub(crate) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
         for (key, changes) in elements {
             let prefix = ElementPrefix::new(key);
+            if changes.len() > MAX_CORRECTED_RECORDS {
+                self.element_cache.forget(&prefix, write.visible_from());
+            }
+            let mut is_cached = self.element_cache.begin_write(&prefix, write.visible_from());
             for RecordChange { name, before, after } in *changes {
-                prefix.change(write.before.elements.layout, name, before, after, |key, value| write.put(key, value));
+                prefix.change(write.before.elements.layout, name, before, after, |stored, encoding| {
+                    write.put(stored, encoding);
+                    if is_cached {
+                        is_cached = self.element_cache.put(&prefix, prefix.address(stored), encoding);
+                    }
+                });
             }
             let written = changes.iter().filter(|change| change.after.has_value());
             for ranges in [&self.element_gaps, &self.hidden_runs] {
-                ranges.written_by(write.visible_from(), written.clone(), |change| prefix.value(&change.name));
+                ranges.written_by(write.visible_from(), prefix.as_bytes(), written.clone(), |change| {
+                    prefix.value(&change.name)
+                });
             }
         }
     }

@@ -35,6 +35,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use super::caches::elements::ElementCache;
 use causeway_protocol::causality::Ancestry;
 use causeway_protocol::format;
 use causeway_protocol::replica::{AppliedRemoval, Checkpoint, KeyUpdate, RecordChange};
@@ -76,6 +77,7 @@ pub(crate) struct Engine {
     pub(super) element_gaps: Arc<EmptyRanges>,
     /// The ranges of elements that have only hidden values.
     pub(super) hidden_runs: Arc<EmptyRanges>,
+    pub(super) element_cache: ElementCache,
     pub(super) sweeps: SweepQueue,
     pub(super) counts: CountsUpkeep,
     write_buffer_bytes: u64,
@@ -156,6 +158,7 @@ impl Engine {
             versions,
             element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
             hidden_runs: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
+            element_cache: ElementCache::new(options.collection_bytes),
             sweeps: SweepQueue::default(),
             counts: CountsUpkeep::new(options.block_elements),
             write_buffer_bytes,

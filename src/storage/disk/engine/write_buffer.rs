@@ -171,7 +171,7 @@ impl WriteBuffer {
         });
         let keys = batches.next()?.into_iter().chain(batches.flatten());
         // Another collection may have the same hash.
-        let keys = keys.filter(move |(key, _)| start <= *key && *key < end);
+        let keys = keys.filter(move |(key, _)| matches!(group, KeyGroup::Section(_)) || (start <= *key && *key < end));
         Some(keys.filter_map(move |(key, first)| buffer.get_listed(&key, first, seqno).map(|value| (key, value))))
     }
 

@@ -113,7 +113,7 @@ impl KeyStates for ReplayedChanges<'_> {
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {
         match self.elements.get(key).and_then(|elements| elements.get(name)) {
             Some(record) => Ok(record.clone()),
-            None => Ok(self.engine.element(&self.version, key, name)?),
+            None => Ok(self.engine.element(&self.version, key, name, true)?),
         }
     }
 

@@ -10,9 +10,11 @@ mod elements;
 mod full_compaction;
 #[cfg(target_os = "linux")]
 mod full_disk;
+mod named_removals;
 mod node;
 mod old_formats;
 mod out_of_line;
+mod quick_reads;
 mod ranks;
 mod repair;
 mod state_transfer;

@@ -3,10 +3,11 @@
 use std::cell::Cell;
 
 use causeway_protocol::causality::WallMs;
+use causeway_protocol::format;
 use causeway_protocol::replica::{
     Append, Effect, Input, MonoMs, Now, Op, Push, Replica, ReplicaOptions, RequestId, Seed, Statement, Write,
 };
-use causeway_protocol::types::{ElementRecords, Keyspace, KeyspaceLimits, Unreadable};
+use causeway_protocol::types::{Address, ElementRecords, Keyspace, KeyspaceLimits, Unreadable};
 
 use super::*;
 
@@ -116,6 +117,28 @@ impl StoredNode {
         let cluster = self.options.cluster.clone();
         let ops = std::mem::take(&mut self.unsent);
         Input::Push { request: RequestId(2), push: Push { cluster, to: None, sender, ops, echo: None } }
+    }
+
+    pub(super) fn push_to(&mut self, peer: &mut Self) {
+        self.settle();
+        peer.feed(self.push());
+    }
+
+    pub(super) fn state(&mut self) -> (PeerState, Vec<(Address, Siblings)>) {
+        self.settle();
+        let view = self.replica.view();
+        let chunk = self.store.snapshot().unwrap().chunk(None, ALL).unwrap();
+        let records = chunk.keys.into_iter().map(|(address, it)| (address, format::siblings::decode(&it).unwrap()));
+        (PeerState { vector: view.vector, ancestry: Ancestry::clone(&view.ancestry) }, records.collect())
+    }
+
+    pub(super) fn transfer_to(&mut self, peer: &mut Self) {
+        peer.settle();
+        let (state, records) = self.state();
+        let mut builder = peer.store.begin_state_transfer(state, MergeBase::State).unwrap();
+        builder.put(records, None).unwrap();
+        peer.feed(Input::Installed(peer.store.install(builder).unwrap().into()));
+        self.unsent.clear();
     }
 }
 

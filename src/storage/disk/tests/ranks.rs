@@ -4,10 +4,9 @@ mod costs;
 mod hidden;
 mod model;
 
-use causeway_protocol::format;
-use causeway_protocol::replica::{Input, MonoMs, Now};
+use causeway_protocol::replica::{MonoMs, Now};
 use causeway_protocol::types::CollectionType::{List, SortedSet};
-use causeway_protocol::types::{Address, Element, End, Keyspace, Score, Span};
+use causeway_protocol::types::{Element, End, Keyspace, Score, Span};
 
 use super::node::{LIMITS, StoredNode, options};
 use super::*;
@@ -34,28 +33,4 @@ fn ranking_node_on(directory: OnDisk, id: u32, boot: u64) -> StoredNode {
     // The lives that two nodes begin differ.
     node.now.wall = node.now.wall.plus(id.into());
     node
-}
-
-impl StoredNode {
-    fn push_to(&mut self, peer: &mut Self) {
-        self.settle();
-        peer.feed(self.push());
-    }
-
-    fn state(&mut self) -> (PeerState, Vec<(Address, Siblings)>) {
-        self.settle();
-        let view = self.replica.view();
-        let chunk = self.store.snapshot().unwrap().chunk(None, ALL).unwrap();
-        let records = chunk.keys.into_iter().map(|(address, it)| (address, format::siblings::decode(&it).unwrap()));
-        (PeerState { vector: view.vector, ancestry: Ancestry::clone(&view.ancestry) }, records.collect())
-    }
-
-    fn transfer_to(&mut self, peer: &mut Self) {
-        peer.settle();
-        let (state, records) = self.state();
-        let mut builder = peer.store.begin_state_transfer(state, MergeBase::State).unwrap();
-        builder.put(records, None).unwrap();
-        peer.feed(Input::Installed(peer.store.install(builder).unwrap().into()));
-        self.unsent.clear();
-    }
 }

@@ -1,16 +1,18 @@
 //! The entries of a stream, and its state.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use super::addresses;
 use crate::types::record::CollectionType::Stream;
-use crate::types::record::{Cause, End, EntryContent, Lane, Lanes, NameRange, NoteKind, StreamId, StreamState};
+use crate::types::record::{
+    Cause, CompactBytes, End, EntryContent, Lane, Lanes, NameRange, NoteKind, StreamId, StreamState,
+};
 use crate::types::transaction::draft::Item;
-use crate::types::transaction::elements::{Elements, NewElement};
+use crate::types::transaction::elements::NewElement;
 use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::{Limit, Result};
 use crate::types::transaction::span::Span;
+use crate::types::transaction::walk::Elements;
 
 const STATE: &[u8] = &[NoteKind::State as u8];
 const ARCHIVE: &[u8] = &[NoteKind::Archive as u8];
@@ -50,7 +52,7 @@ impl Keyspace<'_> {
     }
 
     /// Returns the [content](EntryContent) of an entry.
-    pub fn entry(&self, key: &str, id: StreamId) -> Result<Option<Arc<[u8]>>> {
+    pub fn entry(&self, key: &str, id: StreamId) -> Result<Option<CompactBytes>> {
         self.element(key, Stream, &id.entry_name())
     }
 

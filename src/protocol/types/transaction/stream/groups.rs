@@ -11,11 +11,9 @@
 //! a3   XGROUP CREATE s g 0    a1, a2         a3: 4      b1; a3: creation 4, no positions
 //! ```
 
-use std::sync::Arc;
-
 use super::decoded;
 use crate::types::record::CollectionType::Stream;
-use crate::types::record::{Cause, ConsumerGroup, Lanes, NoteKind, StreamId, name_hash};
+use crate::types::record::{Cause, CompactBytes, ConsumerGroup, Lanes, NoteKind, StreamId, name_hash};
 use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
 use crate::types::view::Element;
@@ -90,8 +88,8 @@ impl Keyspace<'_> {
     }
 
     /// Iterates over the groups of a stream, by name.
-    pub fn groups(&self, key: &str) -> Result<impl Iterator<Item = Result<(Arc<[u8]>, ConsumerGroup)>>> {
-        let read = move |note: Result<(Arc<[u8]>, ConsumerGroup)>| {
+    pub fn groups(&self, key: &str) -> Result<impl Iterator<Item = Result<(CompactBytes, ConsumerGroup)>>> {
+        let read = move |note: Result<(CompactBytes, ConsumerGroup)>| {
             let (name, _) = note?;
             Ok(self.group(GroupName { key, name: &name })?.map(|group| (name, group)))
         };
@@ -99,7 +97,7 @@ impl Keyspace<'_> {
     }
 
     /// Iterates over the consumers of a group by name, each with the cluster time at which it was last seen.
-    pub fn consumers(&self, at: GroupName<'_>) -> Result<impl Iterator<Item = Result<(Arc<[u8]>, u64)>>> {
+    pub fn consumers(&self, at: GroupName<'_>) -> Result<impl Iterator<Item = Result<(CompactBytes, u64)>>> {
         self.named_notes(at.key, at.note(NoteKind::Consumer, &[]))
     }
 
@@ -107,7 +105,7 @@ impl Keyspace<'_> {
         &self,
         key: &str,
         prefix: Vec<u8>,
-    ) -> Result<impl Iterator<Item = Result<(Arc<[u8]>, T)>>> {
+    ) -> Result<impl Iterator<Item = Result<(CompactBytes, T)>>> {
         Ok(self.notes(key, &prefix)?.map(move |note| {
             let note = note?;
             Ok((note.name.get(prefix.len()..).unwrap_or_default().into(), decoded(&note.value)?))

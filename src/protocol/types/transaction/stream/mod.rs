@@ -15,9 +15,10 @@ pub use groups::{GroupName, GroupStart};
 pub use lag::{GroupLag, StreamSummary};
 use minicbor::{Decode, Encode};
 
-use super::elements::{Elements, NewElement};
+use super::elements::NewElement;
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Result};
+use super::walk::Elements;
 use crate::types::record::CollectionType::Stream;
 use crate::types::record::{Lanes, Name, NameRange, StreamId, decode_note, encode_note};
 

@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
-use std::sync::Arc;
 
 use super::groups::GroupName;
 use super::{addresses, decoded};
 use crate::types::record::CollectionType::Stream;
-use crate::types::record::{NoteKind, PendingEntry, StreamId, encode_note, name_hash};
+use crate::types::record::{CompactBytes, NoteKind, PendingEntry, StreamId, encode_note, name_hash};
 use crate::types::transaction::elements::NewElement;
 use crate::types::transaction::keyspace::Keyspace;
 use crate::types::transaction::limits::Result;
@@ -20,7 +19,7 @@ use crate::types::view::Element;
 const COUNT_COST: u64 = 128;
 
 /// For each consumer that has pending entries, their number.
-type PendingCounts = BTreeMap<Arc<[u8]>, u64>;
+type PendingCounts = BTreeMap<CompactBytes, u64>;
 
 impl GroupName<'_> {
     fn pending(self, id: StreamId) -> Vec<u8> {
@@ -99,7 +98,7 @@ impl Keyspace<'_> {
     fn count_pending(
         &self,
         at: GroupName<'_>,
-        consumers: &[Arc<[u8]>],
+        consumers: &[CompactBytes],
         ranks: Range<u64>,
         counts: &mut PendingCounts,
     ) -> Result<()> {
@@ -129,7 +128,7 @@ impl Keyspace<'_> {
     fn assignments(
         &self,
         at: GroupName<'_>,
-        consumers: &[Arc<[u8]>],
+        consumers: &[CompactBytes],
         ids: &RangeInclusive<StreamId>,
     ) -> Result<PendingCounts> {
         let mut counts = PendingCounts::new();

@@ -7,7 +7,7 @@ use super::clearing::Clearing;
 use super::forms::merged_map;
 use crate::causality::{Hlc, WallMs};
 use crate::types::record::{
-    CollectionType, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings, Tally, Unreadable,
+    CollectionType, CompactBytes, ElementRecords, Field, Map, Name, NameRange, Sibling, Siblings, Tally, Unreadable,
 };
 use crate::types::view::number::{self, WrittenNumber};
 use crate::types::view::{Walk, scores};
@@ -30,6 +30,11 @@ impl LegacyLayer {
     /// Returns the number of elements that the layer has in itself. Records may replace them.
     pub(crate) fn len(&self) -> u64 {
         self.map.as_ref().map_or(0, |map| map.len() as u64)
+    }
+
+    /// Whether earlier releases left nothing.
+    pub(crate) fn is_absent(&self) -> bool {
+        self.clearing.is_none() && self.map.is_none()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -97,7 +102,7 @@ impl LegacyLayer {
         name: &[u8],
         record: &Siblings,
         shown: impl Iterator<Item = &'a Sibling> + Clone,
-    ) -> Option<Arc<[u8]>> {
+    ) -> Option<CompactBytes> {
         let unreplaced = self.field(name).filter(|field| record.is_empty() || replaced_through(record) < field.stamp);
         let Some(Field { stamp, value }) = unreplaced else { return number::element_value(record, shown, None) };
         let Some(value) = value else {
@@ -112,7 +117,7 @@ impl LegacyLayer {
         } else if base.is_some() {
             Some(number::sum(record, shown, base).to_string().as_bytes().into())
         } else {
-            Some(value.clone())
+            Some(value.clone().into())
         }
     }
 

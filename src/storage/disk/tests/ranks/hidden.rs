@@ -81,7 +81,7 @@ fn queue_reads_no_hidden_elements() {
                 let read = node.stage(|keys| {
                     add(keys, kind, [HIDDEN + 3 + round].into_iter());
                     let oldest = keys.pop(KEY, kind, End::First).unwrap().unwrap();
-                    let bytes = [oldest.name, oldest.value].concat();
+                    let bytes = [&*oldest.name, &*oldest.value].concat();
                     assert!(bytes.windows(2).any(|it| *it == (HIDDEN + round).to_be_bytes()), "{kind:?}: {bytes:?}");
                 });
                 assert!(round == 0 || read < FEW_RECORDS, "{kind:?} in round {round}: {read}");

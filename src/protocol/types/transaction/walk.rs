@@ -1,0 +1,216 @@
+//! Walks over elements, as commands get them. Where the store has a [cursor](RecordCursor), a command can [visit](Elements::visit)
+//! the elements in their place, without an allocation for each.
+
+use std::iter;
+use std::ops::Bound;
+
+use super::draft::{Edit, Item};
+use super::keyspace::Keyspace;
+use super::limits::{KeyspaceError, Result};
+use super::ties::{TieOrder, TieSorter};
+use crate::types::record::{CollectionType, ElementRecord, End, Key, Name, NameRange, RecordCursor, Unreadable};
+use crate::types::view::{Collection, Element, ElementRef, Walk};
+
+/// Consecutive elements. Each record that it passes counts as a step, also a hidden one.
+pub struct Elements<'a> {
+    source: ElementSource<'a>,
+    /// The walk ends after so many more elements.
+    left: usize,
+}
+
+enum ElementSource<'a> {
+    InPlace(ElementCursor<'a>),
+    Copied(Box<dyn Iterator<Item = Result<Element>> + 'a>),
+}
+
+struct ElementCursor<'a> {
+    keys: &'a Keyspace<'a>,
+    key: Key,
+    collection: Collection,
+    records: Box<dyn RecordCursor + 'a>,
+    /// How many elements of the collection it has not passed. After the last one, a store may have many deleted records to skip.
+    unseen: usize,
+    /// If it is set, the walk goes on through a [`TieSorter`] from its first long name.
+    ties: Option<TieOrder>,
+}
+
+impl ElementCursor<'_> {
+    /// Passes elements to `take` for as long as that returns `true`. Stops at one whose record is not plain, and returns it.
+    #[inline]
+    fn visit_plain<E: From<KeyspaceError>>(
+        &mut self,
+        mut take: impl FnMut(ElementRef<'_>) -> Result<bool, E>,
+    ) -> Result<Option<Element>, E> {
+        let Self { keys, key, collection, records, unseen, .. } = self;
+        while *unseen > 0 {
+            match records.next().map_err(KeyspaceError::from)? {
+                Some(ElementRecord::Plain(address, record)) => {
+                    keys.step(record.value.len())?;
+                    let Some(element) = collection.plain_element(address, record) else { continue };
+                    *unseen -= 1;
+                    if !take(element)? {
+                        break;
+                    }
+                }
+                Some(ElementRecord::Whole(address, record)) => {
+                    if let Some(element) =
+                        keys.step_over(collection.whole_element(key, keys.records, &address, &record))?
+                    {
+                        *unseen -= 1;
+                        return Ok(Some(element));
+                    }
+                }
+                None => break,
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl<'a> Elements<'a> {
+    pub fn new(elements: impl Iterator<Item = Result<Element>> + 'a) -> Self {
+        Self { source: ElementSource::Copied(Box::new(elements)), left: usize::MAX }
+    }
+
+    /// Like [`Iterator::take`], but the elements stay in place.
+    pub fn at_most(self, count: usize) -> Self {
+        Self { left: self.left.min(count), ..self }
+    }
+
+    pub(super) fn with_sorted_ties(mut self, order: TieOrder, unsorted: Option<Element>) -> Self {
+        match &mut self.source {
+            ElementSource::InPlace(cursor) if unsorted.is_none() => cursor.ties = Some(order),
+            _ => return Self::new(TieSorter::new(self, order, unsorted)),
+        }
+        self
+    }
+
+    /// Passes elements to `take` for as long as that returns `true`. A later call goes on with the next element.
+    pub fn visit<E: From<KeyspaceError>>(
+        &mut self,
+        mut take: impl FnMut(ElementRef<'_>) -> Result<bool, E>,
+    ) -> Result<(), E> {
+        while let Some(copied) = self.next_copied(|_, element| take(element))? {
+            if !take(copied.borrowed())? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the next element that is not read in place. `take` gets those before it, and can end the search with `false`.
+    #[inline]
+    fn next_copied<E: From<KeyspaceError>>(
+        &mut self,
+        mut take: impl FnMut(CollectionType, ElementRef<'_>) -> Result<bool, E>,
+    ) -> Result<Option<Element>, E> {
+        if self.left == 0 {
+            return Ok(None);
+        }
+        let copied = match &mut self.source {
+            ElementSource::Copied(elements) => elements.next().transpose()?,
+            ElementSource::InPlace(cursor) => {
+                let kind = cursor.collection.kind;
+                let copied = cursor.visit_plain::<E>(|element| {
+                    self.left -= 1;
+                    Ok(take(kind, element)? && self.left > 0)
+                })?;
+                match copied {
+                    Some(long)
+                        if long.address.short().is_none()
+                            && let Some(order) = cursor.ties.take() =>
+                    {
+                        self.sort_ties_from(long, order)?
+                    }
+                    other => other,
+                }
+            }
+        };
+        self.left -= usize::from(copied.is_some());
+        Ok(copied)
+    }
+
+    /// Sorts the ties in the rest of the walk, which begins with `long`. Returns the first element in that order.
+    fn sort_ties_from(&mut self, long: Element, order: TieOrder) -> Result<Option<Element>> {
+        let Self { source, left } = std::mem::replace(self, Self::new(iter::empty()));
+        let mut sorted = TieSorter::new(iter::once(Ok(long)).chain(Self { source, left: usize::MAX }), order, None);
+        let first = sorted.next().transpose();
+        *self = Self::new(sorted).at_most(left);
+        first
+    }
+}
+
+impl Iterator for Elements<'_> {
+    type Item = Result<Element>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut plain = None;
+        let copied = self.next_copied(|kind, element| {
+            plain = Some(element.to_element(kind));
+            Ok(false)
+        });
+        plain.map(Ok).or_else(|| copied.transpose())
+    }
+}
+
+impl Keyspace<'_> {
+    /// A lookup by name takes about as long as a walk over so many records.
+    pub const RECORDS_PER_LOOKUP: u64 = 4;
+
+    /// Iterates over the elements in a range of this type.
+    pub fn elements(&self, key: &str, kind: CollectionType, range: &NameRange) -> Result<Elements<'_>> {
+        let item = self.collection(key, kind)?;
+        let Some(stored) = item.as_ref().and_then(Item::collection) else { return Ok(Elements::new(iter::empty())) };
+        if let Edit::Elements(draft) = self.edit_of(key) {
+            return Ok(self.metered(draft.walk(key, self.records, range)));
+        }
+        let Some(records) = stored.cursor(key, self.records, range) else {
+            return Ok(self.metered(stored.walk(key, self.records, range)).at_most(stored.most()));
+        };
+        let cursor = ElementCursor {
+            keys: self,
+            key: key.into(),
+            collection: stored.clone(),
+            records,
+            unseen: stored.most(),
+            ties: None,
+        };
+        Ok(Elements { source: ElementSource::InPlace(cursor), left: usize::MAX })
+    }
+
+    /// Prepares so many lookups in a collection. If they are many for its size, they share a short walk from one of their names,
+    /// so that the store's cache gets the collection bit by bit.
+    pub fn expect_lookups(&self, key: &str, item: Option<&Item>, lookups: usize, name: &[u8]) -> Result<()> {
+        const MIN_LOOKUPS: usize = 16;
+        const MAX_RECORDS_PER_LOOKUP: u64 = 256;
+        self.expect_steps(lookups as u64)?;
+        if let Some(collection) = item.and_then(Item::collection)
+            && lookups >= MIN_LOOKUPS
+            && collection.records <= MAX_RECORDS_PER_LOOKUP * lookups as u64
+        {
+            let start = Bound::Included(Name::new(collection.kind, name));
+            self.records.read_ahead(key, &NameRange { start, ..NameRange::of(collection.kind) }, 2 * lookups);
+        }
+        Ok(())
+    }
+
+    /// Prepares a series of trims, each of which takes few elements from this end, as for a capped list. They share one seek.
+    pub fn expect_trims(&self, key: &str, kind: CollectionType, end: End) -> Result<()> {
+        const RECORDS: usize = 16;
+        if let Some(stored) = self.continued(key, self.collection(key, kind)?.as_ref()) {
+            self.records.read_ahead(key, &NameRange::in_order(kind).read_from(end), RECORDS.min(stored.most()));
+        }
+        Ok(())
+    }
+
+    fn metered<'w>(&'w self, walk: Walk<'w>) -> Elements<'w> {
+        Elements::new(walk.filter_map(|record| self.step_over(record.map(|(_, element)| element)).transpose()))
+    }
+
+    /// Counts the step for a record, which may show an element.
+    fn step_over(&self, element: Result<Option<Element>, Unreadable>) -> Result<Option<Element>> {
+        let element = element?;
+        self.step(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;
+        Ok(element)
+    }
+}

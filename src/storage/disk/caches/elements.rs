@@ -1,0 +1,256 @@
+//! A versioned cache for elements. It keeps the [stretches](Stretch) that walks have passed, and each write corrects them.
+//!
+//! ```text
+//! the list            a b c d e f g h
+//! LRANGE 0 2         [a b c]
+//! LRANGE -2 -1       [a b c]     [g h]
+//! RPUSH i            [a b c]     [g h i]
+//! LRANGE 0 4         [a b c d e] [g h i]     reads only d and e from the engine
+//! ```
+//!
+//! Promises: readers find what the engine holds at their read version, by the same rules as for [hot keys](super::hot_keys);
+//! memory is bounded. Sweeps don't correct the cache, so it must not be used for a key that has masks, or during a migration.
+//!
+//! To make room, a hand goes from shard to shard, and drops the stretches that were not used since its last visit.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use foldhash::quality::RandomState;
+use parking_lot::Mutex;
+
+use super::stretch::{Addresses, Stretch};
+use crate::disk::elements::layout::ElementPrefix;
+use crate::disk::engine::SeqNo;
+
+/// The cache has a shard for each so many bytes, so that a visit of the hand is short. But one key may take all of the cache.
+const SHARD_BYTES: usize = 128 << 10;
+/// Bounds the time to add a stretch to those of a key.
+const MAX_STRETCHES: usize = 4_096;
+/// The memory that a stretch takes in the tables of a shard, besides its key.
+const ENTRY_BYTES: usize = 256;
+
+pub(crate) struct ElementCache {
+    shards: Vec<Mutex<ElementShard>>,
+    hasher: RandomState,
+    max_bytes: usize,
+    bytes: AtomicUsize,
+    hand: AtomicUsize,
+}
+
+#[derive(Default)]
+struct ElementShard {
+    /// The first read version that has the last write to a key of this shard, cached or not.
+    changed: SeqNo,
+    /// The stretches of a key are in order, and don't overlap.
+    keys: HashMap<ElementPrefix, Vec<CachedStretch>, RandomState>,
+}
+
+struct CachedStretch {
+    stretch: Arc<Stretch>,
+    /// The stretch is valid from this read version on.
+    since: SeqNo,
+    is_used: bool,
+}
+
+impl CachedStretch {
+    fn weight(&self, prefix: &ElementPrefix) -> usize {
+        ENTRY_BYTES + prefix.as_bytes().len() + self.stretch.memory_bytes()
+    }
+
+    fn read_at(&mut self, version: SeqNo) -> Option<Arc<Stretch>> {
+        self.is_used = true;
+        (self.since <= version).then(|| self.stretch.clone())
+    }
+}
+
+/// Returns the index of the stretch that has an address, or else of the next one.
+fn search(all: &[CachedStretch], address: &[u8]) -> Result<usize, usize> {
+    let index = all.partition_point(|cached| *cached.stretch.addresses.end <= *address);
+    if all.get(index).is_some_and(|cached| *cached.stretch.addresses.start <= *address) {
+        Ok(index)
+    } else {
+        Err(index)
+    }
+}
+
+impl ElementCache {
+    pub(crate) fn new(max_bytes: u64) -> Self {
+        let max_bytes = usize::try_from(max_bytes).unwrap_or(usize::MAX);
+        let shards = (0..=max_bytes / SHARD_BYTES).map(|_| Mutex::default()).collect();
+        Self { shards, hasher: RandomState::default(), max_bytes, bytes: 0.into(), hand: 0.into() }
+    }
+
+    fn shard(&self, prefix: &ElementPrefix) -> &Mutex<ElementShard> {
+        &self.shards[self.hasher.hash_one(prefix) as usize % self.shards.len()]
+    }
+
+    /// Returns the stretch whose range has an address.
+    pub(crate) fn around(&self, prefix: &ElementPrefix, address: &[u8], version: SeqNo) -> Option<Arc<Stretch>> {
+        let mut shard = self.shard(prefix).lock();
+        let all = shard.keys.get_mut(prefix)?;
+        let index = search(all, address).ok()?;
+        all[index].read_at(version)
+    }
+
+    /// Returns the first stretch that a walk over a range meets.
+    pub(crate) fn first_in(
+        &self,
+        prefix: &ElementPrefix,
+        range: &Addresses,
+        is_reverse: bool,
+        version: SeqNo,
+    ) -> Option<Arc<Stretch>> {
+        let mut shard = self.shard(prefix).lock();
+        let all = shard.keys.get_mut(prefix)?;
+        let index = match is_reverse {
+            false => all.partition_point(|cached| cached.stretch.addresses.end <= range.start),
+            true => all.partition_point(|cached| cached.stretch.addresses.start < range.end).checked_sub(1)?,
+        };
+        let cached = all.get_mut(index)?;
+        let Addresses { start, end } = &cached.stretch.addresses;
+        if *start < range.end && range.start < *end { cached.read_at(version) } else { None }
+    }
+
+    /// Adds a stretch that was read at `version`, unless a later write has changed the shard, or another walk was quicker.
+    pub(crate) fn keep(&self, prefix: &ElementPrefix, stretch: Stretch, version: SeqNo) {
+        let mut shard = self.shard(prefix).lock();
+        if shard.changed > version || stretch.addresses.is_empty() {
+            return;
+        }
+        let all = shard.keys.entry(prefix.clone()).or_default();
+        let Err(index) = search(all, &stretch.addresses.start) else { return };
+        let overlaps = all.get(index).is_some_and(|next| next.stretch.addresses.start < stretch.addresses.end);
+        if overlaps {
+            return;
+        }
+        let cached = CachedStretch { stretch: stretch.into(), since: version, is_used: false };
+        self.bytes.fetch_add(cached.weight(prefix), Relaxed);
+        all.insert(index, cached);
+        self.join_with_previous(prefix, all, index + 1);
+        self.join_with_previous(prefix, all, index);
+        if all.len() > MAX_STRETCHES {
+            self.release(prefix, &all.remove(fastrand::usize(..MAX_STRETCHES)));
+        }
+        drop(shard);
+        self.make_room();
+    }
+
+    fn join_with_previous(&self, prefix: &ElementPrefix, all: &mut Vec<CachedStretch>, index: usize) {
+        if (1..all.len()).contains(&index) && all[index - 1].stretch.can_append(&all[index].stretch) {
+            let next = all.remove(index);
+            self.release(prefix, &next);
+            all[index - 1].is_used |= next.is_used;
+            self.change(&mut all[index - 1], next.since, |stretch| stretch.append(&next.stretch));
+        }
+    }
+
+    fn change(&self, cached: &mut CachedStretch, since: SeqNo, change: impl FnOnce(&mut Stretch)) {
+        self.bytes.fetch_sub(cached.stretch.memory_bytes(), Relaxed);
+        change(Arc::make_mut(&mut cached.stretch));
+        self.bytes.fetch_add(cached.stretch.memory_bytes(), Relaxed);
+        cached.since = cached.since.max(since);
+    }
+
+    fn release(&self, prefix: &ElementPrefix, dropped: &CachedStretch) {
+        self.bytes.fetch_sub(dropped.weight(prefix), Relaxed);
+    }
+
+    /// Begins a write to a key that readers will see from `version` on. Returns whether it must [`put`](Self::put) its records.
+    pub(crate) fn begin_write(&self, prefix: &ElementPrefix, version: SeqNo) -> bool {
+        let mut shard = self.shard(prefix).lock();
+        shard.changed = version;
+        shard.keys.contains_key(prefix)
+    }
+
+    /// Like [`begin_write`](Self::begin_write), for a write that does not name its records.
+    pub(crate) fn forget(&self, prefix: &ElementPrefix, version: SeqNo) {
+        self.begin_write(prefix, version);
+        let dropped = self.shard(prefix).lock().keys.remove(prefix);
+        dropped.iter().flatten().for_each(|cached| self.release(prefix, cached));
+    }
+
+    /// Writes a record to the stretch that has its address, or removes it for `None`. Returns whether the key has stretches left.
+    ///
+    /// A stretch that becomes empty or too large is dropped. So the walks of a queue return to the engine now and then, and tell
+    /// its [empty ranges](super::empty_ranges) of the tombstones.
+    pub(crate) fn put(&self, prefix: &ElementPrefix, address: &[u8], encoding: Option<&[u8]>) -> bool {
+        let mut shard = self.shard(prefix).lock();
+        let version = shard.changed;
+        let Some(all) = shard.keys.get_mut(prefix) else { return false };
+        let Ok(index) = search(all, address) else { return true };
+        let fits = encoding.unwrap_or_default().len() <= Stretch::MAX_RECORD_BYTES
+            && all[index].stretch.used_bytes() < 2 * Stretch::FULL_BYTES;
+        if fits {
+            self.change(&mut all[index], version, |stretch| stretch.put(address, encoding));
+        }
+        if !fits || all[index].stretch.is_empty() {
+            self.release(prefix, &all.remove(index));
+            all.shrink_to(4 * all.len());
+        }
+        if all.is_empty() {
+            shard.keys.remove(prefix);
+            return false;
+        }
+        drop(shard);
+        self.make_room();
+        true
+    }
+
+    fn make_room(&self) {
+        // Two rounds leave only what was used meanwhile.
+        for _ in (0..2 * self.shards.len()).take_while(|_| self.bytes.load(Relaxed) > self.max_bytes) {
+            let keys = &mut self.shards[self.hand.fetch_add(1, Relaxed) % self.shards.len()].lock().keys;
+            keys.retain(|prefix, all| {
+                for unused in all.extract_if(.., |cached| !std::mem::take(&mut cached.is_used)) {
+                    self.release(prefix, &unused);
+                }
+                all.shrink_to(4 * all.len());
+                !all.is_empty()
+            });
+            keys.shrink_to(2 * keys.len());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stretch(address: u8) -> Stretch {
+        let mut stretch = Stretch::default();
+        stretch.push(&[address], &[0; 1_000], false);
+        stretch.take(vec![address]..vec![address + 1])
+    }
+
+    #[test]
+    fn memory_stays_bounded_and_a_used_stretch_stays() {
+        let cache = ElementCache::new(2 * SHARD_BYTES as u64);
+        let used = ElementPrefix::new("used");
+        cache.keep(&used, stretch(0), 0);
+        let mut random = fastrand::Rng::with_seed(1);
+        for version in 1..3_000 {
+            assert!(cache.around(&used, &[0], version).is_some());
+            let prefix = ElementPrefix::new(&random.u8(..20).to_string());
+            let address = random.u8(..40);
+            match random.u8(..50) {
+                0 => cache.forget(&prefix, version),
+                1..15 if cache.begin_write(&prefix, version) => {
+                    cache.put(&prefix, &[address], random.bool().then_some(&[0; 2_000]));
+                }
+                _ => cache.keep(&prefix, stretch(address), version),
+            }
+            let mut bytes = 0;
+            for shard in &cache.shards {
+                for (prefix, all) in &shard.lock().keys {
+                    bytes += all.iter().map(|cached| cached.weight(prefix)).sum::<usize>();
+                }
+            }
+            assert_eq!(bytes, cache.bytes.load(Relaxed));
+            assert!(bytes <= cache.max_bytes);
+        }
+        assert!(cache.hand.load(Relaxed) > cache.shards.len(), "the cache was full");
+    }
+}

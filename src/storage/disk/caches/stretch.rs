@@ -1,0 +1,135 @@
+//! A *stretch* has all records of one key in a range of addresses. They lie in one piece of memory, in their stored encoding.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use causeway_protocol::format::siblings::EncodedRecord;
+
+/// A range of the bytes of [addresses](causeway_protocol::types::Name).
+pub(crate) type Addresses = Range<Vec<u8>>;
+
+#[derive(Clone, Default)]
+pub(crate) struct Stretch {
+    pub(crate) addresses: Addresses,
+    /// The address and the encoding of each record, also of those that were replaced.
+    bytes: Vec<u8>,
+    /// In the order of the addresses.
+    records: VecDeque<RecordOffsets>,
+}
+
+#[derive(Clone, Copy)]
+struct RecordOffsets {
+    address: u32,
+    encoding: u32,
+    end: u32,
+}
+
+impl Stretch {
+    /// A stretch is full with so many bytes. A commit copies a stretch that a reader holds.
+    pub(crate) const FULL_BYTES: usize = 16 << 10;
+    /// No stretch has a larger record. The engine reads it about as quickly.
+    pub(crate) const MAX_RECORD_BYTES: usize = 4 << 10;
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let bounds = self.addresses.start.capacity() + self.addresses.end.capacity();
+        size_of::<Self>() + bounds + self.bytes.capacity() + self.records.capacity() * size_of::<RecordOffsets>()
+    }
+
+    fn address(&self, offsets: RecordOffsets) -> &[u8] {
+        &self.bytes[offsets.address as usize..offsets.encoding as usize]
+    }
+
+    #[inline]
+    pub(crate) fn record(&self, index: usize) -> (&[u8], EncodedRecord<'_>) {
+        let offsets = self.records[index];
+        (self.address(offsets), EncodedRecord::reopen(&self.bytes[offsets.encoding as usize..offsets.end as usize]))
+    }
+
+    fn search(&self, address: &[u8]) -> Result<usize, usize> {
+        self.records.binary_search_by(|offsets| self.address(*offsets).cmp(address))
+    }
+
+    pub(crate) fn get(&self, address: &[u8]) -> Option<EncodedRecord<'_>> {
+        Some(self.record(self.search(address).ok()?).1)
+    }
+
+    /// Returns the indexes of the records in a range.
+    pub(crate) fn indexes(&self, Range { start, end }: &Addresses) -> Range<usize> {
+        let index = |bound| self.search(bound).unwrap_or_else(|index| index);
+        let first = if *start <= self.addresses.start { 0 } else { index(start) };
+        first..if *end >= self.addresses.end { self.records.len() } else { index(end) }
+    }
+
+    fn store(&mut self, address: &[u8], encoding: &[u8]) -> RecordOffsets {
+        let start = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(address);
+        self.bytes.extend_from_slice(encoding);
+        RecordOffsets { address: start, encoding: start + address.len() as u32, end: self.bytes.len() as u32 }
+    }
+
+    /// Adds the next record of a walk.
+    pub(crate) fn push(&mut self, address: &[u8], encoding: &[u8], is_reverse: bool) {
+        let offsets = self.store(address, encoding);
+        if is_reverse { self.records.push_front(offsets) } else { self.records.push_back(offsets) }
+    }
+
+    /// Returns the address of the record that was [pushed](Self::push) last.
+    pub(crate) fn last_pushed(&self, is_reverse: bool) -> Option<&[u8]> {
+        Some(self.address(*if is_reverse { self.records.front() } else { self.records.back() }?))
+    }
+
+    /// `None` removes the record.
+    pub(super) fn put(&mut self, address: &[u8], encoding: Option<&[u8]>) {
+        let place = self.search(address);
+        if let (Ok(index), Some(encoding)) = (place, encoding) {
+            let RecordOffsets { encoding: start, end, .. } = self.records[index];
+            if encoding.len() == (end - start) as usize {
+                return self.bytes[start as usize..end as usize].copy_from_slice(encoding);
+            }
+        }
+        match (place, encoding.map(|encoding| self.store(address, encoding))) {
+            (Ok(index), Some(offsets)) => self.records[index] = offsets,
+            (Err(index), Some(offsets)) => self.records.insert(index, offsets),
+            (Ok(index), None) => _ = self.records.remove(index),
+            (Err(_), None) => {}
+        }
+    }
+
+    /// Whether the next stretch adjoins this one, and both fit into one.
+    pub(super) fn can_append(&self, next: &Self) -> bool {
+        let fits = self.is_empty() || next.is_empty() || self.used_bytes() + next.used_bytes() <= Self::FULL_BYTES;
+        fits && self.addresses.end == next.addresses.start
+    }
+
+    pub(super) fn append(&mut self, next: &Self) {
+        let shift = self.bytes.len() as u32;
+        self.bytes.reserve_exact(next.bytes.len());
+        self.bytes.extend_from_slice(&next.bytes);
+        self.records.extend(next.records.iter().map(|RecordOffsets { address, encoding, end }| RecordOffsets {
+            address: address + shift,
+            encoding: encoding + shift,
+            end: end + shift,
+        }));
+        self.addresses.end.clone_from(&next.addresses.end);
+    }
+
+    /// Returns the records as a stretch without spare capacity, and keeps the memory for the next ones.
+    pub(crate) fn take(&mut self, addresses: Addresses) -> Self {
+        let taken = Self { addresses, bytes: self.bytes.clone(), records: self.records.clone() };
+        self.clear();
+        taken
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.records.clear();
+    }
+}

@@ -1,0 +1,223 @@
+//! Walks over elements through their [cache](crate::disk::caches::elements). A walk reads only the ranges between the cached
+//! stretches from the engine, and leaves what it has passed as new stretches.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use causeway_protocol::format::siblings::EncodedRecord;
+use causeway_protocol::types::{ElementRecord, ElementRecords, Name, NameRange, RecordCursor, Siblings, Unreadable};
+
+use super::layout::ElementPrefix;
+use super::read::note_damage;
+use crate::StorageError;
+use crate::disk::caches::empty_ranges::Listing;
+use crate::disk::caches::stretch::{Addresses, Stretch};
+use crate::disk::engine::read_versions::ReadVersion;
+use crate::disk::engine::{Engine, UserKey, UserValue};
+
+pub(crate) struct CachedWalk<'a> {
+    engine: &'a Engine,
+    version: &'a ReadVersion,
+    prefix: ElementPrefix,
+    is_reverse: bool,
+    part: Option<WalkedPart<'a>>,
+    /// The addresses after those of `part`.
+    rest: Addresses,
+    /// The records from the engine that the cache lacks yet.
+    passed: Stretch,
+    /// From the beginning of `passed` to the end of `part`; `None` if the cache gets nothing more of this part.
+    uncached: Option<Addresses>,
+}
+
+enum WalkedPart<'a> {
+    Cached {
+        stretch: Arc<Stretch>,
+        current: usize,
+        left: Range<usize>,
+    },
+    Stored {
+        current: Option<(UserKey, UserValue)>,
+        left: Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + 'a>,
+    },
+}
+
+/// Takes the addresses off a range that a walk passes before it comes to `bound`.
+fn take_until(range: &mut Addresses, bound: Vec<u8>, is_reverse: bool) -> Addresses {
+    if is_reverse {
+        bound.clone()..std::mem::replace(&mut range.end, bound)
+    } else {
+        std::mem::replace(&mut range.start, bound.clone())..bound
+    }
+}
+
+/// Returns the bound of a range that a walk leaves right after this address.
+fn bound_after(address: &[u8], is_reverse: bool) -> Vec<u8> {
+    if is_reverse { address.into() } else { [address, &[0]].concat() }
+}
+
+impl<'a> CachedWalk<'a> {
+    /// Returns `None` if the cache can't serve this read.
+    pub(crate) fn new(engine: &'a Engine, version: &'a ReadVersion, key: &str, names: &NameRange) -> Option<Self> {
+        let prefix = ElementPrefix::new(key);
+        if names.has_tombstones || names.life.is_some() || !version.elements.is_settled(&prefix) {
+            return None;
+        }
+        let rest = ElementPrefix::addresses(names);
+        let is_reverse = names.is_reverse;
+        Some(Self { engine, version, prefix, is_reverse, part: None, rest, passed: Stretch::default(), uncached: None })
+    }
+
+    pub(crate) fn whole_records(mut self) -> ElementRecords<'a> {
+        let mut next = move || self.advance()?.then(|| self.whole()).transpose();
+        Box::new(std::iter::from_fn(move || next().transpose()))
+    }
+
+    /// Caches up to so many records, until it meets one that is cached or too large. A reader will meet an error again.
+    pub(crate) fn read_ahead(mut self, records: usize) {
+        for _ in 0..records {
+            if self.advance() != Ok(true) || self.uncached.is_none() {
+                break;
+            }
+        }
+    }
+
+    /// Goes to the next record. Returns `false` at the end.
+    #[inline]
+    fn advance(&mut self) -> Result<bool, Unreadable> {
+        loop {
+            let has_record = match &mut self.part {
+                Some(WalkedPart::Cached { current, left, .. }) => {
+                    let next = if self.is_reverse { left.next_back() } else { left.next() };
+                    next.map(|next| *current = next).is_some()
+                }
+                // A stretch must not span a record that could not be read.
+                _ => self.advance_in_engine().inspect_err(|_| self.uncached = None)?,
+            };
+            if has_record {
+                return Ok(true);
+            }
+            self.part = self.next_part();
+            if self.part.is_none() {
+                return Ok(false);
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn advance_in_engine(&mut self) -> Result<bool, Unreadable> {
+        let Some(WalkedPart::Stored { current, left }) = &mut self.part else { return Ok(false) };
+        *current = left.next().transpose()?;
+        let Some((stored, encoding)) = current else {
+            if let Some(addresses) = self.uncached.take() {
+                self.keep(addresses);
+            }
+            return Ok(false);
+        };
+        EncodedRecord::open(encoding).map_err(|error| note_damage(&self.engine.reader, &self.prefix, error))?;
+        if encoding.len() > Stretch::MAX_RECORD_BYTES {
+            // Each gap between two stretches would cost later walks a seek.
+            self.uncached = None;
+        } else if self.uncached.is_some() {
+            self.passed.push(self.prefix.address(stored), encoding, self.is_reverse);
+            if self.passed.used_bytes() >= Stretch::FULL_BYTES {
+                self.keep_passed();
+            }
+        }
+        Ok(true)
+    }
+
+    #[inline]
+    fn current(&self) -> (&[u8], EncodedRecord<'_>) {
+        match &self.part {
+            Some(WalkedPart::Cached { stretch, current, .. }) => stretch.record(*current),
+            Some(WalkedPart::Stored { current: Some((stored, encoding)), .. }) => {
+                (self.prefix.address(stored), EncodedRecord::reopen(encoding))
+            }
+            _ => unreachable!("the walk has advanced to a record"),
+        }
+    }
+
+    fn whole(&self) -> Result<(Name, Siblings), Unreadable> {
+        let (address, record) = self.current();
+        let reader = &self.engine.reader;
+        let name =
+            Name::from_bytes(address).ok_or_else(|| note_damage(reader, &self.prefix, "its address is invalid"))?;
+        Ok((name, record.siblings().map_err(|error| note_damage(reader, &self.prefix, error))?))
+    }
+
+    #[inline(never)]
+    fn next_part(&mut self) -> Option<WalkedPart<'a>> {
+        let Self { engine, version, is_reverse, ref prefix, ref mut rest, .. } = *self;
+        if rest.is_empty() {
+            return None;
+        }
+        let uncached = match engine.element_cache.first_in(prefix, rest, is_reverse, version.seqno) {
+            None => std::mem::take(rest),
+            Some(ahead) if is_reverse && ahead.addresses.end < rest.end => {
+                take_until(rest, ahead.addresses.end.clone(), true)
+            }
+            Some(ahead) if !is_reverse && ahead.addresses.start > rest.start => {
+                take_until(rest, ahead.addresses.start.clone(), false)
+            }
+            Some(stretch) => {
+                let left = stretch.indexes(rest);
+                match is_reverse {
+                    true => rest.end.clone_from(&stretch.addresses.start),
+                    false => rest.start.clone_from(&stretch.addresses.end),
+                }
+                return Some(WalkedPart::Cached { stretch, current: 0, left });
+            }
+        };
+        let read = move |part: Range<&[u8]>| engine.reader.range(version, part, is_reverse);
+        let keys = prefix.stored(self.uncached.insert(uncached));
+        self.passed.clear();
+        let left = Box::new(Listing::new(engine.element_gaps.clone(), keys, is_reverse, version.seqno, read));
+        Some(WalkedPart::Stored { current: None, left })
+    }
+
+    /// Caches the range up to the last record that was passed.
+    fn keep_passed(&mut self) {
+        if let Some(last) = self.passed.last_pushed(self.is_reverse)
+            && let Some(uncached) = &mut self.uncached
+        {
+            let addresses = take_until(uncached, bound_after(last, self.is_reverse), self.is_reverse);
+            self.keep(addresses);
+        }
+    }
+
+    fn keep(&mut self, addresses: Addresses) {
+        self.engine.element_cache.keep(&self.prefix, self.passed.take(addresses), self.version.seqno);
+    }
+}
+
+impl RecordCursor for CachedWalk<'_> {
+    fn next(&mut self) -> Result<Option<ElementRecord<'_>>, Unreadable> {
+        if !self.advance()? {
+            return Ok(None);
+        }
+        let (address, record) = self.current();
+        if address.len() <= Name::SHORT_BYTES
+            && let Some(plain) = record.plain()
+        {
+            return Ok(Some(ElementRecord::Plain(address, plain)));
+        }
+        self.whole().map(|(name, record)| Some(ElementRecord::Whole(name, record)))
+    }
+
+    fn count(&mut self) -> Result<u64, Unreadable> {
+        let mut count = 0;
+        while self.advance()? {
+            count += 1;
+            if let Some(WalkedPart::Cached { left, .. }) = &mut self.part {
+                count += std::mem::take(left).len() as u64;
+            }
+        }
+        Ok(count)
+    }
+}
+
+impl Drop for CachedWalk<'_> {
+    fn drop(&mut self) {
+        self.keep_passed();
+    }
+}
