@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 
 use super::cursor::{self, CborCursor, MajorType};
 use super::dto::List;
-use super::value::{EncodedValue, collection_type, read_meta};
+use super::value::{CborValue, collection_type, read_meta};
 use super::writer::CborWriter;
 use super::{FormatError, dto, frame};
 use crate::causality::{Dot, Hlc, WallMs};
@@ -213,7 +213,7 @@ struct EncodedSibling<'a> {
     dot: Dot,
     hlc: Hlc,
     arrival: u64,
-    value: Option<EncodedValue<'a>>,
+    value: Option<CborValue<'a>>,
     expiry: Option<Expiry>,
     meta: Option<Meta>,
     /// The number of parts in the archive, and their bytes.
@@ -228,7 +228,7 @@ impl<'a> EncodedSibling<'a> {
             dot: from.dot()?,
             hlc: Hlc(from.number()?),
             arrival: from.number()?,
-            value: if from.has_field(&mut further) { Some(EncodedValue::read(from)?) } else { None },
+            value: if from.has_field(&mut further) { Some(CborValue::read(from)?) } else { None },
             expiry: from.optional(&mut further)?,
             meta: if from.has_field(&mut further) { Some(read_meta(from)?) } else { None },
             archive: from.optional(&mut further)?,
@@ -240,7 +240,7 @@ impl<'a> EncodedSibling<'a> {
 
 fn read_sibling(from: &mut CborCursor<'_>) -> cursor::Result<Sibling> {
     let EncodedSibling { dot, hlc, arrival, value, expiry, meta, archive } = EncodedSibling::read(from)?;
-    let mut value = value.map_or(Ok(Value::NotLoaded), EncodedValue::decode)?;
+    let mut value = value.map_or(Ok(Value::NotLoaded), CborValue::decode)?;
     if let (Value::Part(part), Some((count, bytes))) = (&mut value, archive) {
         Arc::make_mut(part).archive = Some(PartArchive { count, bytes: bytes[..].into() }.into());
     }

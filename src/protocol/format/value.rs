@@ -70,19 +70,19 @@ impl<C> Encode<C> for Value {
 
 impl<'b, C> Decode<'b, C> for Value {
     fn decode(from: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
-        CborCursor::within(from, EncodedValue::read)?.decode()
+        CborCursor::within(from, CborValue::read)?.decode()
     }
 }
 
 /// A value in its place in a record or an op.
 #[derive(Clone, Copy)]
-pub(super) struct EncodedValue<'a> {
+pub(super) struct CborValue<'a> {
     /// `None` for a text.
     kind: Option<u8>,
     bytes: &'a [u8],
 }
 
-impl<'a> EncodedValue<'a> {
+impl<'a> CborValue<'a> {
     #[inline(always)]
     pub(super) fn read(from: &mut CborCursor<'a>) -> cursor::Result<Self> {
         if from.is_at(MajorType::Text) {

@@ -25,7 +25,7 @@ pub(super) const UNKNOWN_CURSOR: CommandError =
     error("invalid cursor: it is too old or from another node; begin again with 0");
 
 /// What a walk knows of a key.
-enum WalkedKey {
+enum KeyVisit {
     Live(Outline),
     /// It has expired, or was just deleted.
     Gone,
@@ -75,25 +75,25 @@ impl<'a> KeyWalk<'a> {
         Self::new(call, Some(call.session.database), pattern, None)
     }
 
-    fn next(&mut self, call: &Call) -> Result<Option<(Key, WalkedKey)>> {
+    fn next(&mut self, call: &Call) -> Result<Option<(Key, KeyVisit)>> {
         self.read_ahead(call)?;
         let is_next = |changed: &mut Key| self.ahead.as_ref().is_none_or(|(stored, _)| *changed <= *stored);
         if let Some(key) = self.changed.take_if(is_next) {
             self.find_changed(call, Some(&key));
             self.ahead.take_if(|(stored, _)| *stored == key);
             let found = match call.keys.outline(&key)? {
-                Some(outline) if self.pattern.matches(&name_of(&key)) => WalkedKey::Live(outline),
-                Some(_) => WalkedKey::Unmatched,
-                None => WalkedKey::Gone,
+                Some(outline) if self.pattern.matches(&name_of(&key)) => KeyVisit::Live(outline),
+                Some(_) => KeyVisit::Unmatched,
+                None => KeyVisit::Gone,
             };
             return Ok(Some((key, found)));
         }
         let Some((key, siblings)) = self.ahead.take() else { return Ok(None) };
         if siblings.is_empty() {
-            return Ok(Some((key, WalkedKey::Unmatched)));
+            return Ok(Some((key, KeyVisit::Unmatched)));
         }
         let outline = call.keys.outline_of(&key, siblings)?;
-        Ok(Some((key, outline.map_or(WalkedKey::Gone, WalkedKey::Live))))
+        Ok(Some((key, outline.map_or(KeyVisit::Gone, KeyVisit::Live))))
     }
 
     fn read_ahead(&mut self, call: &Call) -> Result<()> {
@@ -116,7 +116,7 @@ impl<'a> KeyWalk<'a> {
 
     fn next_live(&mut self, call: &Call) -> Result<Option<Key>> {
         while let Some((key, item)) = self.next(call)? {
-            if let WalkedKey::Live(_) = item {
+            if let KeyVisit::Live(_) = item {
                 return Ok(Some(key));
             }
         }
@@ -179,11 +179,11 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
             break call.server.cursors.remember(last.into());
         }
         let has_type = |item| options.type_name.as_ref().is_none_or(|wanted| wanted == type_name(item));
-        if matches!(item, WalkedKey::Live(outline) if has_type(outline)) {
+        if matches!(item, KeyVisit::Live(outline) if has_type(outline)) {
             names.push(call.turn, &name_of(&key), b"")?;
         }
         let (weight, length) =
-            if let WalkedKey::Gone = item { (1, 0) } else { (EXPIRED_PER_KEY, ELEMENT_BYTES + key.len()) };
+            if let KeyVisit::Gone = item { (1, 0) } else { (EXPIRED_PER_KEY, ELEMENT_BYTES + key.len()) };
         (visited, bytes, last) = (visited + weight, bytes + length, Some(key));
     };
     Ok(Reply::array([cursor.to_string()[..].into(), names.grouped(Grouping::Flat)]))
@@ -239,7 +239,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     let mut walk = KeyWalk::new(call, database, Glob::ALL, after.as_deref())?;
     let mut op_bytes = 0;
     while let Some((key, item)) = walk.next(call)? {
-        if let WalkedKey::Live(Outline { data_type: DataType::String | DataType::Counter, .. }) = item {
+        if let KeyVisit::Live(Outline { data_type: DataType::String | DataType::Counter, .. }) = item {
             call.keys.delete_stored(&key)?;
         } else {
             call.keys.delete(&key)?;

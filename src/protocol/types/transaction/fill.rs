@@ -6,7 +6,8 @@ use super::collection_draft::CollectionDraft;
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use crate::types::record::{CollectionType, CompactBytes, Name, NameRange, Siblings, join};
+use super::meter::BYTES_PER_STEP;
+use crate::types::record::{CollectionType, CompactBytes, Name, NameRange, Siblings};
 use crate::types::view::{Collection, ShownValue};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
@@ -47,7 +48,7 @@ impl Keyspace<'_> {
         self.draft(key, Some(item), Edit::Elements(CollectionDraft::with(kind, changes).into()))
     }
 
-    /// Gives each change the record that it replaces.
+    /// Gives each change the record that it replaces. They share a walk if that passes few other records, and only short ones.
     fn read_replaced(
         &self,
         key: &str,
@@ -56,19 +57,27 @@ impl Keyspace<'_> {
     ) -> Result<()> {
         let tally = self.stored(key)?.tally;
         let records = tally.records_of(kind);
-        if records > Self::RECORDS_PER_LOOKUP * changes.len() as u64 {
-            for (address, change) in changes {
-                self.step(0)?;
-                change.stored = self.records.element(key, address)?.outlined(|_| true);
-            }
-        } else if records > 0 {
-            let range = NameRange { has_tombstones: records > tally.values(kind), ..NameRange::of(kind) };
-            let stored = self.records.elements(key, &range).take(records as usize);
-            for joined in join(stored, changes.iter_mut().map(|(address, change)| (address.clone(), change)), false) {
-                self.step(0)?;
-                if let (_, Some(record), Some(change)) = joined? {
+        let mut unread = changes.iter_mut().peekable();
+        let mut left = records;
+        // A walk does not meet the records that have only tombstones.
+        if records == tally.values(kind) && records <= Self::RECORDS_PER_LOOKUP * unread.len() as u64 {
+            for record in self.records.elements(key, &NameRange::of(kind)).take(records as usize) {
+                let (address, record) = record?;
+                self.step(record.size())?;
+                if record.size() > BYTES_PER_STEP {
+                    break;
+                }
+                left -= 1;
+                while unread.next_if(|(changed, _)| **changed < address).is_some() {}
+                if let Some((_, change)) = unread.next_if(|(changed, _)| **changed == address) {
                     change.stored = record.outlined(|_| true);
                 }
+            }
+        }
+        if left > 0 {
+            for (address, change) in unread {
+                self.step(0)?;
+                change.stored = self.records.element(key, address)?.outlined(|_| true);
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use super::limits::Result;
 use crate::types::record::{Entry, Value};
 
 /// Reading so many bytes of a value counts as one more step.
-const BYTES_PER_STEP: usize = 4 << 10;
+pub(super) const BYTES_PER_STEP: usize = 4 << 10;
 const STEPS_PER_CHECK: u64 = 64;
 
 /// Decides whether the commands of a transaction may go on.

@@ -183,13 +183,19 @@ impl Keyspace<'_> {
     pub fn expect_lookups(&self, key: &str, item: Option<&Item>, lookups: usize, name: &[u8]) -> Result<()> {
         const MIN_LOOKUPS: usize = 16;
         const MAX_RECORDS_PER_LOOKUP: u64 = 256;
+        /// The walk counts no steps, so it must be short.
+        const MAX_RECORDS: usize = 512;
         self.expect_steps(lookups as u64)?;
         if let Some(collection) = item.and_then(Item::collection)
             && lookups >= MIN_LOOKUPS
             && collection.records <= MAX_RECORDS_PER_LOOKUP * lookups as u64
         {
             let start = Bound::Included(Name::new(collection.kind, name));
-            self.records.read_ahead(key, &NameRange { start, ..NameRange::of(collection.kind) }, 2 * lookups);
+            self.records.read_ahead(
+                key,
+                &NameRange { start, ..NameRange::of(collection.kind) },
+                MAX_RECORDS.min(2 * lookups),
+            );
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A versioned cache for elements. It keeps the [stretches](Stretch) that walks have passed, and each write corrects them.
+//! A versioned cache for elements. It keeps the [stretches](ElementStretch) that walks have passed, and each write corrects them.
 //!
 //! ```text
 //! the list            a b c d e f g h
@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use foldhash::quality::RandomState;
 use parking_lot::Mutex;
 
-use super::stretch::{Addresses, Stretch};
+use super::stretch::{Addresses, ElementStretch};
 use crate::disk::elements::layout::ElementPrefix;
 use crate::disk::engine::SeqNo;
 
@@ -49,7 +49,7 @@ struct ElementShard {
 }
 
 struct CachedStretch {
-    stretch: Arc<Stretch>,
+    stretch: Arc<ElementStretch>,
     /// The stretch is valid from this read version on.
     since: SeqNo,
     is_used: bool,
@@ -60,7 +60,7 @@ impl CachedStretch {
         ENTRY_BYTES + prefix.as_bytes().len() + self.stretch.memory_bytes()
     }
 
-    fn read_at(&mut self, version: SeqNo) -> Option<Arc<Stretch>> {
+    fn read_at(&mut self, version: SeqNo) -> Option<Arc<ElementStretch>> {
         self.is_used = true;
         (self.since <= version).then(|| self.stretch.clone())
     }
@@ -88,7 +88,7 @@ impl ElementCache {
     }
 
     /// Returns the stretch whose range has an address.
-    pub(crate) fn around(&self, prefix: &ElementPrefix, address: &[u8], version: SeqNo) -> Option<Arc<Stretch>> {
+    pub(crate) fn around(&self, prefix: &ElementPrefix, address: &[u8], version: SeqNo) -> Option<Arc<ElementStretch>> {
         let mut shard = self.shard(prefix).lock();
         let all = shard.keys.get_mut(prefix)?;
         let index = search(all, address).ok()?;
@@ -102,7 +102,7 @@ impl ElementCache {
         range: &Addresses,
         is_reverse: bool,
         version: SeqNo,
-    ) -> Option<Arc<Stretch>> {
+    ) -> Option<Arc<ElementStretch>> {
         let mut shard = self.shard(prefix).lock();
         let all = shard.keys.get_mut(prefix)?;
         let index = match is_reverse {
@@ -115,7 +115,7 @@ impl ElementCache {
     }
 
     /// Adds a stretch that was read at `version`, unless a later write has changed the shard, or another walk was quicker.
-    pub(crate) fn keep(&self, prefix: &ElementPrefix, stretch: Stretch, version: SeqNo) {
+    pub(crate) fn keep(&self, prefix: &ElementPrefix, stretch: ElementStretch, version: SeqNo) {
         let mut shard = self.shard(prefix).lock();
         if shard.changed > version || stretch.addresses.is_empty() {
             return;
@@ -147,7 +147,7 @@ impl ElementCache {
         }
     }
 
-    fn change(&self, cached: &mut CachedStretch, since: SeqNo, change: impl FnOnce(&mut Stretch)) {
+    fn change(&self, cached: &mut CachedStretch, since: SeqNo, change: impl FnOnce(&mut ElementStretch)) {
         self.bytes.fetch_sub(cached.stretch.memory_bytes(), Relaxed);
         change(Arc::make_mut(&mut cached.stretch));
         self.bytes.fetch_add(cached.stretch.memory_bytes(), Relaxed);
@@ -181,8 +181,8 @@ impl ElementCache {
         let version = shard.changed;
         let Some(all) = shard.keys.get_mut(prefix) else { return false };
         let Ok(index) = search(all, address) else { return true };
-        let fits = encoding.unwrap_or_default().len() <= Stretch::MAX_RECORD_BYTES
-            && all[index].stretch.used_bytes() < 2 * Stretch::FULL_BYTES;
+        let fits = encoding.unwrap_or_default().len() <= ElementStretch::MAX_RECORD_BYTES
+            && all[index].stretch.used_bytes() < 2 * ElementStretch::FULL_BYTES;
         if fits {
             self.change(&mut all[index], version, |stretch| stretch.put(address, encoding));
         }
@@ -219,8 +219,8 @@ impl ElementCache {
 mod tests {
     use super::*;
 
-    fn stretch(address: u8) -> Stretch {
-        let mut stretch = Stretch::default();
+    fn stretch(address: u8) -> ElementStretch {
+        let mut stretch = ElementStretch::default();
         stretch.push(&[address], &[0; 1_000], false);
         stretch.take(vec![address]..vec![address + 1])
     }

@@ -9,7 +9,7 @@ use causeway_protocol::format::siblings::EncodedRecord;
 pub(crate) type Addresses = Range<Vec<u8>>;
 
 #[derive(Clone, Default)]
-pub(crate) struct Stretch {
+pub(crate) struct ElementStretch {
     pub(crate) addresses: Addresses,
     /// The address and the encoding of each record, also of those that were replaced.
     bytes: Vec<u8>,
@@ -24,7 +24,7 @@ struct RecordOffsets {
     end: u32,
 }
 
-impl Stretch {
+impl ElementStretch {
     /// A stretch is full with so many bytes. A commit copies a stretch that a reader holds.
     pub(crate) const FULL_BYTES: usize = 16 << 10;
     /// No stretch has a larger record. The engine reads it about as quickly.

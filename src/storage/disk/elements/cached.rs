@@ -11,7 +11,7 @@ use super::layout::ElementPrefix;
 use super::read::note_damage;
 use crate::StorageError;
 use crate::disk::caches::empty_ranges::Listing;
-use crate::disk::caches::stretch::{Addresses, Stretch};
+use crate::disk::caches::stretch::{Addresses, ElementStretch};
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, UserKey, UserValue};
 
@@ -24,14 +24,14 @@ pub(crate) struct CachedWalk<'a> {
     /// The addresses after those of `part`.
     rest: Addresses,
     /// The records from the engine that the cache lacks yet.
-    passed: Stretch,
+    passed: ElementStretch,
     /// From the beginning of `passed` to the end of `part`; `None` if the cache gets nothing more of this part.
     uncached: Option<Addresses>,
 }
 
 enum WalkedPart<'a> {
     Cached {
-        stretch: Arc<Stretch>,
+        stretch: Arc<ElementStretch>,
         current: usize,
         left: Range<usize>,
     },
@@ -64,7 +64,16 @@ impl<'a> CachedWalk<'a> {
         }
         let rest = ElementPrefix::addresses(names);
         let is_reverse = names.is_reverse;
-        Some(Self { engine, version, prefix, is_reverse, part: None, rest, passed: Stretch::default(), uncached: None })
+        Some(Self {
+            engine,
+            version,
+            prefix,
+            is_reverse,
+            part: None,
+            rest,
+            passed: ElementStretch::default(),
+            uncached: None,
+        })
     }
 
     pub(crate) fn whole_records(mut self) -> ElementRecords<'a> {
@@ -114,12 +123,12 @@ impl<'a> CachedWalk<'a> {
             return Ok(false);
         };
         EncodedRecord::open(encoding).map_err(|error| note_damage(&self.engine.reader, &self.prefix, error))?;
-        if encoding.len() > Stretch::MAX_RECORD_BYTES {
+        if encoding.len() > ElementStretch::MAX_RECORD_BYTES {
             // Each gap between two stretches would cost later walks a seek.
             self.uncached = None;
         } else if self.uncached.is_some() {
             self.passed.push(self.prefix.address(stored), encoding, self.is_reverse);
-            if self.passed.used_bytes() >= Stretch::FULL_BYTES {
+            if self.passed.used_bytes() >= ElementStretch::FULL_BYTES {
                 self.keep_passed();
             }
         }

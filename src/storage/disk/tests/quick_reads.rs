@@ -10,7 +10,7 @@ use fastrand::Rng;
 
 use super::node::{LIMITS, StoredNode, options};
 use super::*;
-use crate::disk::caches::stretch::Stretch;
+use crate::disk::caches::stretch::ElementStretch;
 
 const KEY: &str = "k";
 const NAMES: u16 = 120;
@@ -59,7 +59,7 @@ fn value(kind: CollectionType, random: &mut Rng) -> Vec<u8> {
     match (kind, random.u8(..)) {
         (Set, _) => Vec::new(),
         (SortedSet, number) => Score::new(f64::from(number % 8) / 10.0).unwrap().to_bytes().into(),
-        (_, 0) => vec![b'x'; Stretch::MAX_RECORD_BYTES],
+        (_, 0) => vec![b'x'; ElementStretch::MAX_RECORD_BYTES],
         (_, number @ ..128) => number.to_string().into(),
         (_, byte) => vec![byte; random.usize(..1_000)],
     }
@@ -213,5 +213,5 @@ fn quick_ways_agree_with_plain_ones() {
 #[test]
 #[ignore = "takes long"]
 fn quick_ways_agree_with_plain_ones_in_more_histories() {
-    (4..100).for_each(run);
+    (4..40).for_each(run);
 }

@@ -78,11 +78,11 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
         .replace("«resets.carried_base(sibling)»", "RecordResets::of(&Siblings::default()).carried_base(sibling)"),
     bug("reset-undoes-no-score", SCORES).replace("«ScoreChange::of_total(total).negated()»", "ScoreChange::default()"),
     bug("index-keeps-the-old-score", APPLY).replace("score_index_diff(name, «&indexed», &after)", "&after"),
-    bug("index-lists-hidden-scores", COLLECTION).replace("«collection.score(&record) != Some(score)»", "false"),
+    bug("index-lists-hidden-scores", COLLECTION).replace("«self.score(record) != Some(score)»", "false"),
     bug("index-counts-earlier-lives", SCORES).replace("«sibling.meta().since >= life»", "true"),
     bug("index-used-beside-a-clearing", COLLECTION).replace("«self.legacy.hides_some_of(self.since)»", "false"),
     bug("long-members-in-hash-order", SPAN).replace("if «kind == SortedSet» {", "false"),
-    bug("draft-keeps-the-old-score", DRAFT).replace("= «element(&address, earlier)» {", "None"),
+    bug("draft-keeps-the-old-score", DRAFT).replace("|earlier| «element(&address, earlier)»", "None"),
     // Lists.
     bug("position-without-op", OVERLAY).replace("«self.overlay.0.hasher().hash_one(self.position)»", "0"),
     bug("push-ignores-the-time", LIST).replace("«self.now().0».saturating_mul", "1_u64"),
