@@ -1,17 +1,11 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The steps of CI. All use the build of `cargo test`. Some run in the background, so that no processor is idle.
 
-# `faults` and `lint` lock cargo's directory. They follow `python`, so that `test` and `seeds` have started by then.
-ci_steps=(compilers 'tools format scripts&' build wait 'python faults lint&' 'seeds&' test)
-
-step_compilers() {
-  command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
-  need_packages build-essential
-}
+ci_steps=(tools 'format scripts&' lint build 'python&' 'seeds&' test faults)
 
 step_tools() {
-  step_compilers
-  need_packages bindfs curl e2fsprogs iproute2 iptables jq libfaketime mergerfs procps python3-venv rsync \
+  command -v cargo >/dev/null || fail "cargo is missing: install Rust with rustfmt and clippy."
+  need_packages bindfs build-essential curl e2fsprogs iproute2 iptables jq libfaketime mergerfs procps python3-venv rsync \
     shellcheck strace stunnel4 systemd xz-utils
   need_nextest
   need_redis_server
@@ -31,7 +25,6 @@ step_scripts() {
 }
 
 step_lint() {
-  yield_processors
   cargo clippy --lib --bins --examples --tests --locked -- -D warnings
   # With `--tests`, cargo leaves these out, even if they are named.
   cargo clippy --test model --test planted --test system --locked -- -D warnings
@@ -49,7 +42,6 @@ step_test() {
 
 # The ignored tests that kill nodes and fill disks, as far as two minutes allow. The step `processes` has the others, too.
 step_faults() {
-  local test_programs=(--test it --test system)
   local filter='none()' name names=(
     kills_lose_no_large_value kill_during_state_transfer_loses_nothing large_delete_is_exact_after_a_kill
     superseded_group_joins_its_successor removal_that_is_undone_loses_no_acknowledged_write
