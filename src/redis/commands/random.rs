@@ -110,10 +110,10 @@ fn choose(call: &Call, key: &str, kind: CollectionType) -> Result<Option<Name>> 
     let mut range = NameRange::of(kind);
     // The number of elements in the range, if all branches had the same size.
     let mut estimate = call.keys.known_len(key, kind)?.unwrap_or(0) as usize;
+    let leaf_elements = |estimate| if estimate > SMALL_COLLECTION { 1 } else { LEAF_ELEMENTS };
+    let mut first = read(&range, leaf_elements(estimate) + 1)?;
     loop {
-        let leaf_elements = if estimate > SMALL_COLLECTION { 1 } else { LEAF_ELEMENTS };
-        let first = read(&range, leaf_elements + 1)?;
-        let last = if first.len() > leaf_elements { read(&range.clone().reversed(), 1)?.pop() } else { None };
+        let last = if first.len() > leaf_elements(estimate) { read(&range.clone().reversed(), 1)?.pop() } else { None };
         let Some(last) = last else { return Ok(fastrand::choice(first)) };
         let low = &first[0].as_bytes()[1..];
         let high = &last.as_bytes()[1..];
@@ -129,7 +129,9 @@ fn choose(call: &Call, key: &str, kind: CollectionType) -> Result<Option<Name>> 
         let least = first.iter().find_map(|name| name.as_bytes()[1..].get(shared)).unwrap_or(&high[shared]);
         estimate /= usize::from(high[shared] - least) + 1;
         let probe = Name::new(kind, &[&high[..shared], &[fastrand::u8(*least..=high[shared])]].concat());
-        let Some(next) = read(&NameRange { start: Bound::Included(probe), ..range }, 1)?.pop() else { return Ok(None) };
+        first = read(&NameRange { start: Bound::Included(probe), ..range }, leaf_elements(estimate) + 1)?;
+        let Some(next) = first.first() else { return Ok(None) };
         range = NameRange::with_prefix(kind, &next.as_bytes()[1..=shared + 1]);
+        first.retain(|address| range.contains(address));
     }
 }
