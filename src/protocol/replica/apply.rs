@@ -167,8 +167,10 @@ impl KeyBefore {
             if before.is_empty() && after.is_empty() {
                 continue;
             }
-            let indexed = removals.iter().fold(before.clone(), |record, removal| removal.mask.apply(name, record));
-            changes.extend(score_index_diff(name, &indexed, &after));
+            if name.kind() == CollectionType::SortedSet {
+                let indexed = removals.iter().fold(before.clone(), |record, removal| removal.mask.apply(name, record));
+                changes.extend(score_index_diff(name, &indexed, &after));
+            }
             changes.push(RecordChange { name: name.clone(), before, after });
         }
         KeyUpdate { key: entry.key.clone(), before: summary, siblings, removals, elements: changes, sum: None }

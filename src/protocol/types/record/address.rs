@@ -54,9 +54,9 @@ impl Name {
 
     /// Returns the score and the member of an address in the score index.
     pub(crate) fn score_and_member(&self) -> Option<(Score, Self)> {
-        let (score, member) = self.0.strip_prefix(&[BY_SCORE])?.split_at_checked(Score::BYTES)?;
-        let member = CompactBytes::concat([&[tag(CollectionType::SortedSet)], member]);
-        Some((Score::from_bytes(score)?, Self(member)))
+        let (score, member) = Self::split(&self.0)?;
+        let score = Score::from_bytes(score?)?;
+        Some((score, Self(CompactBytes::concat([&[tag(CollectionType::SortedSet)], member]))))
     }
 
     /// Returns the score, if it has one, and the name in the [bytes](Self::as_bytes) of an address.
@@ -76,15 +76,13 @@ impl Name {
     /// Returns `None` unless the bytes are [those of a name](Self::as_bytes).
     #[inline]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (tag, name) = match bytes.split_first()? {
-            (&BY_SCORE, rest) => {
-                let (score, member) = rest.split_at_checked(Score::BYTES)?;
-                Score::from_bytes(score).map(|_| (tag(CollectionType::SortedSet), member))?
-            }
-            (tag, name) => (*tag, name),
+        let (score, name) = Self::split(bytes)?;
+        let has_valid_start = match score {
+            Some(score) => Score::from_bytes(score).is_some(),
+            None => CollectionType::of_number(bytes[0] / 2).is_some(),
         };
         let has_valid_length = name.len() <= Name::SHORT_BYTES || name.len() == Name::SHORT_BYTES + size_of::<u128>();
-        CollectionType::of_number(tag / 2).filter(|_| has_valid_length).map(|_| Self(bytes.into()))
+        (has_valid_start && has_valid_length).then(|| Self(bytes.into()))
     }
 
     #[inline]

@@ -53,10 +53,11 @@ impl RemovalMask {
             return record;
         }
         let stays = |sibling: &&Sibling| sibling.value.is_tombstone() || !self.has_seen(sibling);
-        let left = if record.unpacked().iter().all(|sibling| stays(&sibling)) {
+        let unpacked = record.unpacked();
+        let left = if unpacked.iter().all(|sibling| stays(&sibling)) {
             record
         } else {
-            Siblings::new(record.unpacked().iter().filter(stays).cloned().collect())
+            Siblings::new(unpacked.iter().filter(stays).cloned().collect())
         };
         // The score index lists only members.
         if name.is_by_score() && !left.has_value() { Siblings::default() } else { left }

@@ -26,15 +26,19 @@ impl CompactBytes {
     #[inline]
     pub(crate) fn concat<const N: usize>(parts: [&[u8]; N]) -> Self {
         let length: usize = parts.iter().map(|part| part.len()).sum();
+        let copy_to = |mut rest: &mut [u8]| {
+            for part in parts {
+                rest[..part.len()].copy_from_slice(part);
+                rest = &mut rest[part.len()..];
+            }
+        };
         if length > INLINE_BYTES {
-            return Self(BytesPlace::Shared(parts.concat().into()));
+            let mut shared = Arc::<[u8]>::from_iter(std::iter::repeat_n(0, length));
+            copy_to(Arc::make_mut(&mut shared));
+            return Self(BytesPlace::Shared(shared));
         }
         let mut inline = [0; INLINE_BYTES + 1];
-        let mut start = 0;
-        for part in parts {
-            inline[start..][..part.len()].copy_from_slice(part);
-            start += part.len();
-        }
+        copy_to(&mut inline);
         inline[INLINE_BYTES] = length as u8;
         Self(BytesPlace::Inline(inline))
     }

@@ -185,7 +185,8 @@ impl Keyspace<'_> {
         const MAX_RECORDS_PER_LOOKUP: u64 = 256;
         /// The walk counts no steps, so it must be short.
         const MAX_RECORDS: usize = 512;
-        self.expect_steps(lookups as u64)?;
+        // A lookup counts one step for its name, and one for its record.
+        self.expect_steps(2 * lookups as u64)?;
         if let Some(collection) = item.and_then(Item::collection)
             && lookups >= MIN_LOOKUPS
             && collection.records <= MAX_RECORDS_PER_LOOKUP * lookups as u64

@@ -66,10 +66,17 @@ pub(super) fn remove_collections(
             Some(ElementChanges { continued: Some(stored), trim: Some(trim), .. }) => write_trim(entry, stored, trim),
             Some(ElementChanges { continued: Some(_), .. }) => {}
             _ if entry.siblings.tally.values(kind) == 0 => {}
+            changes if replaced(changes).count() as u64 >= entry.siblings.tally.values(kind) => {}
             changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
         }
     }
     Ok(())
+}
+
+/// Iterates over the stored elements that the changes write or remove.
+fn replaced(changes: Option<&ElementChanges>) -> impl Iterator<Item = &Name> {
+    let changed = changes.into_iter().flat_map(|changes| &changes.elements);
+    changed.filter(|(_, change)| change.stored.has_value()).map(|(name, _)| name)
 }
 
 /// Removes all elements of an expired collection.
@@ -105,8 +112,7 @@ struct CollectionRemoval {
 
 impl CollectionRemoval {
     fn new(kind: CollectionType, remover: Remover, changes: Option<&ElementChanges>) -> Self {
-        let changed = changes.into_iter().flat_map(|changes| &changes.elements);
-        let named = changed.filter(|(_, change)| change.stored.has_value()).map(|(name, _)| name.clone()).collect();
+        let named = replaced(changes).cloned().collect();
         let max_rest = MAX_NAMED_ELEMENTS.max(changes.map_or(0, |changes| changes.elements.len())) as u64;
         Self { kind, remover, named, max_rest }
     }
@@ -117,9 +123,6 @@ impl CollectionRemoval {
     }
 
     fn write(mut self, entry: &mut EntryBuilder<'_>) -> Result<(), Unreadable> {
-        if self.rest(entry) == 0 {
-            return Ok(());
-        }
         let is_small = self.rest(entry) <= entry.budgets.small.elements
             && (self.rest(entry) <= self.max_rest || entry.records.mask_count(&entry.key) >= MANY_MASKS);
         if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }
