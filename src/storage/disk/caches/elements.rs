@@ -253,4 +253,20 @@ mod tests {
         }
         assert!(cache.hand.load(Relaxed) > cache.shards.len(), "the cache was full");
     }
+
+    #[test]
+    fn key_keeps_a_bounded_number_of_stretches() {
+        let cache = ElementCache::new(64 << 20);
+        let prefix = ElementPrefix::new("k");
+        let address = |number: usize| number.to_be_bytes().to_vec();
+        for count in [MAX_STRETCHES, MAX_STRETCHES + 1] {
+            let starts = (0..count).map(|index| 2 * index);
+            for start in starts.clone() {
+                cache.keep(&prefix, ElementStretch::default().take(address(start)..address(start + 1)), 0);
+            }
+            assert_eq!(starts.filter_map(|start| cache.around(&prefix, &address(start), 0)).count(), MAX_STRETCHES);
+        }
+        cache.forget(&prefix, 1);
+        assert_eq!(cache.bytes.load(Relaxed), 0);
+    }
 }

@@ -15,6 +15,8 @@ pub(crate) struct ElementStretch {
     bytes: Vec<u8>,
     /// In the order of the addresses.
     records: VecDeque<RecordOffsets>,
+    /// The index after that of the last write. The writes of an op come in order, so the next one is often there.
+    next_put: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -88,7 +90,9 @@ impl ElementStretch {
 
     /// `None` removes the record.
     pub(super) fn put(&mut self, address: &[u8], encoding: Option<&[u8]>) {
-        let place = self.search(address);
+        let is_next = self.records.get(self.next_put).is_some_and(|next| self.address(*next) == address);
+        let place = if is_next { Ok(self.next_put) } else { self.search(address) };
+        self.next_put = place.unwrap_or_else(|index| index) + 1;
         if let (Ok(index), Some(encoding)) = (place, encoding) {
             let RecordOffsets { encoding: start, end, .. } = self.records[index];
             if encoding.len() == (end - start) as usize {
@@ -123,7 +127,7 @@ impl ElementStretch {
 
     /// Returns the records as a stretch without spare capacity, and keeps the memory for the next ones.
     pub(crate) fn take(&mut self, addresses: Addresses) -> Self {
-        let taken = Self { addresses, bytes: self.bytes.clone(), records: self.records.clone() };
+        let taken = Self { addresses, bytes: self.bytes.clone(), records: self.records.clone(), next_put: 0 };
         self.clear();
         taken
     }

@@ -215,3 +215,20 @@ fn quick_ways_agree_with_plain_ones() {
 fn quick_ways_agree_with_plain_ones_in_more_histories() {
     (4..40).for_each(run);
 }
+
+/// A write corrects the cache with up to 4,096 records, and otherwise drops its key from it.
+#[test]
+fn cached_hash_shows_a_write_of_any_size() {
+    let node = &mut node_with_cache(0, 4 << 20);
+    for (round, fields) in (0..).zip([4_096_u16, 4_096, 4_097]) {
+        node.transact(|keys| {
+            for field in 0..fields {
+                keys.put_element(KEY, Hash, &field.to_be_bytes(), &[round]).unwrap();
+            }
+        });
+        let snapshot = node.store.snapshot().unwrap();
+        let keys = Keyspace::new(snapshot.records(), LIMITS, node.now.wall);
+        let values = keys.all_elements(KEY, Hash).unwrap().map(|element| element.unwrap().value[0]);
+        assert!(values.eq(vec![round; fields.into()]), "round {round}");
+    }
+}
