@@ -46,7 +46,8 @@ scheduling:
   tolerations: []
   priorityClassName: ""
 
-# An update replaces the next pod when the previous one has been ready for this long.
+# An update replaces the next pod when the previous one has been ready for this long. Kubernetes before 1.34 does not wait, so there
+# each deleted pod runs on for this long. That does not stop an update whose pods crash soon after they are ready: use `canary`.
 minReadySeconds: 10
 # While this is true, updates reach only the last pod.
 canary: false
@@ -62,8 +63,8 @@ hosts: []
 
 redis:
   enabled: true
-  # The ordered databases (docs/redis/ordered.md): a list such as [2], or `all`. The same at all sites.
-  ordered: none
+  # The ordered databases (docs/redis/ordered.md): a list such as [2], or `all`. The same at all sites. To turn them off, set `none`.
+  ordered: ""
   # Choose true for ids, locks and queues: a node without a majority then refuses their writes. With false, it goes on writing, and ids can
   # repeat. It needs three nodes or more, of all sites.
   orderedMajority: false

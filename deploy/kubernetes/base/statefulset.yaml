@@ -35,8 +35,8 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # 5 s before the signal (preStop), 5 s to stop, and a margin.
-      terminationGracePeriodSeconds: 15
+      # 40 s before the signal (preStop), 5 s to stop, and a margin.
+      terminationGracePeriodSeconds: 50
       topologySpreadConstraints:
         # Nodes that share a host fail together. They share one only if there are fewer hosts than nodes.
         - topologyKey: kubernetes.io/hostname
@@ -108,9 +108,10 @@ spec:
             failureThreshold: 3
           lifecycle:
             # New connections go to other nodes before this one stops taking them.
+            # Before Kubernetes 1.34, this wait also stands in for minReadySeconds.
             preStop:
               sleep:
-                seconds: 5
+                seconds: 40
           resources:
             limits:
               memory: 1Gi

@@ -86,6 +86,21 @@ def test_chart_fits_the_oldest_and_newest_kubernetes(everything: Documents) -> N
     assert_valid(everything)
 
 
+@pytest.mark.parametrize(
+    ("version", "min_ready", "delay"),
+    [(OLDEST, 10, 10), (OLDEST, 0, 5), ("1.33.5-gke.1", 60, 60), ("1.34.0-eks-1", 60, 5), ("1.35.0", 60, 5)],
+)
+def test_stopping_pod_waits_where_min_ready_seconds_is_ignored(version: str, min_ready: int, delay: int) -> None:
+    rendered = documents(template({"minReadySeconds": min_ready}, "--kube-version", version))
+    nodes = rendered["StatefulSet", "shop-causeway"]["spec"]
+    assert container(rendered)["lifecycle"]["preStop"]["sleep"]["seconds"] == delay
+    assert nodes["template"]["spec"]["terminationGracePeriodSeconds"] == delay + 10
+    assert nodes["minReadySeconds"] == min_ready
+    assert nodes["podManagementPolicy"] == "Parallel", "an upgrade can't change this field"
+    for service in "shop-causeway-0", "shop-causeway-nodes":
+        assert rendered["Service", service]["spec"]["publishNotReadyAddresses"], "peers must reach a stopping pod"
+
+
 def test_example_overlay_is_valid_and_its_settings_apply() -> None:
     command = ["kubectl", "kustomize", str(ROOT / "deploy/kubernetes/overlays/example")]
     rendered = documents(subprocess.run(command, capture_output=True, text=True))
@@ -143,12 +158,22 @@ def test_clients_reach_the_optional_sentinel_port(everything: Documents) -> None
 
 @pytest.mark.parametrize(
     ("value", "databases"),
-    [("all", "all"), ([0, 15], "0,15"), ("0, 2", "0,2"), (0, "0")] + [(off, None) for off in ("none", "", (), None)],
+    [("all", "all"), ([0, 15], "0,15"), ("0, 2", "0,2"), (0, "0"), ("none", "none")]
+    + [(unset, None) for unset in ("", (), None)],
 )
 def test_ordered_databases_reach_the_nodes(value: Any, databases: str | None) -> None:
     settings = variables(documents(template({"redis": {"ordered": value}})))
     assert settings.get("CAUSEWAY_REDIS_ORDERED") == databases
     assert "CAUSEWAY_REDIS_ORDERED_MAJORITY" not in settings
+
+
+def test_ordered_setting_is_missing_by_default() -> None:
+    assert "CAUSEWAY_REDIS_ORDERED" not in variables(documents(template({})))
+
+
+def test_ordered_none_needs_no_redis_port() -> None:
+    values = {"redis": {"ordered": "none", "enabled": False, "cache": "all"}}
+    assert variables(documents(template(values)))["CAUSEWAY_REDIS_ORDERED"] == "none"
 
 
 @pytest.mark.parametrize(("size", "setting"), [("256Mi", "256Mi"), (2 << 30, "2147483648"), ("", None)])
@@ -209,6 +234,7 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"redis": {"ordered": [0, 1], "cache": 1}}, "database 1 is in"),
         ({"redis": {"cacheMaxBytes": "much"}}, "cacheMaxBytes"),
         ({"redis": {"orderedMajority": True}}, "needs ordered databases"),
+        ({"redis": {"ordered": "none", "orderedMajority": True}}, "needs ordered databases"),
         ({"redis": {"ordered": "all", "orderedMajority": True}, "removed": [2]}, "three nodes"),
         ({"settings": {"CAUSEWAY_REDIS_ORDERED": "all"}}, "CAUSEWAY_REDIS_ORDERED"),
         ({"settings": {"CAUSEWAY_SENTINEL_LISTEN": "0.0.0.0:1"}}, "CAUSEWAY_SENTINEL_LISTEN"),

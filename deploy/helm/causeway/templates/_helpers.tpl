@@ -23,6 +23,15 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{ empty .Values.tls.secretName | ternary "http" "https" }}
 {{- end }}
 
+{{/*
+How long a node runs on after its pod is deleted. Before 1.34, an update of a Parallel StatefulSet ignores minReadySeconds, and deletes the
+next pod as soon as the previous one is ready (kubernetes/kubernetes#119234). So the deleted pod waits instead, and its peers still reach it.
+The policy of a StatefulSet can't change, and a slower readiness probe would prolong each outage.
+*/}}
+{{- define "causeway.stopDelaySeconds" -}}
+{{ semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version | ternary .Values.minReadySeconds 0 | max 5 }}
+{{- end }}
+
 {{/* Not empty if the nodes have the Sentinel port. Values that are reused from chart 0.3.0 have no `sentinel`. */}}
 {{- define "causeway.hasSentinel" -}}
 {{ if (.Values.redis.sentinel).enabled }}true{{ end }}
@@ -95,7 +104,8 @@ CAUSEWAY_PEER_LISTEN: "0.0.0.0:7000"
 {{- if .Values.redis.enabled }}
 CAUSEWAY_REDIS_LISTEN: "0.0.0.0:6379"
 {{- end }}
-{{- with include "causeway.ordered" . }}
+{{- /* `none` tells a node that its ordered databases were turned off on purpose. */}}
+{{- with join "," .Values.redis.ordered | nospace }}
 CAUSEWAY_REDIS_ORDERED: {{ quote . }}
 {{- end }}
 {{- with include "causeway.cache" . }}

@@ -1,6 +1,7 @@
 {{- include "causeway.checkValues" . }}
 {{- include "causeway.checkScaling" . }}
 {{- $name := include "causeway.name" . }}
+{{- $stopDelay := include "causeway.stopDelaySeconds" . }}
 {{- $scheme := include "causeway.scheme" . | upper -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -49,8 +50,8 @@ spec:
       {{- end }}
     spec:
       {{- include "causeway.pod" . | nindent 6 }}
-      # 5 s before the signal (preStop), 5 s to stop, and a margin.
-      terminationGracePeriodSeconds: 15
+      # {{ $stopDelay }} s before the signal (preStop), 5 s to stop, and a margin.
+      terminationGracePeriodSeconds: {{ add $stopDelay 10 }}
       {{- with .Values.scheduling.affinity }}
       affinity:
         {{- toYaml . | nindent 8 }}
@@ -149,9 +150,10 @@ spec:
             failureThreshold: 3
           lifecycle:
             # New connections go to other nodes before this one stops taking them.
+            # Before Kubernetes 1.34, this wait also stands in for minReadySeconds.
             preStop:
               sleep:
-                seconds: 5
+                seconds: {{ $stopDelay }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
