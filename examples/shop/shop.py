@@ -7,6 +7,7 @@ import os
 import sys
 
 from celery import Celery
+from celery.worker.consumer import Consumer
 from django.conf import settings
 from django.core.cache import cache, caches
 from django.core.management import execute_from_command_line
@@ -31,6 +32,16 @@ settings.configure(
     SESSION_CACHE_ALIAS="sessions",
 )
 
+
+class ProbingConsumer(Consumer):  # type: ignore[misc]
+    """Connects only if the server takes writes. Celery 5.7 leaks each connection whose first write is refused."""
+
+    def connect(self) -> object:
+        with self.connection_for_write() as probe:
+            probe.default_channel.client.delete("celery-probe")
+        return super().connect()
+
+
 jobs = Celery("shop", broker=os.environ["JOBS_URL"])
 jobs.conf.update(
     # A task whose reply was lost may be in the queue already.
@@ -38,8 +49,14 @@ jobs.conf.update(
     # At a site that is cut off, the worker waits until its node takes writes again.
     broker_channel_error_retry=True,
     broker_connection_max_retries=None,
-    # Other workers take over what that worker holds. The time must be longer than a task waits at a healthy worker.
-    broker_transport_options={"visibility_timeout": 30, "unacked_restore_throttle": 1},
+    worker_consumer=ProbingConsumer,
+    broker_transport_options={
+        # Other workers take over what that worker holds. The time must be longer than a task waits at a healthy worker.
+        "visibility_timeout": 30,
+        "unacked_restore_throttle": 1,
+        # A worker looks for such tasks under a lock, which it can't release once it is cut off. The default is 300 s.
+        "unacked_mutex_expire": 10,
+    },
 )
 
 

@@ -1,12 +1,13 @@
 """The producers and workers of real job queues, at the nodes of a cluster."""
 
 import os
+import re
 import subprocess
 from contextlib import ExitStack
 from functools import partial
 from typing import NamedTuple
 
-from nodes import WAIT_LIMIT_SECONDS, Node, until
+from nodes import ROOT, WAIT_LIMIT_SECONDS, Node, until
 from support import apps_python, ask, installed_with, more_apps_python, running
 
 WORKERS = 2
@@ -22,6 +23,12 @@ class JobQueue(NamedTuple):
     workers: int = WORKERS
 
 
+def sidekiq_settings() -> str:
+    page = (ROOT / "docs/redis/programs.md").read_text()
+    ((setting, *blocks),) = re.findall(r"Set `(config\.redis .*)` in both `(.*)` and `(.*)`", page)
+    return "".join(f"{block} {{ |config| {setting} }}\n" for block in blocks)
+
+
 QUEUES = {
     "celery": JobQueue(
         "jobs.py",
@@ -30,7 +37,9 @@ QUEUES = {
         ["celery", "unacked"],
         'app = Celery("jobs", broker=os.environ["REDIS_URL"])\n',
     ),
-    "sidekiq": JobQueue("jobs.rb", "ruby", "sidekiq -r ./jobs.rb -c 1 -e production".split(), ["queue:default"]),
+    "sidekiq": JobQueue(
+        "jobs.rb", "ruby", "sidekiq -r ./jobs.rb -c 1 -e production".split(), ["queue:default"], sidekiq_settings()
+    ),
     "laravel": JobQueue("jobs.php", "php", ["php", "jobs.php"], ["queues:default", "queues:default:reserved"]),
     # The producers of these two also wait for the result of each job.
     "bullmq": JobQueue(

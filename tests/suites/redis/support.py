@@ -204,3 +204,21 @@ def sole_primary(cluster: Cluster) -> int:
         return roles.index(1) if sum(roles) == 1 else None
 
     return until(found)
+
+
+def ordered_write(node: Node) -> str:
+    """Returns the reply to a write to database 2 that changes nothing."""
+    return ask_port(node.redis_port, "-n", "2", "DEL", "nothing")
+
+
+def until_writable(nodes: Sequence[Node]) -> None:
+    until(lambda: all(ordered_write(node) == "0" for node in nodes) or None)
+
+
+@contextmanager
+def refusing(cluster: Cluster, node: Node) -> Iterator[None]:
+    """Cuts a node off. It refuses ordered writes during the block, and takes them again afterwards."""
+    with cluster.without(cluster.nodes.index(node)):
+        until(lambda: ordered_write(node).startswith("NOREPLICAS") or None)
+        yield
+    until_writable(cluster.nodes)

@@ -9,9 +9,20 @@ from contextlib import contextmanager
 from typing import Any
 
 import httpx
+import pytest
 
 from nodes import ROOT, WAIT_LIMIT_SECONDS, Cluster, Node, free_ports, until
-from support import TIMEOUT_SECONDS, ask, documented, installed_with, primary_first, running, until_listening
+from support import (
+    TIMEOUT_SECONDS,
+    ask,
+    documented,
+    flush,
+    installed_with,
+    primary_first,
+    refusing,
+    running,
+    until_listening,
+)
 
 USER = "ann"
 PASSWORD = "only-for-tests"
@@ -73,3 +84,23 @@ def test_gitea_uses_all_three_databases(cluster: Cluster) -> None:
     cluster.until_equal()
     assert ask(far, "-n", "0", "EXISTS", session) == "1"
     assert ask(far, "-n", "1", "DBSIZE") != "0"
+
+
+def test_gitea_queue_goes_on_after_a_cut(cluster: Cluster, capfd: pytest.CaptureFixture[str]) -> None:
+    _, near, _ = primary_first(cluster)
+    flush(cluster)
+    with gitea_at(near) as url, httpx.Client(base_url=url, timeout=WAIT_LIMIT_SECONDS, trust_env=False) as api:
+        api.auth = (USER, PASSWORD)
+        issues = f"/api/v1/repos/{USER}/zoo/issues"
+
+        def index(title: str) -> None:
+            api.post(issues, json={"title": title}).raise_for_status()
+            until(lambda: api.get(issues, params={"q": title}).raise_for_status().json() or None)
+
+        api.post("/api/v1/user/repos", json={"name": "zoo"}).raise_for_status()
+        index("aardvark")
+        with refusing(cluster, near):
+            # Gitea logs a refused push, but no refused pop.
+            api.post(issues, json={"title": "badger"}).raise_for_status()
+            until(lambda: "NOREPLICAS" in "".join(capfd.readouterr()) or None)
+        index("zebra")

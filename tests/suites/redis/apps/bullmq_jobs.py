@@ -23,6 +23,7 @@ async def work() -> None:
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     worker = Worker("jobs", record, {"connection": URL})
+    worker.on("error", print)
     await stop.wait()
     # `worker.close()` can hang if it meets the start of a blocking pop, also with a real Redis.
     while worker.jobs:

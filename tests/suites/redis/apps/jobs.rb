@@ -2,11 +2,9 @@
 require "sidekiq"
 
 # Debian's Sidekiq is older than its Redis library.
-Redis.silence_deprecations = true
+Redis.silence_deprecations = true if defined?(Redis)
 
-# As docs/redis/programs.md advises.
-Sidekiq.configure_server { |config| config.redis = { network_timeout: 7 } }
-Sidekiq.configure_client { |config| config.redis = { network_timeout: 7 } }
+# SETTINGS
 
 class Record
   include Sidekiq::Worker
