@@ -56,7 +56,10 @@ x-environment: &environment
   CAUSEWAY_SECRET_FILE: /run/causeway/secret
   # The ports are published only at 127.0.0.1. Before you change that, give the clients tokens (docs/operating/security.md).
   CAUSEWAY_ALLOW_ANONYMOUS: "1"
-  CAUSEWAY_TRACES_URL: http://localhost:16686/trace/{trace_id}
+  CAUSEWAY_LOG_FORMAT: ${CAUSEWAY_LOG_FORMAT:-short}
+  CAUSEWAY_TRACES_URL: http://127.0.0.1:16686/trace/{trace_id}
+  # Spans name their keys only while they go to the Jaeger of this file.
+  CAUSEWAY_TRACE_KEYS: ${CAUSEWAY_TRACE_KEYS:-http://jaeger:4317}
   OTEL_EXPORTER_OTLP_ENDPOINT: ${CAUSEWAY_OTLP_ENDPOINT:-http://jaeger:4317}
 
 services:

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources, ConfigWatch};
+use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources, ConfigWatch, LogStyle};
 use causeway_http::HttpOptions;
 use causeway_net::listen::{ExpressThread, Workers};
 use causeway_net::security::guard::PeerGuard;
@@ -23,11 +23,12 @@ use causeway_node::{
     AdmissionLimit, NodeHandle, NodeOptions, Observer, ObserverPair, RunningNode, keep_removing_expired,
     keep_removing_tombstones, keep_sweeping,
 };
-use causeway_observability::findings;
+use causeway_observability::findings::{self, SymptomSources};
 use causeway_observability::metrics::{self, NodeMetrics};
 use causeway_observability::telemetry::{LogFormat, LogQueue, Telemetry, TelemetryError};
 use causeway_protocol::replica::{COMMON_OP_BYTES, CacheSettings, ReplicaOptions, Seed};
 use causeway_protocol::types::RemovalBudgets;
+use causeway_redis::RedisMetrics;
 use causeway_replication::SenderOptions;
 use causeway_storage::{DiskOptions, DiskStorage, OpenError, StoreIdentity};
 use causeway_util::background::{self, watched};
@@ -123,7 +124,7 @@ fn run(config: Config, changes: ConfigWatch, log: &Arc<LogQueue>) -> ExitCode {
         warn!(%error, "can't start the thread that gives freed memory back: this node may exceed its memory");
     }
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
-    let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry, registry));
+    let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry, log, registry));
     // Nobody needs the remaining tasks any more, and they must not delay the exit.
     runtime.shutdown_background();
     outcome.unwrap_or_else(|error| {
@@ -136,8 +137,12 @@ fn run(config: Config, changes: ConfigWatch, log: &Arc<LogQueue>) -> ExitCode {
 fn start_telemetry(config: &Config, log: Arc<LogQueue>) -> Result<(Runtime, Telemetry), StartError> {
     let runtime = Runtime::new().map_err(system("can't start the runtime"))?;
     let inside = runtime.enter();
-    let format = if config.logs_json { LogFormat::Json } else { LogFormat::Pretty };
-    let telemetry = Telemetry::init(config.node, &config.cluster, &config.log, format, log)?;
+    let format = match config.telemetry.log_style {
+        LogStyle::Short => LogFormat::Short,
+        LogStyle::Pretty => LogFormat::Pretty,
+        LogStyle::Json => LogFormat::Json,
+    };
+    let telemetry = Telemetry::init(config.node, &config.cluster, &config.telemetry.log, format, log)?;
     drop(inside);
     Ok((runtime, telemetry))
 }
@@ -147,6 +152,7 @@ async fn start_and_stop(
     config: Arc<Config>,
     changes: ConfigWatch,
     telemetry: Telemetry,
+    log: &LogQueue,
     registry: Registry,
 ) -> Result<ExitCode, StartError> {
     let mut signals = Signals::new().map_err(system("can't wait for signals"))?;
@@ -171,21 +177,13 @@ async fn start_and_stop(
     };
     telemetry.attach(running.handle.clone());
     metrics.attach(&registry, running.handle.clone());
-    spawn_upkeep(&running.handle, metrics, &registry);
+    spawn_upkeep(&running.handle, metrics);
     let listeners = bind(&config).await?;
-    let keys = secrets::start(config.secrets.clone(), &config.cluster, &registry);
-    let clients = secrets::start_tokens(config.tokens.clone(), &registry);
-    let (files, material) = config.tls.clone();
-    let tls = secrets::start_tls(files, material, &registry);
+    let files = secrets::FileGauges::register(&registry);
+    let keys = secrets::start(config.secrets.clone(), &config.cluster, &files);
+    let tls = secrets::start_tls(config.tls.0.clone(), config.tls.1.clone(), &files);
     let roles = running.handle.roles().report().takes_part().then(start_role_thread).transpose()?;
-    let options = SenderOptions {
-        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
-        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
-        keys: keys.clone(),
-        tls: tls.clone(),
-        role_runtime: roles.as_ref().and_then(|express| express.workers.runtimes().next()),
-        ..SenderOptions::default()
-    };
+    let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), ..sender_options(&config, roles.as_ref()) };
     let (stop, _) = watch::channel(false);
     let workers =
         Workers::start("serve", available_parallelism().map_or(1, NonZero::get), causeway_node::deliver_replies);
@@ -197,24 +195,45 @@ async fn start_and_stop(
         tls: tls.clients().is_some(),
         stopping: Some(stop.subscribe()),
         metrics: causeway_http::HttpMetrics::register(&registry),
-        clients,
+        clients: secrets::start_tokens(config.tokens.clone(), &files),
         ..http_options(&config)
     };
-    let parts =
-        ServerParts { node: &running.handle, registry: &registry, api, guard, tls, stop: &stop, workers: &workers };
+    let redis = config.redis_listen.map(|_| Arc::new(RedisMetrics::register(&registry, api.metrics.shared().clone())));
+    let node = &running.handle;
+    let parts = ServerParts { node, registry: &registry, api, redis, guard, tls, stop: &stop, workers: &workers };
+    spawn_check_for_findings(&parts, files, &telemetry, log);
     let servers = serve(&config, listeners, parts, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
     // The senders start last: a node that asked for role reports before it could answer its peers would think that it is cut off.
     // The senders stop when this function drops their set, or with the node.
     let _senders = causeway_replication::spawn(&urls, &mut running, observer, options);
     start.in_scope(|| banner(&config));
-    tokio::spawn(name_the_console(config.console_url.clone(), running.handle.clone()));
+    tokio::spawn(name_the_console(config.clone(), running.handle.clone()));
     drop(start);
     Ok(run_until_signal(signals, changes.run(config.stops_on_change), running, servers, stop, telemetry).await)
 }
 
-fn spawn_upkeep(node: &NodeHandle, metrics: Arc<NodeMetrics>, registry: &Registry) {
-    tokio::spawn(watched("the check for findings", findings::keep_checking(node.clone(), registry.clone())));
+fn sender_options(config: &Config, roles: Option<&ExpressThread>) -> SenderOptions {
+    SenderOptions {
+        state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
+        idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
+        role_runtime: roles.and_then(|express| express.workers.runtimes().next()),
+        ..SenderOptions::default()
+    }
+}
+
+fn spawn_check_for_findings(parts: &ServerParts, files: secrets::FileGauges, telemetry: &Telemetry, log: &LogQueue) {
+    let sources = SymptomSources {
+        files,
+        peer_refusals: parts.guard.refusals(),
+        limit_refusals: parts.redis.as_ref().map(|redis| redis.limit_refusals()),
+        lost_log_lines: log.lost_lines(),
+        lost_spans: telemetry.lost_spans(),
+    };
+    tokio::spawn(watched("the check for findings", findings::keep_checking(parts.node.clone(), sources)));
+}
+
+fn spawn_upkeep(node: &NodeHandle, metrics: Arc<NodeMetrics>) {
     tokio::spawn(watched("the check of the clock", metrics::clock::watch(metrics)));
     tokio::spawn(watched("the removal of expired values", keep_removing_expired(node.clone())));
     tokio::spawn(watched("the removal of tombstones", keep_removing_tombstones(node.clone())));
@@ -315,7 +334,7 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     }
     let ordering = match config.ordered {
         Some(settings) => running.handle.enable_ordering(settings, config.own_url.clone(), getrandom::u64()?),
-        None => running.handle.disable_ordering(),
+        None => running.handle.disable_ordering(config.has_ordered_setting),
     };
     ordering.map_err(system("can't use the journal of the ordered databases"))?;
     Ok(running)
@@ -332,11 +351,12 @@ fn max_op_bytes(config: &Config) -> usize {
     (config.max_result_bytes + RemovalBudgets::default().resets.bytes).max(COMMON_OP_BYTES)
 }
 
-/// Logs the URL of the console. It first waits up to 10 s for the peers and a primary, so that this line comes last in a start.
-async fn name_the_console(url: Option<String>, node: NodeHandle) {
+/// Logs the URLs of the console and the traces. It first waits up to 10 s for the peers and a primary, so that this line comes last
+/// in a start.
+async fn name_the_console(config: Arc<Config>, node: NodeHandle) {
     const CHECK_INTERVAL: Duration = Duration::from_millis(250);
     const MAX_CHECKS: usize = 40;
-    let Some(url) = url else { return };
+    let Some(url) = &config.console_url else { return };
     for _ in 0..MAX_CHECKS {
         let role = node.roles().report();
         if node.view().links.iter().all(|link| link.has_answered) && (role.primary.is_some() || !role.takes_part()) {
@@ -344,7 +364,11 @@ async fn name_the_console(url: Option<String>, node: NodeHandle) {
         }
         sleep(CHECK_INTERVAL).await;
     }
-    info!("the console is at {url}");
+    // Jaeger's first page is above those of its traces.
+    match config.telemetry.traces_url.as_ref().and_then(|traces| traces.strip_suffix("/trace/{trace_id}")) {
+        Some(traces) => info!("the console is at {url} and the traces are at {traces}"),
+        None => info!("the console is at {url}"),
+    }
 }
 
 fn banner(config: &Config) {

@@ -78,6 +78,8 @@ pub(super) struct ServerParts<'a> {
     pub(super) node: &'a NodeHandle,
     pub(super) registry: &'a Registry,
     pub(super) api: HttpOptions,
+    /// `None` without a Redis port.
+    pub(super) redis: Option<Arc<RedisMetrics>>,
     pub(super) guard: PeerGuard,
     pub(super) tls: ActiveTls,
     pub(super) stop: &'a watch::Sender<bool>,
@@ -90,14 +92,13 @@ pub(super) fn serve(
     parts: ServerParts,
     roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
-    let ServerParts { node, registry, mut api, guard, tls, stop, workers } = parts;
+    let ServerParts { node, registry, mut api, redis, guard, tls, stop, workers } = parts;
     let [[bodies, redis_bodies], [answers, redis_answers]] = port_budgets(config, node, &api);
     api.bodies = bodies;
     api.answers = answers;
     let mut limits = request_limits(node.clone(), api.metrics.shared().clone());
-    let redis =
-        listeners.redis.map(|listener| (listener, redis_options(config, &api, redis_bodies, redis_answers, registry)));
-    measure_usage(config, node, &api, redis.as_ref().map(|(_, redis)| redis));
+    measure_usage(config, node, &api, redis.clone());
+    let redis = redis.map(|metrics| redis_options(config, &api, redis_bodies, redis_answers, metrics));
     let mut clients = causeway_http::router(node.clone(), api).merge(console::router());
     let peers = causeway_replication::router(node.clone(), guard, max_op_bytes(config));
     let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
@@ -128,7 +129,7 @@ pub(super) fn serve(
                 .push(tokio::spawn(watched("the port for peers", listen::serve(listener, peers, options, shutdown()))));
         }
     }
-    if let Some((listener, redis)) = redis {
+    if let Some((listener, redis)) = listeners.redis.zip(redis) {
         let connections = max_connections(config.redis_max_connections, all_wanted);
         if let Some((listener, address)) = listeners.sentinel.zip(config.sentinel_listen) {
             let options = options("sentinel", tls.clients(), connections);
@@ -165,9 +166,8 @@ fn listen_options(config: &Config, registry: &Registry, workers: &Arc<Workers>, 
 }
 
 /// Tells the node how to measure its usage for node reports. It sums the counters of the metrics, so requests need no extra counter.
-fn measure_usage(config: &Config, node: &NodeHandle, api: &HttpOptions, redis: Option<&RedisOptions>) {
+fn measure_usage(config: &Config, node: &NodeHandle, api: &HttpOptions, redis: Option<Arc<RedisMetrics>>) {
     let http = api.metrics.clone();
-    let redis = redis.map(|redis| redis.metrics.clone());
     let max_memory_bytes = config.memory.0;
     node.inspector().measure_usage_with(move || ProcessUsage {
         requests: http.requests_for_keys() + redis.as_ref().map_or(0, |redis| redis.calls()),
@@ -240,9 +240,17 @@ pub(super) fn http_options(config: &Config) -> HttpOptions {
         ..causeway_http::HttpLimits::default()
     };
     let hosts = causeway_http::AllowedHosts::new(config.hosts.iter().map(String::as_str));
-    let traces_url = config.traces_url.clone();
+    let traces_url = config.telemetry.traces_url.clone();
     let resolve = if config.shows_newest { causeway_http::Resolve::Newest } else { causeway_http::Resolve::Arrival };
-    HttpOptions { limits, hosts, resolve, traces_url, revision: REVISION, ..HttpOptions::default() }
+    HttpOptions {
+        limits,
+        hosts,
+        resolve,
+        traces_url,
+        traces_keys: config.telemetry.traces_keys,
+        revision: REVISION,
+        ..HttpOptions::default()
+    }
 }
 
 fn redis_options(
@@ -250,7 +258,7 @@ fn redis_options(
     api: &HttpOptions,
     bodies: Arc<Budget>,
     answers: Arc<Budget>,
-    registry: &Registry,
+    metrics: Arc<RedisMetrics>,
 ) -> RedisOptions {
     let causeway_http::HttpLimits { key_bytes, value_bytes, request_bytes, entries, .. } = api.limits;
     let result_bytes = config.max_result_bytes;
@@ -270,6 +278,7 @@ fn redis_options(
         ),
         clients: api.clients.clone(),
         sampler: api.sampler.clone(),
-        metrics: RedisMetrics::register(registry, api.metrics.shared().clone()).into(),
+        traces_keys: config.telemetry.traces_keys,
+        metrics,
     }
 }

@@ -637,3 +637,56 @@ tests:
               summary: "a and a peer have different settings for ordered databases"
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayOrderedSettingsDiffer, eval_time: 17m}
+
+  # The cases of the finding's own test: disks of 100 GiB, with a reserve of 1 GiB.
+  - name: low disk by the rule of the finding
+    interval: 1m
+    input_series:
+      - {series: 'causeway_disk_free_bytes{instance="a"}', values: '10737418240x5'}
+      - {series: 'causeway_disk_size_bytes{instance="a"}', values: '107374182400x5'}
+      - {series: 'causeway_disk_bytes{instance="a"}', values: '53687091200x5'}
+      - {series: 'causeway_disk_reserve_bytes{instance="a"}', values: '1073741824x5'}
+      - {series: 'causeway_disk_free_bytes{instance="b"}', values: '11811160064x5'}
+      - {series: 'causeway_disk_size_bytes{instance="b"}', values: '107374182400x5'}
+      - {series: 'causeway_disk_bytes{instance="b"}', values: '53687091200x5'}
+      - {series: 'causeway_disk_reserve_bytes{instance="b"}', values: '1073741824x5'}
+      - {series: 'causeway_disk_free_bytes{instance="c"}', values: '6442450944x5'}
+      - {series: 'causeway_disk_size_bytes{instance="c"}', values: '107374182400x5'}
+      - {series: 'causeway_disk_bytes{instance="c"}', values: '5368709120x5'}
+      - {series: 'causeway_disk_reserve_bytes{instance="c"}', values: '1073741824x5'}
+      - {series: 'causeway_disk_free_bytes{instance="d"}', values: '6442450944x5'}
+      - {series: 'causeway_disk_size_bytes{instance="d"}', values: '107374182400x5'}
+      - {series: 'causeway_disk_bytes{instance="d"}', values: '4294967296x5'}
+      - {series: 'causeway_disk_reserve_bytes{instance="d"}', values: '1073741824x5'}
+    alert_rule_test:
+      - alertname: CausewayDiskLow
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "The disk of a is almost full: 10% are free"
+              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
+              runbook: docs/help/troubleshooting.md#findings
+          - exp_labels: {severity: critical, instance: c}
+            exp_annotations:
+              summary: "The disk of c is almost full: 6% are free"
+              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
+              runbook: docs/help/troubleshooting.md#findings
+
+  - name: finding without an alert of its own
+    interval: 1m
+    input_series:
+      - {series: 'causeway_findings{instance="a",kind="group-blocked",severity="critical"}', values: '1x5 0x5'}
+      - {series: 'causeway_findings{instance="b",kind="group-blocked",severity="critical"}', values: '1x5 0x5'}
+      - {series: 'causeway_findings{instance="a",kind="unreachable",severity="critical"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: CausewayFinding, eval_time: 1m}
+      - alertname: CausewayFinding
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, kind: group-blocked}
+            exp_annotations:
+              summary: "The cluster has the finding group-blocked"
+              description: "The console and 'causeway status' name the node and the remedy."
+              runbook: docs/help/troubleshooting.md#findings
+      - {alertname: CausewayFinding, eval_time: 8m}

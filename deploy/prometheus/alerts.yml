@@ -25,6 +25,20 @@ groups:
           description: "All are gone, or it does not know where they are. It can raise no other alert about them."
           runbook: docs/help/troubleshooting.md#findings
 
+      - alert: CausewayFinding
+        # Leaves out the kinds that have an alert of their own. The severity is that of the finding.
+        expr: >
+          max by (job, namespace, kind, severity) (causeway_findings{
+            kind!~"read-only|disk-stalled|damage|unreachable|no-majority|writing-apart|concurrent-ordered-writes|double-pops",
+            kind!~"lost-updates|duplicate-id|restarts|unordered|two-primaries|wrote-apart|voter-lags|wrong-clock",
+            kind!~"clock-skew|disk-low|damage-found|overloaded|limit-refusals|certificate-expires|invalid-file|peers-refused",
+            kind!~"log-lines-lost|spans-lost|conflicts"}) > 0
+        for: 2m
+        annotations:
+          summary: "The cluster has the finding {{ $labels.kind }}"
+          description: "The console and 'causeway status' name the node and the remedy."
+          runbook: docs/help/troubleshooting.md#findings
+
       - alert: CausewayReadOnly
         expr: causeway_read_only == 1
         labels: {severity: critical}
@@ -131,7 +145,11 @@ groups:
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDiskLow
-        expr: causeway_disk_free_bytes / causeway_disk_size_bytes < 0.1
+        # The rule of the finding disk-low. Nodes before 0.7.0 don't export their reserve.
+        expr: >
+          causeway_disk_free_bytes / causeway_disk_size_bytes
+          and (causeway_disk_free_bytes - causeway_disk_reserve_bytes or causeway_disk_free_bytes) < causeway_disk_size_bytes / 10
+          unless causeway_disk_free_bytes - causeway_disk_reserve_bytes >= causeway_disk_bytes + 2 ^ 30
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -77,6 +77,7 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
         master_names: MasterNames::with_aliases(&[], &[], &[]),
         clients,
         sampler: None,
+        traces_keys: false,
         metrics,
     };
     RedisServer::new(node, options, &ListenOptions::default())

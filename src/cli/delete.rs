@@ -69,7 +69,7 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
         total += deleted;
         acknowledged = acknowledged.and(check_acks(&answer));
         // Printed at the end, so that a closed output does not stop the deletes.
-        answers.extend(answer.body().iter().chain(b"\n"));
+        answers.extend(answer.body().trim_ascii_end().iter().chain(b"\n"));
         if !more {
             for number in spared_databases {
                 output::note(format_args!(

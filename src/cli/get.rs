@@ -68,7 +68,7 @@ pub(super) async fn run(get: &GetArgs) -> Result<(), CliError> {
             return table(parse(&answer)?);
         }
         output::bytes(answer.body())?;
-        if get.json || (output::is_terminal() && answer.body().last() != Some(&b'\n')) {
+        if (get.json || output::is_terminal()) && answer.body().last() != Some(&b'\n') {
             output::bytes(b"\n")?;
         }
     }

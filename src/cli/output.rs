@@ -26,9 +26,9 @@ pub(super) fn bytes(bytes: &[u8]) -> Result<(), CliError> {
     Ok(out.flush()?)
 }
 
-/// Prints bytes unchanged, and ends the line.
+/// Prints a node's JSON as one line. Nodes before 0.7.0 don't end it with a newline.
 pub(super) fn raw_line(line: &[u8]) -> Result<(), CliError> {
-    bytes(&[line, b"\n"].concat())
+    bytes(&[line.trim_ascii_end(), b"\n"].concat())
 }
 
 /// Prints a line, with its styles if the output can show them.

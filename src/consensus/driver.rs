@@ -190,8 +190,8 @@ fn log_changes(old: &GroupStatus, new: &GroupStatus) {
         unchanged if unchanged == old.standing => {}
         Standing::CutOff => tracing::warn!("this node has no primary, and refuses writes to ordered databases"),
         Standing::Apart => tracing::warn!(
-            "this node has no primary, and its side writes apart: ids, locks and jobs can repeat. To refuse such writes, set \
-             CAUSEWAY_REDIS_ORDERED_MAJORITY=1"
+            "this node has no primary, and its side writes apart: ids, locks and jobs can repeat. To refuse such writes, run three nodes \
+             or more with CAUSEWAY_REDIS_ORDERED_MAJORITY=1"
         ),
         Standing::Unordered => {
             tracing::warn!("writes to ordered databases are local until all nodes have CAUSEWAY_REDIS_ORDERED");

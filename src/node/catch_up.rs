@@ -149,7 +149,7 @@ impl CatchUpTracker {
                 CatchUp::Stalled(peer) => {
                     tracing::warn!("this node can't catch up: node {peer} answers, but sends nothing");
                 }
-                CatchUp::CutOff => tracing::info!("this node can't catch up: no peer that has data answers"),
+                CatchUp::CutOff => tracing::info!("this node waits for its peers, and serves clients meanwhile"),
                 CatchUp::Done => tracing::info!(after_ms = now.0, "this node has caught up with its peers"),
             }
         }

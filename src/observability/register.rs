@@ -1,5 +1,7 @@
 //! Makes metrics and registers them. Each node has a registry of its own, so a name that is taken is a bug.
 
+use std::collections::BTreeMap;
+
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
 
@@ -14,6 +16,13 @@ pub fn counter_by(registry: &Registry, opts: Opts, label: &str, values: &[&str])
     let series = add(registry, IntCounterVec::new(opts, &[label]));
     values.iter().for_each(|value| series.with_label_values(&[value]).reset());
     series
+}
+
+/// Reads the counters that [`counter_by`] has made.
+pub fn counts_by_label(counters: &IntCounterVec) -> BTreeMap<String, u64> {
+    let families = counters.collect();
+    let series = families.iter().flat_map(|family| family.get_metric());
+    series.map(|one| (one.get_label()[0].value().to_owned(), one.get_counter().get_value() as u64)).collect()
 }
 
 pub(crate) fn histogram(registry: &Registry, opts: Opts, bounds: &[f64]) -> Histogram {

@@ -5,6 +5,7 @@ use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, SpanKind, TraceContextExt, TraceFlags, TraceId, TraceState};
 use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample};
 use prometheus::{Histogram, IntCounter, IntCounterVec, Opts, Registry};
+use tracing::Span;
 
 use crate::register::{counter, counter_by, histogram};
 
@@ -77,4 +78,10 @@ pub fn span_context(trace: &TraceContext) -> SpanContext {
         true,
         TraceState::default(),
     )
+}
+
+/// Names the first key of a request in its span. A long key is cut.
+pub fn note_key(span: &Span, key: &[u8]) {
+    const MAX_BYTES: usize = 256;
+    span.record("causeway.key", &*String::from_utf8_lossy(&key[..key.len().min(MAX_BYTES)]));
 }

@@ -107,6 +107,8 @@ pub struct RedisOptions {
     pub clients: ClientAccess,
     /// Decides which batches get a span. Without it, none does.
     pub sampler: Option<Sampler>,
+    /// Whether a span names its first key.
+    pub traces_keys: bool,
     pub metrics: Arc<RedisMetrics>,
 }
 

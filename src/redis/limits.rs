@@ -70,7 +70,7 @@ impl RedisLimits {
 /// Counts and logs the refusals by limits.
 #[derive(Debug)]
 pub(super) struct RefusalLog {
-    counts: IntCounterVec,
+    pub(super) counts: IntCounterVec,
     last_lines: Mutex<BTreeMap<&'static str, Instant>>,
 }
 

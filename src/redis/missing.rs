@@ -28,7 +28,10 @@ impl MissingNames {
             return;
         }
         log_once(&self.commands, &command, "missing commands", || {
-            tracing::warn!(command, "a Redis client sent a command that this node lacks: see docs/redis/programs.md");
+            tracing::warn!(
+                command,
+                "a Redis client sent a command that this node lacks: docs/redis/overview.md lists its commands"
+            );
         });
     }
 

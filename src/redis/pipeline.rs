@@ -165,8 +165,10 @@ impl Pipeline {
                 Err(error) => self.end(error),
             };
             bytes += step.memory_bytes();
-            let changes_parsing = |spec: &CommandSpec| spec.has(Flag::LogsOut) || spec.subscription.is_some();
-            let is_last = matches!(&step, Step::Command(command) if changes_parsing(command.spec));
+            let changes_parsing = |spec: &CommandSpec| {
+                spec.has(Flag::LogsOut) || spec.has(Flag::NamesProtocol) || spec.subscription.is_some()
+            };
+            let is_last = step.has(changes_parsing);
             steps.push(step);
             if is_last {
                 break;

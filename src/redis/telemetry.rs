@@ -1,5 +1,5 @@
-//! The metrics and spans of the Redis protocol (docs/operating/observability.md). Neither shows keys or values, and clients can't
-//! choose labels.
+//! The metrics and spans of the Redis protocol (docs/operating/observability.md). Neither shows values, and clients can't
+//! choose labels. A span names a key only with `CAUSEWAY_TRACE_KEYS`.
 //!
 //! The trace of an ordered write begins with the command's span at the client's node. Its child is a span of the same name at
 //! the primary, which has the child `commit`. Each node adds `apply`, and there is no `replicate`. A command's `error.type` is
@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use causeway_observability::register::{counter, counter_by, histogram_by};
-use causeway_observability::requests::{RequestMetrics, SECONDS, is_sampled, span_context, trace_context};
+use causeway_observability::register::{counter, counter_by, counts_by_label, histogram_by};
+use causeway_observability::requests::{RequestMetrics, SECONDS, is_sampled, note_key, span_context, trace_context};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::TraceContext;
 use opentelemetry::Context;
 use opentelemetry::trace::TraceContextExt;
-use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
 use tracing::field::{Empty, display};
 use tracing::{Span, info_span};
@@ -89,9 +88,12 @@ impl RedisMetrics {
     }
 
     pub(super) fn errors_by_code(&self) -> BTreeMap<String, u64> {
-        let families = self.errors.collect();
-        let series = families.iter().flat_map(|family| family.get_metric());
-        series.map(|it| (it.get_label()[0].value().to_owned(), it.get_counter().get_value() as u64)).collect()
+        counts_by_label(&self.errors)
+    }
+
+    /// Returns the counts of the commands that a limit has refused, by setting.
+    pub fn limit_refusals(&self) -> IntCounterVec {
+        self.refusals.counts.clone()
     }
 
     pub(super) fn count_ordered(&self, outcome: &str) {
@@ -131,7 +133,7 @@ pub(super) struct BatchTelemetry<'a> {
 
 impl<'a> BatchTelemetry<'a> {
     pub(super) fn begin(
-        RedisOptions { metrics, sampler, .. }: &'a RedisOptions,
+        RedisOptions { metrics, sampler, traces_keys, .. }: &'a RedisOptions,
         steps: &[Step],
         database: usize,
     ) -> Self {
@@ -139,6 +141,11 @@ impl<'a> BatchTelemetry<'a> {
         let Some((index, name)) = label_of(steps) else { return Self { metrics, duration: None, span: None, began } };
         let duration = metrics.durations_found[index].get_or_init(|| metrics.durations.with_label_values(&[name]));
         let span = sampler.as_ref().filter(|sampler| is_sampled(sampler, None)).map(|_| span(name, steps, database));
+        if let Some(span) = span.as_ref().filter(|_| *traces_keys)
+            && let Some(key) = steps.iter().flat_map(Step::commands).find_map(|command| command.keys().next())
+        {
+            note_key(span, key);
+        }
         Self { metrics, duration: Some(duration), span, began }
     }
 
@@ -237,5 +244,6 @@ fn span(name: &str, steps: &[Step], database: usize) -> Span {
         db.namespace = %database,
         error.type = Empty,
         causeway.dot = Empty,
+        causeway.key = Empty,
     )
 }

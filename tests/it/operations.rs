@@ -4,5 +4,6 @@ mod backup;
 mod commands;
 mod exports;
 mod findings;
+mod first_steps;
 mod metrics;
 mod processes;

@@ -64,8 +64,13 @@ impl ConfigSources {
 
     /// Returns the path of the configuration file, if there is one.
     pub(super) fn file(&self) -> Option<&OsString> {
-        let variable = self.environment.iter().find(|(name, value)| name == FILE_VARIABLE && !value.is_empty());
-        variable.map(|(_, path)| path)
+        self.variable(FILE_VARIABLE)
+    }
+
+    /// Returns `None` for a variable that is missing or empty.
+    pub(super) fn variable(&self, wanted: &str) -> Option<&OsString> {
+        let variable = self.environment.iter().find(|(name, value)| name == wanted && !value.is_empty());
+        variable.map(|(_, value)| value)
     }
 }
 
@@ -152,6 +157,11 @@ impl MergedValues {
 
     pub(super) fn is_default(&self, key: &str) -> bool {
         self.merged.get(key).is_none_or(|value| value.origin().is_none())
+    }
+
+    /// Returns a setting as it was written, without any check.
+    pub(super) fn peek_text(&self, key: &str) -> Option<String> {
+        as_text(self.merged.get(key)?)
     }
 
     pub(super) fn optional_limit(&mut self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {

@@ -62,6 +62,8 @@ pub struct Config {
     pub redis_advertise: Option<(String, u16)>,
     /// `None` if no database is ordered.
     pub ordered: Option<OrderedSettings>,
+    /// Whether the user has said which databases are ordered, be it `none`.
+    pub has_ordered_setting: bool,
     pub caches: CacheDatabases,
     /// The limit for the keys and values of all cache databases.
     pub redis_cache_max_bytes: u64,
@@ -76,11 +78,7 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Whether the node stops when its configuration file has changed.
     pub stops_on_change: bool,
-    /// The log filter, such as `info` or `causeway=debug,warn`.
-    pub log: String,
-    pub logs_json: bool,
-    /// The address of a page that shows a trace; `{trace_id}` in it stands for the trace's id.
-    pub traces_url: Option<String>,
+    pub telemetry: TelemetrySettings,
     pub console_url: Option<String>,
     pub memory: Memory,
     pub limits: Limits,
@@ -144,6 +142,24 @@ impl Config {
     pub fn account_bytes(&self) -> usize {
         self.memory.account_bytes(self.limits, self.max_result_bytes, self.max_bodies_bytes + self.max_answers_bytes)
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogStyle {
+    Short,
+    Pretty,
+    Json,
+}
+
+#[derive(Clone, Debug)]
+pub struct TelemetrySettings {
+    /// The log filter, such as `info` or `causeway=debug,warn`.
+    pub log: String,
+    pub log_style: LogStyle,
+    /// The address of a page that shows a trace; `{trace_id}` in it stands for the trace's id.
+    pub traces_url: Option<String>,
+    /// Whether the span of a request names its first key.
+    pub traces_keys: bool,
 }
 
 /// Where this node serves peers.
@@ -252,10 +268,8 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
     let memory = Memory::take(values, input.memory);
     let limits = take_limits(values, memory);
     Some(Config {
-        log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
-        logs_json: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(!input.terminal),
+        telemetry: take_telemetry(values, input),
         console_url: values.optional_text("console_url", |url| Ok(url.to_owned())).flatten(),
-        traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
         memory,
         limits,
         replication: take_replication(values, memory),
@@ -268,6 +282,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         redis_listen,
         redis_advertise,
         ordered: redis::take_ordered(values, node, redis_listen.is_some(), peers.as_deref(), caches),
+        has_ordered_setting: !values.is_default("redis_ordered"),
         caches,
         redis_cache_max_bytes: values.limit("redis_cache_max_bytes", CACHE_BYTES),
         sentinel_listen,
@@ -348,6 +363,26 @@ fn take_peer_listen(values: &mut MergedValues) -> Option<PeerListen> {
             values.invalid("peer_subnet", "that CAUSEWAY_PEER_LISTEN is set too, to ADDRESS:PORT")
         }
     }
+}
+
+fn take_telemetry(values: &mut MergedValues, input: &ConfigSources) -> TelemetrySettings {
+    let default_style = if input.terminal { LogStyle::Pretty } else { LogStyle::Json };
+    TelemetrySettings {
+        log: values.text("log", |filter| Ok(filter.to_owned())).unwrap_or_default(),
+        log_style: values.optional_text("log_format", parse::log_format).flatten().unwrap_or(default_style),
+        traces_keys: take_trace_keys(values, input),
+        traces_url: values.optional_text("traces_url", parse::traces_url).flatten(),
+    }
+}
+
+/// The URL serves docker-compose.yml: its users can send the spans elsewhere, and Compose 1.29 has no conditions.
+fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
+    let Some(url) = values.peek_text("trace_keys").filter(|text| text.contains("://")) else {
+        return values.switch("trace_keys").unwrap_or_default();
+    };
+    let collector =
+        input.variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(input.variable("OTEL_EXPORTER_OTLP_ENDPOINT"));
+    collector.is_some_and(|collector| *collector == *url)
 }
 
 fn take_event_flags(values: &mut MergedValues) -> EventFlags {

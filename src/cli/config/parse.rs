@@ -8,7 +8,7 @@ use bytesize::ByteSize;
 use causeway_protocol::types::EventFlags;
 use ipnet::IpNet;
 
-use super::PeerListen;
+use super::{LogStyle, PeerListen};
 
 /// The longest name of a cluster, or for Sentinel clients.
 const MAX_NAME_BYTES: usize = 64;
@@ -105,10 +105,11 @@ pub(super) fn event_flags(text: &str) -> ParseResult<EventFlags> {
 }
 
 /// Returns whether log lines are JSON.
-pub(super) fn log_format(text: &str) -> ParseResult<bool> {
+pub(super) fn log_format(text: &str) -> ParseResult<LogStyle> {
     match text.to_ascii_lowercase().as_str() {
-        "pretty" => Ok(false),
-        "json" => Ok(true),
-        _ => Err("pretty or json".to_owned()),
+        "short" => Ok(LogStyle::Short),
+        "pretty" => Ok(LogStyle::Pretty),
+        "json" => Ok(LogStyle::Json),
+        _ => Err("short, pretty or json".to_owned()),
     }
 }

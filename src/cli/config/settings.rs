@@ -79,10 +79,19 @@ pub(crate) const SETTINGS: &[Setting] = &[
         "1: stop when the file of CAUSEWAY_CONFIG has changed and is valid, so that a supervisor restarts the node",
     ),
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
-    setting("log_format", None, "pretty or json [default: pretty on a terminal]"),
+    setting("log_format", None, "short, pretty or json [default: pretty on a terminal]"),
     setting("incident_ms", Some("900000"), "How long an incident, such as a double pop, remains a finding"),
     setting("console_url", None, "URL at which people reach this node's console, for the log"),
-    setting("traces_url", None, "URL for the console's links to traces, with {trace_id} as a placeholder"),
+    setting(
+        "traces_url",
+        None,
+        "URL for links to traces in the console and in answers, with {trace_id} as a placeholder",
+    ),
+    setting(
+        "trace_keys",
+        Some("0"),
+        "1: the span of a request names its first key; a collector's URL: only while spans go there",
+    ),
     setting(
         "memory_bytes",
         None,

@@ -54,7 +54,7 @@ fn only_id_and_peers_are_required() {
     assert_eq!(config.listen.to_string(), "127.0.0.1:8000");
     assert_eq!(config.peer_listen, PeerListen::WithClients);
     assert_eq!(config.data_dir, PathBuf::from("causeway-data/0"));
-    assert!(config.logs_json);
+    assert_eq!(config.telemetry.log_style, LogStyle::Json);
     let limits =
         Limits { key_bytes: 8 << 10, value_bytes: 8 << 20, request_bytes: 16 << 20, entries: 250_000, siblings: 64 };
     assert_eq!(config.limits, limits);
@@ -116,7 +116,7 @@ fn config_file_sets_all_kinds_of_settings() {
     );
     let config = load(&input).unwrap();
     assert_eq!(peers(&config), [(Some(0), "http://a:1")]);
-    assert!(!config.logs_json);
+    assert_eq!(config.telemetry.log_style, LogStyle::Pretty);
     let PeerListen::Address { address, subnet: Some(subnet) } = config.peer_listen else { panic!("{config:?}") };
     assert_eq!(address.to_string(), "0.0.0.0:7000");
     assert_eq!(subnet.to_string(), "172.31.0.0/16");
@@ -175,7 +175,7 @@ fn every_problem_is_listed_at_once() {
         "CAUSEWAY_PEERS is 'zero': expected ID=http://HOST:PORT",
         "CAUSEWAY_MAX_KEY_BYTES is '1e3': expected a whole number from 1 to 65534",
         "CAUSEWAY_MAX_REQUEST_BYTES is '134217729': expected a whole number from 1024 to 134217728",
-        "CAUSEWAY_LOG_FORMAT is 'xml': expected pretty or json",
+        "CAUSEWAY_LOG_FORMAT is 'xml': expected short, pretty or json",
         "CAUSEWAY_TRACES_URL is 'http://localhost:16686/trace/': expected an http:// or https:// address with {trace_id} in it",
     ];
     assert_eq!(problems.len(), starts.len(), "{problems:#?}");

@@ -13,6 +13,7 @@ use toml_edit::{Array, DocumentMut};
 
 use super::authority::IssuedCertificate;
 use super::host::SiteHost;
+use super::own_settings::{CLIENT_PORT, OwnSettings, PEER_PORT, port_of};
 use super::plan::FilePlan;
 use super::{InitArgs, read_text, toml_list};
 use crate::comma_separated;
@@ -24,16 +25,12 @@ pub(super) const SECRET: &str = "secret";
 pub(super) const TOKENS: &str = "tokens";
 pub(super) const CA: &str = "ca.pem";
 pub(super) const CERTIFICATE: &str = "node.pem";
-const KEY: &str = "node-key.pem";
+pub(super) const KEY: &str = "node-key.pem";
 pub(super) const COMPOSE: &str = "docker-compose.yml";
 pub(super) const UNIT: &str = "causeway.service";
 
 /// The files that a node reads.
 pub(super) const NODE_FILES: [&str; 6] = [CONFIG, SECRET, TOKENS, CA, CERTIFICATE, KEY];
-
-const CLIENT_PORT: u16 = 8000;
-const PEER_PORT: u16 = 7000;
-pub(super) const REDIS_PORT: u16 = 6379;
 
 /// The content of the files that are the same in all folders.
 pub(super) struct SharedFiles {
@@ -60,7 +57,6 @@ pub(super) struct MemberSettings {
     removed: BTreeSet<u32>,
     #[serde(default, deserialize_with = "list")]
     hosts: Vec<String>,
-    listen: Option<String>,
     #[serde(default)]
     redis_ordered: Value,
     #[serde(default)]
@@ -71,6 +67,8 @@ pub(super) struct MemberSettings {
     /// The settings that the user has added, as text.
     #[serde(skip)]
     added: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub(super) own: OwnSettings,
 }
 
 /// Returns the parts of a setting. As for a node, it may be a list, a number, or a text with commas.
@@ -110,13 +108,9 @@ impl MemberSettings {
         let as_text = |value: Value| {
             if let ValueKind::Array(_) = value.kind { parts(&value).join(",") } else { value.to_string() }
         };
-        let added = file
-            .collect()?
-            .into_iter()
-            .filter(|(key, _)| is_added(key))
-            .map(|(key, value)| (key, as_text(value)))
-            .collect();
-        Ok(Self { added, ..Config::builder().add_source(file).build()?.try_deserialize()? })
+        let all = file.collect()?.into_iter().map(|(key, value)| (key, as_text(value)));
+        let (added, own) = all.partition(|(key, _)| is_added(key));
+        Ok(Self { added, own, ..Config::builder().add_source(file).build()?.try_deserialize()? })
     }
 
     fn cluster(&self) -> &str {
@@ -168,12 +162,16 @@ impl MemberSettings {
     }
 
     /// Returns the folders of new members. Their ids are above all that were ever used.
-    pub(super) fn join(&self, hosts: &[SiteHost]) -> Result<Vec<HostFolder>, CliError> {
+    pub(super) fn join(
+        &self,
+        hosts: &[SiteHost],
+        mut own_settings: impl FnMut(&SiteHost) -> OwnSettings,
+    ) -> Result<Vec<HostFolder>, CliError> {
         if self.peers.len() + hosts.len() > MAX_MEMBERS {
             return Err(CliError::Usage(format!("a cluster has at most {MAX_MEMBERS} nodes")));
         }
         let mut joined = self.clone();
-        let mut ids = Vec::new();
+        let mut folders = Vec::new();
         for host in hosts {
             if joined.members().any(|(_, member)| member == *host) {
                 return Err(CliError::Usage(format!("{host} would be a member twice: name each new host once")));
@@ -181,20 +179,16 @@ impl MemberSettings {
             let highest = joined.members().map(|(id, _)| id).chain(self.removed.iter().copied()).max();
             let id = highest.map_or(Some(0), |highest| highest.checked_add(1));
             let id = id.ok_or_else(|| CliError::Usage("the highest node id is taken: add the node by hand".into()))?;
-            joined.peers.push(peer_entry(id, host));
-            ids.push(id);
+            let settings = Self { node_id: id, hosts: Vec::new(), own: own_settings(host), ..self.clone() };
+            let folder = HostFolder { name: host.folder_name().into(), host: host.clone(), settings };
+            joined.peers.push(folder.peer_entry());
+            folders.push(folder);
         }
-        let folder = |(host, node_id): (&SiteHost, u32)| HostFolder {
-            name: host.folder_name().into(),
-            host: host.clone(),
-            settings: Self { node_id, hosts: Vec::new(), listen: None, ..joined.clone() },
-        };
-        Ok(hosts.iter().zip(ids).map(folder).collect())
+        for folder in &mut folders {
+            folder.settings.peers.clone_from(&joined.peers);
+        }
+        Ok(folders)
     }
-}
-
-fn peer_entry(id: u32, host: &SiteHost) -> String {
-    format!("{id}=https://{}", host.with_port(PEER_PORT))
 }
 
 /// Returns the id and the host of `ID=https://HOST:PORT`.
@@ -253,8 +247,17 @@ impl HostFolder {
 
     /// Returns the URL of the node for HTTP clients.
     pub(super) fn client_url(&self) -> String {
-        let port = self.settings.listen.as_ref().and_then(|listen| listen.rsplit(':').next()?.parse().ok());
-        format!("https://{}", self.host.with_port(port.unwrap_or(CLIENT_PORT)))
+        format!("https://{}", self.host.with_port(self.port("listen").unwrap_or(CLIENT_PORT)))
+    }
+
+    /// Returns the node's entry in the setting `peers`.
+    fn peer_entry(&self) -> String {
+        let port = self.port("peer_listen").or(self.port("listen")).unwrap_or(PEER_PORT);
+        format!("{}=https://{}", self.settings.node_id, self.host.with_port(port))
+    }
+
+    fn port(&self, setting: &str) -> Option<u16> {
+        port_of(self.settings.own.get(setting)?)
     }
 
     /// Returns the names for the node's certificate: its host, those for clients on that host, and the setting `hosts`.
@@ -309,9 +312,12 @@ impl HostFolder {
     }
 
     fn new_config(&self) -> String {
-        let Self { host, settings, .. } = self;
+        let settings = &self.settings;
         let peers: Vec<String> = settings.peers.iter().map(|entry| format!("    {entry:?},")).collect();
         let line = |(key, value): (&String, &String)| format!("{key} = {}\n", toml_edit::Value::from(value));
+        let lines = |keys: &[&str]| {
+            keys.iter().filter_map(|key| settings.own.get_key_value(*key)).map(line).collect::<String>()
+        };
         format!(
             include_str!("config.template"),
             added = settings.added.iter().map(line).collect::<String>(),
@@ -323,10 +329,9 @@ impl HostFolder {
             redis_cache = databases_text(&settings.redis_cache),
             redis_cache_max_bytes = settings.cache_max_bytes(),
             redis_ordered_majority = settings.redis_ordered_majority,
-            peer_listen = host.listen(PEER_PORT),
-            listen = host.listen(CLIENT_PORT),
-            redis_listen = host.listen(REDIS_PORT),
-            redis_advertise = host.with_port(REDIS_PORT),
+            listen = lines(&["peer_listen", "listen", "redis_listen"]),
+            advertise = lines(&["redis_advertise"]),
+            paths = lines(&["data_dir", "secret_file", "tokens_file", "tls_cert_file", "tls_key_file", "tls_ca_file"]),
         )
     }
 
@@ -342,7 +347,7 @@ impl HostFolder {
             toml_list::remove(peers, |entry| is_entry_of(entry, *id));
         }
         for folder in joining {
-            toml_list::push(peers, peer_entry(folder.settings.node_id, &folder.host).into(), "\n    ");
+            toml_list::push(peers, folder.peer_entry().into(), "\n    ");
         }
         if !leaving.is_empty() {
             let removed = toml_list::of_setting(document.entry("removed").or_insert(toml_edit::value(Array::new())));

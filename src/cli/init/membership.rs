@@ -1,12 +1,13 @@
 //! `--add`, `--remove` and `--replace`: changes the members in all folders, and prints the steps that bring the change to the hosts.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::authority::ClusterAuthority;
 use super::folder::{CA, CONFIG, HostFolder, SECRET, SharedFiles, TOKENS};
 use super::host::SiteHost;
 use super::plan::FilePlan;
-use super::{CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, read_text, shell_word};
+use super::{CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, own_settings, read_text, shell_word};
 use crate::failure::CliError;
 use crate::output;
 
@@ -30,7 +31,8 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     }
     settings.check_folders(dir, &staying)?;
     let left_out = settings.keep_common(&staying);
-    let new = settings.join(joining)?;
+    let mut unclear = BTreeSet::new();
+    let new = settings.join(joining, |host| own_settings::like_members(host, &staying, &mut unclear))?;
     if settings.redis_ordered_majority != 0 && settings.member_count() + new.len() < MIN_MAJORITY_HOSTS {
         return Err(CliError::Usage(format!(
             "redis_ordered_majority needs {MIN_MAJORITY_HOSTS} hosts: use --replace, or set it to 0 in each folder first"
@@ -53,6 +55,11 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     for setting in left_out.iter().filter(|_| !new.is_empty()) {
         output::note(format_args!(
             "the hosts have their own values for {setting}: add one to each new folder that needs it"
+        ));
+    }
+    for setting in unclear {
+        output::note(format_args!(
+            "the hosts have their own values for {setting}, and each new folder has the default: change it before you start that node"
         ));
     }
     output::line("The hosts have not changed yet. Take these steps in this order:")?;

@@ -8,6 +8,7 @@ mod client_env;
 mod folder;
 mod host;
 mod membership;
+mod own_settings;
 mod plan;
 mod toml_list;
 
@@ -21,8 +22,9 @@ use causeway_util::text;
 use clap::Args;
 
 use self::authority::ClusterAuthority;
-use self::folder::{CA, COMPOSE, HostFolder, MemberSettings, NODE_FILES, REDIS_PORT, SharedFiles};
+use self::folder::{CA, COMPOSE, HostFolder, MemberSettings, NODE_FILES, SharedFiles};
 use self::host::SiteHost;
+use self::own_settings::REDIS_PORT;
 use self::plan::FilePlan;
 use super::config::CACHE_BYTES;
 use super::failure::CliError;
@@ -35,6 +37,9 @@ const CLIENT_ENV: &str = "client.env";
 
 /// With fewer members, a majority needs every node.
 const MIN_MAJORITY_HOSTS: usize = 3;
+
+/// What people type after a flag that takes no value.
+const SWITCH_VALUES: [&str; 6] = ["true", "false", "yes", "no", "on", "off"];
 
 const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to the ordered databases, and ids can repeat.\n\
      For ids, locks and queues, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
@@ -103,6 +108,13 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
         return install(folder, &init.dir);
     }
     let hosts = SiteHost::parse_all(&init.hosts).map_err(CliError::Usage)?;
+    if let Some(word) = hosts.iter().map(SiteHost::to_string).find(|name| SWITCH_VALUES.contains(&&**name))
+        && (init.ordered_majority || init.add)
+    {
+        return Err(CliError::Usage(format!(
+            "'{word}' would become a host: --ordered-majority and --add take no value"
+        )));
+    }
     if init.renew {
         renew(init, &hosts)
     } else if hosts.is_empty() {
@@ -149,7 +161,7 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     plan.create(CA, &ca);
     plan.create(CA_KEY, authority.key_pem());
     plan.create(ADMIN_TOKEN, admin + "\n");
-    let folders = MemberSettings::new_cluster(init).join(hosts)?;
+    let folders = MemberSettings::new_cluster(init).join(hosts, own_settings::defaults)?;
     plan.create(CLIENT_ENV, client_env::new(dir, &folders)?);
     let shared = SharedFiles { ca, secret, tokens: line + "\n" };
     for folder in &folders {

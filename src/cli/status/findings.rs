@@ -20,6 +20,7 @@ struct StatusFinding {
     kind: String,
     severity: String,
     message: String,
+    detail: Option<String>,
     effect: String,
     remedy: String,
     keys: Vec<String>,
@@ -28,12 +29,14 @@ struct StatusFinding {
 }
 
 impl FindingsAnswer {
-    /// Fails if there is any finding.
-    pub(super) fn check(&self) -> Result<(), CliError> {
-        if self.findings.is_empty() {
+    /// Fails if there is a finding of another kind than the ignored ones.
+    pub(super) fn check(&self, ignored: &[String]) -> Result<(), CliError> {
+        let counts = |kind: &&String| !ignored.iter().any(|ignored| ignored.trim().eq_ignore_ascii_case(kind));
+        let kinds = self.findings.iter().map(|finding| &finding.kind).filter(counts);
+        let kinds = Vec::from_iter(kinds.map(|kind| shown(kind)));
+        if kinds.is_empty() {
             return Ok(());
         }
-        let kinds = Vec::from_iter(self.findings.iter().map(|finding| shown(&finding.kind)));
         let count = counted(kinds.len() as u64, "finding");
         Err(CliError::Negative(format!("the cluster has {count}: {}", kinds.join(", "))))
     }
@@ -60,7 +63,8 @@ impl StatusFinding {
             heading += &format!(", began {age} ago");
         }
         let mut lines = vec![heading];
-        for (label, text) in [("", &self.message), ("  effect:", &self.effect), ("  remedy:", &self.remedy)] {
+        let texts = [("", &self.message), ("  effect:", &self.effect), ("  remedy:", &self.remedy)];
+        for (label, text) in texts.into_iter().chain(self.detail.iter().map(|detail| ("  detail:", detail))) {
             lines.extend(labelled(label, wrapped(&escaped(text), columns - LABEL_COLUMNS)));
         }
         lines.extend(labelled("  keys:", self.keys.iter().map(|key| shown(key)).collect()));
@@ -123,6 +127,6 @@ WARNING   conflicts
   effect: E.
   remedy: R.";
         assert_eq!(anstream::adapter::strip_str(&answer.shown(30)).to_string(), expected);
-        assert_eq!(answer.check().unwrap_err().to_string(), "the cluster has 2 findings: double-pops, conflicts");
+        assert_eq!(answer.check(&[]).unwrap_err().to_string(), "the cluster has 2 findings: double-pops, conflicts");
     }
 }

@@ -28,6 +28,9 @@ pub struct StatusArgs {
     /// Exits with 1 if there is any finding
     #[arg(long, conflicts_with = "watch")]
     check: bool,
+    /// Lets --check pass in spite of findings of these kinds, such as conflicts
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', requires = "check")]
+    ignore: Vec<String>,
     /// Prints the nodes' reports in JSON, without the findings; with --watch, one line for each change
     #[arg(long)]
     json: bool,
@@ -52,7 +55,7 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
     };
     // A closed output counts as a success, which must not hide a finding.
     if status.check {
-        findings?.check()?;
+        findings?.check(&status.ignore)?;
     }
     printed
 }

@@ -37,9 +37,10 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         answers,
     };
     Router::new()
-        .route(routes::LIVEZ, get(monitoring::live))
-        .route(routes::READYZ, get(monitoring::ready))
-        .route(routes::READYZ_STRICT, get(monitoring::strictly_ready))
+        // HAProxy's health check sends `OPTIONS`, unless its configuration names a method.
+        .route(routes::LIVEZ, get(monitoring::live).options(monitoring::live))
+        .route(routes::READYZ, get(monitoring::ready).options(monitoring::ready))
+        .route(routes::READYZ_STRICT, get(monitoring::strictly_ready).options(monitoring::strictly_ready))
         .route(routes::METRICS, get(monitoring::metrics))
         .route(routes::BACKUP, get(backup::backup))
         .route(routes::FINGERPRINT, get(fingerprint::fingerprint))

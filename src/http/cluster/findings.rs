@@ -42,9 +42,12 @@ struct FindingView {
     #[schema(required)]
     database: Option<u32>,
     message: String,
+    /// An error that helps to find the cause; mostly `null`.
+    #[schema(required)]
+    detail: Option<String>,
     /// What it does to clients.
     effect: &'static str,
-    remedy: &'static str,
+    remedy: String,
     /// Up to five examples. Keys that the token may not read are left out, as are those over 512 bytes.
     keys: Vec<String>,
     /// How often the nodes have noticed an incident, or the number of keys with a conflict.
@@ -57,15 +60,16 @@ struct FindingView {
 
 impl FindingView {
     fn new(finding: Finding, access: &KeyAccess) -> Self {
-        let Finding { kind, nodes, database, message, keys, count, since_ms } = finding;
+        let Finding { kind, nodes, database, message, detail, remedy, keys, count, since_ms } = finding;
         Self {
             kind: kind.name(),
             severity: kind.severity().name(),
             nodes,
             database,
             message,
+            detail,
             effect: kind.effect(),
-            remedy: kind.remedy(),
+            remedy,
             keys: keys.into_iter().filter(|key| access.may_read(key)).collect(),
             count,
             since: since_ms.map(|ms| time(WallMs(ms))),

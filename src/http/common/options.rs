@@ -67,8 +67,10 @@ pub struct HttpOptions {
     pub stopping: Option<watch::Receiver<bool>>,
     /// The source revision that this program was built from, if known.
     pub revision: Option<&'static str>,
-    /// The URL of a trace, for the console. `{trace_id}` in it stands for the trace's id.
+    /// The URL of a trace, for the console and the answers to writes. `{trace_id}` in it stands for the trace's id.
     pub traces_url: Option<String>,
+    /// Whether a span names its first key.
+    pub traces_keys: bool,
     /// Which of several siblings a read shows if the request does not say.
     pub resolve: Resolve,
     /// The host names that the node answers to.
@@ -97,6 +99,7 @@ impl Default for HttpOptions {
             stopping: None,
             revision: None,
             traces_url: None,
+            traces_keys: false,
             resolve: Resolve::Arrival,
             hosts: AllowedHosts::default(),
             clients: ClientAccess::default(),

@@ -5,7 +5,9 @@
 
 mod kind;
 
-use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONNECTION, HeaderName, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderName, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
 use causeway_node::{ContextNotReached, DiskReserveReached, Draining, SubmitError};
@@ -17,7 +19,7 @@ pub(crate) use kind::Kind;
 use problem_details::ProblemDetails;
 use serde_json::{Map, Value};
 
-use super::spans;
+use super::{spans, view};
 
 impl Kind {
     /// Returns the setting on which such a refusal depends, if it is always the same.
@@ -139,7 +141,8 @@ impl IntoResponse for Problem {
             .with_status(status)
             .with_detail(detail)
             .with_extensions(members);
-        let mut response = details.into_response();
+        let mut response =
+            (status, [(CONTENT_TYPE, "application/problem+json")], view::json_line(&details)).into_response();
         let headers = response.headers_mut();
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         headers.extend(kind.header());

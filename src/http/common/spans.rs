@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method};
 use axum::response::Response;
-use causeway_observability::requests::{is_sampled, trace_context};
+use causeway_observability::requests::{self, is_sampled, trace_context};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::TraceContext;
 use futures_util::future::Either;
@@ -21,6 +21,7 @@ use tracing::{Instrument, Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use super::RouteService;
+use super::options::HttpOptions;
 use super::routes::{self, PATHS};
 
 /// The header that names a client's trace.
@@ -70,6 +71,7 @@ impl Tracing {
             url.scheme = self.scheme,
             error.type = Empty,
             causeway.dot = Empty,
+            causeway.key = Empty,
         );
         if let Some(parent) = parent {
             // This fails if nothing collects spans.
@@ -118,6 +120,13 @@ pub(crate) fn of_write(headers: &HeaderMap) -> Option<TraceContext> {
 /// Records the dot of the request's write in its span.
 pub(crate) fn note_dot(dot: Dot) {
     Span::current().record("causeway.dot", display(dot));
+}
+
+/// Records the first key of the request in its span, if the operator has allowed that.
+pub(crate) fn note_key(options: &HttpOptions, key: Option<&str>) {
+    if let Some(key) = key.filter(|_| options.traces_keys) {
+        requests::note_key(&Span::current(), key.as_bytes());
+    }
 }
 
 /// Returns the id of the current request's trace, if it has one.

@@ -125,7 +125,7 @@ struct SiblingView {
     /// If the key has several siblings: whether Redis clients see this one, alone or merged with others; missing if they don't.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     redis: bool,
-    /// The name of the write.
+    /// The id of the write.
     dot: String,
     /// The node that accepted the write, or 4294967295 for a write that the consensus group has ordered.
     node: u32,
@@ -275,10 +275,17 @@ pub(crate) fn trace_id(trace: Option<TraceContext>) -> Option<String> {
     Some(format!("{:032x}", u128::from_be_bytes(trace.trace_id)))
 }
 
+/// Returns JSON with a final newline, so that answers don't run together in a terminal.
+pub(crate) fn json_line(body: &impl Serialize) -> Vec<u8> {
+    let mut bytes = serde_json::to_vec(body).expect("text, numbers, lists and maps by text become JSON");
+    bytes.reserve_exact(1);
+    bytes.push(b'\n');
+    bytes
+}
+
 /// Returns an answer with a JSON body that must not be cached.
 pub(crate) fn json(body: &impl Serialize) -> Response {
-    let bytes = serde_json::to_vec(body).expect("text, numbers, lists and maps by text become JSON");
-    let mut response = Response::new(bytes.into());
+    let mut response = Response::new(json_line(body).into());
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
     response

@@ -91,7 +91,7 @@ pub fn router() -> Router {
     });
     routes.method_not_allowed_fallback(async || {
         let headers = [(CONTENT_TYPE, "application/problem+json"), (CACHE_CONTROL, "no-store"), (ALLOW, "GET,HEAD")];
-        (StatusCode::METHOD_NOT_ALLOWED, headers, WRONG_METHOD)
+        (StatusCode::METHOD_NOT_ALLOWED, headers, format!("{WRONG_METHOD}\n"))
     })
 }
 

@@ -25,7 +25,7 @@ use crate::common::{body, query};
 /// The outcome of one request to delete a prefix.
 #[derive(Serialize, ToSchema)]
 struct DeletedPrefix<'a> {
-    /// The name of the write; `null` if there was nothing to delete.
+    /// The id of the write; `null` if there was nothing to delete.
     #[schema(required)]
     dot: Option<String>,
     context: &'a str,

@@ -17,10 +17,10 @@ use crate::common::encoding::Encoding;
 use crate::common::headers::{self, CAUSAL_CONTEXT, CAUSEWAY_SIBLINGS, JSON};
 use crate::common::params::{Base64Values, IfNoneMatch, SessionHeaders};
 use crate::common::problem::{self, Kind, Problem};
-use crate::common::query;
 use crate::common::refusals::refusals;
 use crate::common::values::{ValueReader, has_collection};
 use crate::common::view::{self, KeySiblings, NO_STORE, Resolve};
+use crate::common::{query, spans};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -113,6 +113,7 @@ pub(super) async fn answer(
     query: ReadQuery,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
+    spans::note_key(&state.options, Some(key));
     let session = RequestSession::of(headers, &state.options)?;
     session.reached(&state.node).await?;
     let SessionState { catching_up, snapshot, context } = session.state(state, ReadScope::Key(key)).await?;
@@ -184,7 +185,7 @@ impl KeyRead<'_> {
             _ if is_json => {
                 let key = reader.siblings(key.into(), siblings, query.resolve, query.encoding)?;
                 let all = AllSiblings { key: key.expect("the first value always fits"), context };
-                (serde_json::to_vec(&all).expect("text, numbers and lists become JSON").into(), JSON)
+                (view::json_line(&all).into(), JSON)
             }
             ShownValue::String(ByteString::Text(_)) | ShownValue::Counter(_) | ShownValue::Float(_) => {
                 (body_of(&shown.value), TEXT)

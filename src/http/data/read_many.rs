@@ -19,7 +19,7 @@ use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::values::ValueReader;
 use crate::common::view::{self, KeySiblings, Resolve};
-use crate::common::{body, json, query};
+use crate::common::{body, json, query, spans};
 
 /// One value for each key; with `resolve=all`, all siblings.
 // One type for both forms: generated clients can't distinguish two that differ only in what is required.
@@ -84,6 +84,7 @@ pub(super) async fn read_many(State(state): SharedDataState, request: Request) -
     let text = body::json(&state.options, request).await?;
     let keys = json::keys(&text.as_str()?, &state.options.limits)?;
     keys.iter().try_for_each(|key| access.to_key(key))?;
+    spans::note_key(&state.options, keys.first().map(|key| &**key));
     let _held = text.made_into(keys.len())?;
     session.reached(&state.node).await?;
 

@@ -69,12 +69,17 @@ refusals!(
         ("key" = Option<String>, Query, description = "Only this key; not together with `prefix`", min_length = 1),
         ("collections" = Option<String>, Query, pattern = "^(whole|count)$",
             description = "`count`: an event has the number of a collection's elements, and not its contents. The default is `whole`"),
+        ("latest" = Option<u16>, Query, maximum = 65535,
+            description = "Without a cursor, begin so many writes back, as far as the log has them. Writes to other keys count, too"),
     ),
     responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),
 )]
 pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
-    let [prefix, key, after, collections] =
-        query::params(request.uri().query(), ["prefix", "key", "after", "collections"])?;
+    let [prefix, key, after, collections, latest] =
+        query::params(request.uri().query(), ["prefix", "key", "after", "collections", "latest"])?;
+    let latest = latest.as_deref().map_or(Ok(0), |text| {
+        text.parse::<u16>().map_err(|_| query::bad_value("latest", text, "a number from 0 to 65535"))
+    })?;
     let detail = CollectionDetail::parse(collections.as_deref())?;
     let keys = watched_keys(prefix.as_deref(), key.as_deref(), &KeyAccess::of(request.extensions()))?;
     let given = Cursor::given(request.headers(), after.as_deref())?;
@@ -85,7 +90,10 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
     let view = current(&state.node).await?;
     let cursor = match given {
         Some(given) => resumed(&state, given).await?.ok_or_else(gone)?,
-        None => cursor_at(&state, view.position).await?,
+        None => {
+            let logged = view.position.saturating_sub(state.node.disk().log_start());
+            cursor_at(&state, view.position - logged.min(latest.into())).await?
+        }
     };
 
     state.node.views().until_synced(view.position).await;

@@ -15,11 +15,13 @@ use causeway_protocol::types::key_name::database_of;
 use causeway_protocol::types::{Change, Key};
 use causeway_util::budget::Lease;
 use serde::Serialize;
+use tracing::Span;
 use utoipa::ToSchema;
 
 use super::DataState;
 use super::session::RequestSession;
 use crate::common::body;
+use crate::common::options::HttpOptions;
 use crate::common::problem::{Kind, Problem};
 use crate::common::{headers, query, spans, view};
 
@@ -72,6 +74,7 @@ impl<'a> WriteRequest<'a> {
     /// Waits for the client's context, writes, and waits for acknowledgements. `held` counts the memory of the entries.
     pub(super) async fn submit(self, entries: Vec<(Key, Change)>, held: Lease) -> Result<WriteOutcome, Problem> {
         let DataState { node, options, .. } = self.state;
+        spans::note_key(options, entries.first().map(|(key, _)| &**key));
         self.session.reached(node).await?;
         let has_touches = entries.iter().any(|(_, change)| matches!(change, Change::Touch(_)));
         let context = &self.session.context;
@@ -110,8 +113,15 @@ impl<'a> WriteRequest<'a> {
             results,
             has_touches,
             warning,
+            trace_url: trace_url(options, self.trace.filter(|_| !replayed)),
         })
     }
+}
+
+/// Returns the page that shows a trace, if this node records it.
+fn trace_url(options: &HttpOptions, trace: Option<TraceContext>) -> Option<String> {
+    let url = options.traces_url.as_ref().filter(|_| !Span::current().is_disabled())?;
+    Some(url.replace("{trace_id}", &view::trace_id(trace)?))
 }
 
 /// Returns the first key of each ordered database that the entries write to.
@@ -144,13 +154,14 @@ pub(super) struct WriteOutcome {
     results: Option<Arc<WriteResults>>,
     has_touches: bool,
     pub(super) warning: Option<&'static str>,
+    trace_url: Option<String>,
 }
 
 /// A write that is durable on this node.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Written)]
 pub(super) struct WriteAnswer<'a> {
-    /// The name of the write.
+    /// The id of the write.
     dot: String,
     context: &'a str,
     /// The ids of the nodes that are known to have the write on disk, in ascending order.
@@ -167,6 +178,10 @@ pub(super) struct WriteAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     warning: Option<&'static str>,
+    /// The page that shows the write's trace; only with `CAUSEWAY_TRACES_URL`, and if the trace is recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    trace_url: Option<&'a str>,
 }
 
 impl WriteOutcome {
@@ -183,6 +198,7 @@ impl WriteOutcome {
             values: sums.map(|sums| sums.iter().map(|(key, sum)| (&**key, sum.to_string())).collect()),
             missing: results.filter(|_| self.has_touches).map(|results| &*results.missing),
             warning: self.warning,
+            trace_url: self.trace_url.as_deref(),
         })
     }
 

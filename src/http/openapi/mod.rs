@@ -31,7 +31,7 @@ use crate::common::headers::{self, JSON};
 use crate::common::options::HttpOptions;
 use crate::common::params::IfNoneMatch;
 use crate::common::problem::Problem;
-use crate::common::view::NO_STORE;
+use crate::common::view::{NO_STORE, json_line};
 use crate::common::{query, refusals, routes};
 use crate::data::{delete_prefix, elements, groups, key, keys, read, read_many, set, watch};
 
@@ -102,8 +102,7 @@ impl Document {
     /// Makes the document of a node with these limits, in a cluster of `members` nodes.
     fn new(options: &HttpOptions, members: usize) -> Self {
         let document = whole(bounds::schemas(&options.limits, members));
-        let bytes = serde_json::to_vec(&TextFirst(&document)).expect("a document has text as keys");
-        let bytes = Bytes::from(bytes);
+        let bytes = Bytes::from(json_line(&TextFirst(&document)));
         Self { etag: headers::etag(&bytes), bytes }
     }
 }

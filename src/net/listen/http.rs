@@ -52,8 +52,8 @@ impl WireProtocol for Http {
         };
         format!(
             "HTTP/1.1 {status}\r\ncontent-type: application/problem+json\r\n{header}cache-control: no-store\r\n\
-             connection: close\r\ncontent-length: {}\r\n\r\n{problem}",
-            problem.len()
+             connection: close\r\ncontent-length: {}\r\n\r\n{problem}\n",
+            problem.len() + 1
         )
     }
 

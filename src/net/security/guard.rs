@@ -65,6 +65,11 @@ impl PeerGuard {
         Self(Arc::new(GuardInner { gate: RequestVerifier::new(keys, boot), refusals, logged: Mutex::default() }))
     }
 
+    /// Returns the counts of refused requests, by [reason](RejectReason::reason).
+    pub fn refusals(&self) -> IntCounterVec {
+        self.0.refusals.clone()
+    }
+
     fn admit(&self, request: &Request) -> Result<(VerifiedRequest, Option<Challenge>), RejectedRequest> {
         let header = match request.headers().get(auth::HEADER).map(HeaderValue::to_str) {
             None => None,
@@ -126,9 +131,9 @@ fn from_a_page() -> Response {
     as_problem(StatusCode::FORBIDDEN, PROBLEM)
 }
 
-fn as_problem(status: StatusCode, problem: impl Into<Body>) -> Response {
+fn as_problem(status: StatusCode, problem: impl Into<String>) -> Response {
     let headers = [(CONTENT_TYPE, "application/problem+json"), (CACHE_CONTROL, "no-store")];
-    (status, headers, problem.into()).into_response()
+    (status, headers, problem.into() + "\n").into_response()
 }
 
 /// Passes a request on or refuses it, and signs the answer.

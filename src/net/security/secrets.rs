@@ -20,7 +20,7 @@ use causeway_util::text;
 use prometheus::{IntGauge, Registry, register_int_gauge_with_registry};
 pub use provide::{SecretOrigin, new_secret, provide, write_atomically};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-pub use tls::{TlsFiles, clean_pem, read_tls, start_tls};
+pub use tls::{ExpiryMetrics, TlsFiles, clean_pem, read_tls, start_tls};
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -149,29 +149,47 @@ struct FileWatch {
     logged_error: Option<String>,
 }
 
+/// The state of the watched files, for metrics and findings. Cheap to clone.
+#[derive(Clone)]
+pub struct FileGauges {
+    pub invalid_secrets: IntGauge,
+    pub invalid_tokens: IntGauge,
+    pub invalid_tls: IntGauge,
+    pub expiry: ExpiryMetrics,
+}
+
+impl FileGauges {
+    pub fn register(registry: &Registry) -> Self {
+        Self {
+            invalid_secrets: invalid_gauge("causeway_secret_file_bad", "the cluster's secrets", registry),
+            invalid_tokens: invalid_gauge("causeway_tokens_file_bad", "the tokens of clients", registry),
+            invalid_tls: invalid_gauge("causeway_tls_files_bad", "a certificate or key", registry),
+            expiry: ExpiryMetrics::register(registry),
+        }
+    }
+}
+
 /// Returns the keys of a node. They come from the secrets that its file had at the start, and change with the file
 /// for as long as the current runtime lasts.
-pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, registry: &Registry) -> SharedKeyring {
-    let invalid_gauge = invalid_gauge("causeway_secret_file_bad", "the cluster's secrets", registry);
+pub fn start(file: Option<(PathBuf, Secrets)>, cluster: &str, gauges: &FileGauges) -> SharedKeyring {
     let Some((path, secrets)) = file else { return SharedKeyring::default() };
     let keyring = Keyring::new(&secrets, cluster);
     log_keys("this cluster has secrets", &keyring);
     let keys = SharedKeyring::new(keyring);
-    let watch = FileWatch::of_secrets(path, cluster, keys.clone(), secrets, invalid_gauge);
+    let watch = FileWatch::of_secrets(path, cluster, keys.clone(), secrets, gauges.invalid_secrets.clone());
     tokio::spawn(watched("the reload of secrets", watch.run()));
     keys
 }
 
 /// Returns which clients a node admits. The tokens change with their file, as in [`start`].
-pub fn start_tokens(file: Option<(PathBuf, Tokens)>, registry: &Registry) -> ClientAccess {
-    let invalid_gauge = invalid_gauge("causeway_tokens_file_bad", "the tokens of clients", registry);
+pub fn start_tokens(file: Option<(PathBuf, Tokens)>, gauges: &FileGauges) -> ClientAccess {
     let Some((path, tokens)) = file else { return ClientAccess::default() };
     log_tokens("clients need a token", &tokens);
     let clients = ClientAccess::with(tokens.clone());
     let paths = vec![path.clone()];
     let active = clients.clone();
     let read = move || read_tokens(&path).map_err(|why| InvalidFile::new(Role::Tokens, &path, why));
-    let watch = FileWatch::new(paths, tokens, invalid_gauge, read, move |tokens| {
+    let watch = FileWatch::new(paths, tokens, gauges.invalid_tokens.clone(), read, move |tokens| {
         log_tokens("the tokens of clients were reloaded", tokens);
         active.replace(tokens.clone());
     });
@@ -295,7 +313,7 @@ fn log_tokens(what: &str, tokens: &Tokens) {
 fn log_keys(what: &str, keyring: &Keyring) {
     let keys = keyring.ids().map(|id| id.to_string()).collect::<Vec<_>>().join(",");
     let signing = keyring.signing_id().map_or_else(|| "none".to_owned(), |id| id.to_string());
-    tracing::info!(keys, signing, "{what}: this node signs with {signing} and accepts {keys}");
+    tracing::info!(keys, signing, "{what}: this node signs with {signing} and accepts {keys} (fingerprints)");
     if keyring.accepts_unsigned {
         tracing::warn!(
             "the file with the cluster's secrets has a line 'none': until you remove it, this node accepts unsigned \

@@ -41,7 +41,7 @@ macro_rules! kinds {
                 match self { $(Self::$kind => $effect),* }
             }
 
-            pub fn remedy(self) -> &'static str {
+            fn remedy(self) -> &'static str {
                 match self { $(Self::$kind => $remedy),* }
             }
         }
@@ -67,18 +67,21 @@ kinds! {
     Damage "damage" Critical
         "Reads of damaged keys fail at that node until a peer has sent a good copy."
         "Start or connect a peer without damage. If there is none, restore a backup."
+    OrderedSettingMissing "ordered-setting-missing" Critical
+        "Ids, locks and jobs can repeat."
+        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY and CAUSEWAY_REDIS_CACHE as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no database should be ordered, set CAUSEWAY_REDIS_ORDERED=none."
     Unreachable "unreachable" Critical
-        "Writes take another way, or wait until the link is back. Keys that clients write on both sides can get several values."
-        "Start the node, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."
+        "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get several values."
+        "Start the peer, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."
     GroupBlocked "group-blocked" Critical
         "The node does not vote, or finds no primary for the ordered databases, even if all links work."
         "Do what the message says."
     NoMajority "no-majority" Critical
-        "The node refuses writes to ordered databases. Reads, HTTP and the other databases still work."
-        "Start or connect nodes until most voters reach each other."
+        "The node refuses writes to ordered databases. Reads, HTTP and the other databases need no majority."
+        "Start or connect nodes until most voters reach each other. If half of them or more are gone for good, follow docs/redis/recovery.md."
     WritingApart "writing-apart" Critical
         "Ids, locks and jobs can repeat."
-        "Connect the nodes. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
+        "Connect the nodes. If half of them or more are gone for good, follow docs/redis/recovery.md. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes."
     ConcurrentOrderedWrites "concurrent-ordered-writes" Critical
         "An id, a lock or a job may have been given twice."
         "Check the keys that the nodes' logs name. Set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 on all nodes. If they have it, two groups have written: keep removed hosts from starting."
@@ -86,7 +89,7 @@ kinds! {
         "Jobs may have run twice."
         "Keep queues in an ordered database (CAUSEWAY_REDIS_ORDERED) with the majority setting."
     LostUpdates "lost-updates" Critical
-        "Readers see only one of the changes."
+        "Readers see only one of the changes, or a mixture of two collections."
         "Write such a key at one node, or keep it in an ordered database (CAUSEWAY_REDIS_ORDERED)."
     DuplicateId "duplicate-id" Warning
         "The writes of both processes are kept, but clients of one of them may read stale data."
@@ -116,7 +119,7 @@ kinds! {
         "Reads at the node lack older writes until the transfer ends."
         "Wait."
     ReplicationLags "replication-lags" Warning
-        "Reads at the node are stale, and writes that wait for it time out."
+        "Reads at the node are stale, and writes that wait for it time out. Ordered writes can wait at both ends of the link."
         "Check the disk of the node that lacks the writes, and the network to it. Or write less."
     DeliveryBufferFull "delivery-buffer-full" Warning
         "Reads at the node are stale. Its peers send the writes again later."
@@ -134,8 +137,8 @@ kinds! {
         "HTTP writes bypass the order, so they can take a held lock or repeat an id."
         "Write these keys over the Redis protocol. Keep the keys of HTTP clients in a database that is not ordered."
     VoterLags "voter-lags" Warning
-        "Ordered writes go on, but survive fewer further failures."
-        "Check the node's links, disk and log. Replace it if it is gone for good."
+        "Ordered writes at that node can wait or fail. At the others they go on, but survive fewer further failures."
+        "After a partition, wait until the nodes have exchanged their writes. Otherwise check the node's links, disk and log. Replace it if it is gone for good."
     GroupAtRisk "group-at-risk" Warning
         "Ordered writes can pause, or locks can expire at the wrong time."
         "Synchronize the clocks, or put the nodes nearer to each other, as the message says."
@@ -179,8 +182,26 @@ kinds! {
         "Some traces are incomplete. Clients are not affected."
         "Start the trace collector, or lower OTEL_TRACES_SAMPLER_ARG."
     Conflicts "conflicts" Warning
-        "All values are kept, but a plain read shows only one."
-        "Choose a value in the console, or write the key again. In an ordered database, write it with a Redis client."
+        "All values are kept, but a plain HTTP read shows only one, which can differ between nodes."
+        "Redis clients already see the newest value at every node, and need nothing. For HTTP clients, choose a value in the console, or write the key again. In an ordered database, write it with a Redis client."
+}
+
+impl FindingKind {
+    /// Returns the remedy for a cluster with so many members. A node with the majority setting does not start with fewer than three.
+    pub(super) fn remedy_in(self, members: usize, needs_majority: bool) -> String {
+        let condition = match self {
+            Self::WritingApart | Self::WroteApart | Self::ConcurrentOrderedWrites | Self::DoublePops if members < 3 => {
+                " The majority setting needs three nodes, so add a third one first."
+            }
+            Self::Removed | Self::Unreachable | Self::GroupBlocked | Self::Draining
+                if members == 3 && needs_majority =>
+            {
+                " The majority setting needs three nodes, so list a new node for each that you remove."
+            }
+            _ => "",
+        };
+        [self.remedy(), condition].concat()
+    }
 }
 
 #[cfg(test)]

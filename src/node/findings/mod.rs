@@ -11,6 +11,7 @@ mod incidents;
 mod kind;
 mod own;
 mod reported;
+mod unreachable;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -42,14 +43,28 @@ pub struct Finding {
     pub database: Option<u32>,
     /// Describes the fault in whole sentences. It names no key, because the reader's token may not cover that key.
     pub message: String,
+    /// An error that helps to find the cause.
+    pub detail: Option<String>,
+    pub remedy: String,
     pub keys: Vec<String>,
     pub count: Option<u64>,
     pub since_ms: Option<u64>,
 }
 
 impl Finding {
-    fn new(kind: FindingKind, nodes: Vec<u32>, message: String) -> Self {
-        Self { kind, nodes, database: None, message, keys: Vec::new(), count: None, since_ms: None }
+    /// Returns a finding without a remedy, which depends on the cluster.
+    pub fn new(kind: FindingKind, nodes: Vec<u32>, message: String) -> Self {
+        Self {
+            kind,
+            nodes,
+            database: None,
+            message,
+            detail: None,
+            remedy: String::new(),
+            keys: Vec::new(),
+            count: None,
+            since_ms: None,
+        }
     }
 }
 
@@ -57,6 +72,10 @@ impl FindingKind {
     /// Returns a symptom of this kind. The text completes a sentence that begins with "At node 1, ".
     pub fn at(self, node: u32, text: impl Into<String>) -> Symptom {
         Symptom { kind: self.name().to_owned(), node, text: text.into(), ..Symptom::default() }
+    }
+
+    fn of(symptom: &Symptom) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.name() == symptom.kind)
     }
 
     fn is_in(self, report: &NodeReport) -> bool {
@@ -75,11 +94,12 @@ pub(super) struct FindingSources {
     pub(super) shared_settings: BTreeMap<String, String>,
     checked: Mutex<Vec<Symptom>>,
     conflicts: Mutex<ConflictCounter>,
+    last_kinds: Mutex<Vec<FindingKind>>,
 }
 
 impl FindingSources {
     pub(super) fn new(shared_settings: BTreeMap<String, String>) -> Self {
-        Self { shared_settings, checked: Mutex::default(), conflicts: Mutex::default() }
+        Self { shared_settings, checked: Mutex::default(), conflicts: Mutex::default(), last_kinds: Mutex::default() }
     }
 }
 
@@ -93,7 +113,17 @@ impl Inspector {
         let mut findings = verdict::judge(&own, &current, wall_now());
         findings.extend(self.node.shared.findings.conflicts.lock().findings(&self.node));
         findings.sort_by_key(|finding| (finding.kind.severity(), finding.kind));
+        let needs_majority = own.ordered.is_some_and(|ordered| ordered.needs_majority);
+        for finding in &mut findings {
+            finding.remedy = finding.kind.remedy_in(self.node.members().count, needs_majority);
+        }
+        *self.node.shared.findings.last_kinds.lock() = findings.iter().map(|finding| finding.kind).collect();
         Ok(findings)
+    }
+
+    /// Returns the kind of each of the last [`findings`](Self::findings), without a read from the disk.
+    pub fn last_finding_kinds(&self) -> Vec<FindingKind> {
+        self.node.shared.findings.last_kinds.lock().clone()
     }
 
     /// Returns the recent reports of the peers that this node reaches.

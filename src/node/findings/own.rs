@@ -26,6 +26,10 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
         let since_ms = wall_now().0.checked_sub(waited.as_millis() as u64);
         symptoms.push(Symptom { since_ms, ..FindingKind::DiskStalled.at(own, text) });
     }
+    if node.ordering().lacks_setting() {
+        let text = "databases that were ordered are local, because CAUSEWAY_REDIS_ORDERED is no longer set";
+        symptoms.push(FindingKind::OrderedSettingMissing.at(own, text));
+    }
     if view.out_of_incarnations {
         let text = "the id has used all its incarnations. Replace the node by one with another id";
         symptoms.push(FindingKind::ReadOnly.at(own, text));
@@ -75,7 +79,7 @@ fn disk(node: &NodeHandle, data_bytes: u64) -> Option<Symptom> {
 }
 
 /// Whether the room is below a tenth of the disk, and also below the size of the data plus 1 GiB. A tenth of a large disk is
-/// plenty for a node with little data.
+/// plenty for a node with little data. The alert `CausewayDiskLow` has the same rule.
 fn is_low(room: DiskSpace, data_bytes: u64) -> bool {
     room.free < room.size / 10 && room.free < data_bytes + (1 << 30)
 }

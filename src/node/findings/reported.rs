@@ -35,13 +35,16 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     for id in &report.duplicate_ids {
         symptoms.push(FindingKind::DuplicateId.at(*id, "two running processes have the same id"));
     }
-    symptoms.extend(report.links.iter().filter_map(|link| lag(link, made)));
-    symptoms.extend(report.group.iter().flat_map(|group| of_group(node, group)));
-    if members.is_removed {
-        // The removal is the group's obstacle, and its own finding has the exact remedy.
-        symptoms.retain(|symptom| symptom.kind != FindingKind::GroupBlocked.name());
+    // The links and the group of a removed node fail because of its removal.
+    if !members.is_removed {
+        symptoms.extend(report.links.iter().filter_map(|link| lag(link, made)));
+        symptoms.extend(report.group.iter().flat_map(|group| of_group(node, group)));
     }
     symptoms
+}
+
+pub(super) fn is_removed(report: &NodeReport) -> bool {
+    report.members.as_ref().is_some_and(|members| members.is_removed)
 }
 
 fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {

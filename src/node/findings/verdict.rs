@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causeway_protocol::causality::WallMs;
-use causeway_protocol::format::report::{LinkReport, NodeReport, Symptom};
+use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::report::{NodeReport, Symptom};
 use causeway_protocol::members::{MemberList, disagreements, nodes};
 
-use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported};
+use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported, unreachable};
 
 /// `current` has `own` and the reports of the peers that this node reaches, in the order of their ids.
 pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> Vec<Finding> {
@@ -16,12 +17,11 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
         let made = report.usage.map_or(now, |usage| WallMs(usage.measured_ms));
         symptoms.extend(report.symptoms.iter().cloned());
         symptoms.extend(reported::symptoms(report, made));
-        lists.push(member_list(report, made));
+        lists.extend((!reported::is_removed(report)).then(|| member_list(report, made)));
     }
-    symptoms.retain(|symptom| !is_lag_of_transfer(symptom, current));
-    let mut findings = merge(&symptoms);
-    findings.extend(unreachable(current));
-    findings.extend(own.links.iter().filter_map(|link| missing_report(link, current)));
+    let mut findings = unreachable::findings(own, current);
+    symptoms.retain(|symptom| !is_consequence(symptom, current, &findings));
+    findings.extend(merge(&symptoms));
     findings.extend(differing_members(&lists));
     findings.extend(differing_settings(current));
     findings.extend(several_primaries(current));
@@ -30,18 +30,28 @@ pub(super) fn judge(own: &NodeReport, current: &[&NodeReport], now: WallMs) -> V
     findings
 }
 
-/// All peers see a node lag while it receives a state. The transfer has its own finding, with another remedy.
-fn is_lag_of_transfer(symptom: &Symptom, current: &[&NodeReport]) -> bool {
-    symptom.kind == FindingKind::ReplicationLags.name()
-        && current.iter().any(|report| report.node == symptom.node && report.incoming_transfer.is_some())
+/// Whether another finding names the cause of a symptom, and has its remedy.
+fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Finding]) -> bool {
+    let report = current.iter().find(|report| report.node == symptom.node);
+    let is_unreachable =
+        |finding: &Finding| finding.kind == FindingKind::Unreachable && finding.nodes.contains(&symptom.node);
+    let must_lag = |report: &&NodeReport| {
+        report.incoming_transfer.is_some() || reported::is_removed(report) || FindingKind::DiskStalled.is_in(report)
+    };
+    match FindingKind::of(symptom) {
+        Some(FindingKind::ReplicationLags) => report.is_some_and(must_lag),
+        Some(FindingKind::VoterLags) => report.is_some_and(must_lag) || of_links.iter().any(is_unreachable),
+        Some(FindingKind::CatchUpStalled) => report.is_some_and(|report| reported::is_removed(report)),
+        _ => false,
+    }
 }
 
 fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
     let mut groups = BTreeMap::<_, Vec<&Symptom>>::new();
     for symptom in symptoms {
         // A peer with a newer release may know more kinds. That difference is a finding itself.
-        if let Some(kind) = FindingKind::ALL.iter().find(|kind| kind.name() == symptom.kind) {
-            groups.entry((*kind, symptom.database, &symptom.text)).or_default().push(symptom);
+        if let Some(kind) = FindingKind::of(symptom) {
+            groups.entry((kind, symptom.database, &symptom.text)).or_default().push(symptom);
         }
     }
     let mut findings = Vec::new();
@@ -62,43 +72,9 @@ fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
             _ => counts.reduce(u64::saturating_add),
         };
         let since_ms = group.iter().filter_map(|symptom| symptom.since_ms).min();
-        findings.push(Finding { kind, nodes: ids, database, message, keys, count, since_ms });
+        findings.push(Finding { database, keys, count, since_ms, ..Finding::new(kind, ids, message) });
     }
     findings
-}
-
-/// Returns the peer's name for the start of a sentence.
-fn peer_name(link: &LinkReport) -> String {
-    link.to.map_or_else(|| format!("The peer at {}", link.address), |id| format!("Node {id}"))
-}
-
-fn unreachable(current: &[&NodeReport]) -> Vec<Finding> {
-    let mut by_peer = BTreeMap::<_, Vec<(u32, &LinkReport)>>::new();
-    for report in current {
-        for link in report.links.iter().filter(|link| link.away_since_ms.is_some()) {
-            by_peer.entry((link.to, peer_name(link))).or_default().push((report.node, link));
-        }
-    }
-    let mut findings = Vec::new();
-    for ((peer, name), links) in by_peer {
-        let sources = Vec::from_iter(links.iter().map(|(source, _)| *source));
-        let cause = links
-            .iter()
-            .find_map(|(_, link)| link.why.as_ref())
-            .map_or(String::new(), |why| format!(". Last error: {why}"));
-        let message = format!("{name} can't be reached from {}{cause}.", nodes(&sources));
-        let since_ms = links.iter().filter_map(|(_, link)| link.away_since_ms).min();
-        findings.push(Finding { since_ms, ..Finding::new(FindingKind::Unreachable, Vec::from_iter(peer), message) });
-    }
-    findings
-}
-
-fn missing_report(link: &LinkReport, current: &[&NodeReport]) -> Option<Finding> {
-    if link.away_since_ms.is_some() || current.iter().any(|report| Some(report.node) == link.to) {
-        return None;
-    }
-    let message = format!("{} has sent no recent report.", peer_name(link));
-    Some(Finding::new(FindingKind::NoReport, Vec::from_iter(link.to), message))
 }
 
 fn member_list(report: &NodeReport, made: WallMs) -> MemberList {
@@ -175,17 +151,26 @@ fn difference(kind: FindingKind, subject: &str, values: &[(u32, String)]) -> Opt
 }
 
 fn several_primaries(current: &[&NodeReport]) -> Option<Finding> {
-    let primaries = current.iter().filter(|report| report.primary == Some(report.node));
+    let primaries = current.iter().filter(|report| report.primary == Some(report.node) && !is_deposed(report, current));
     let ids = Vec::from_iter(primaries.map(|report| report.node));
     let message = format!("Each of the {} acts as the primary.", nodes(&ids));
     (ids.len() > 1).then(|| Finding::new(FindingKind::TwoPrimaries, ids, message))
+}
+
+/// Whether a node that calls itself the primary can commit nothing: it needs a majority, and has lost it.
+fn is_deposed(report: &NodeReport, current: &[&NodeReport]) -> bool {
+    let Some((ordered, group)) = report.ordered.zip(report.group.as_ref()) else { return false };
+    let mut others = current.iter().filter_map(|other| other.group.as_ref());
+    ordered.needs_majority
+        && (group.standing != Standing::Led
+            || others.any(|other| other.voters == group.voters && other.term > group.term))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use causeway_protocol::format::report::TransferReport;
+    use causeway_protocol::format::report::{LinkReport, TransferReport};
 
     use super::*;
 

@@ -8,6 +8,7 @@
 mod host;
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -75,6 +76,7 @@ pub struct OrderedWrites {
     pub(super) apart: Arc<Mutex<Option<ApartWrites>>>,
     /// Each write of this node's clients holds a read lock. A node that stops takes the write lock, and never releases it.
     gate: RwLock<()>,
+    lacks_setting: AtomicBool,
 }
 
 /// A client's write for which the node has chosen a route.
@@ -100,6 +102,7 @@ impl NodeHandle {
             ..GroupOptions::new(members.own, seed)
         };
         let journal = self.disk().journal();
+        journal.forget_removal()?;
         let stored = journal.read()?;
         let group = ConsensusGroup::new(options, Arc::new(NodeHost::new(&self.shared, journal)), stored.as_deref());
         self.roles().order(OrderedRole { settings, group: group.into() });
@@ -107,10 +110,14 @@ impl NodeHandle {
     }
 
     /// Removes the journal. Call this at a start without ordered databases: the peers then count this node's voter as dead, so
-    /// that voter must never return.
-    pub fn disable_ordering(&self) -> io::Result<()> {
-        if self.disk().journal().remove()? {
+    /// that voter must never return. Unless the settings name the ordered databases, be it as `none`, that counts as a mistake.
+    pub fn disable_ordering(&self, has_setting: bool) -> io::Result<()> {
+        let journal = self.disk().journal();
+        let was_ordered = journal.remove()?;
+        self.ordering().lacks_setting.store(was_ordered && !has_setting, Ordering::Relaxed);
+        if was_ordered && has_setting {
             tracing::info!("this node has no ordered databases any more, and has left their group");
+            journal.forget_removal()?;
         }
         Ok(())
     }
@@ -118,7 +125,20 @@ impl NodeHandle {
 
 impl OrderedWrites {
     pub(super) fn new(views: Arc<Views>, health: Arc<NodeHealth>, roles: Arc<Roles>) -> Self {
-        Self { views, health, roles, runner: Arc::default(), apart: Arc::default(), gate: RwLock::default() }
+        Self {
+            views,
+            health,
+            roles,
+            runner: Arc::default(),
+            apart: Arc::default(),
+            gate: RwLock::default(),
+            lacks_setting: false.into(),
+        }
+    }
+
+    /// Whether the node had ordered databases, and has started without any such setting.
+    pub(super) fn lacks_setting(&self) -> bool {
+        self.lacks_setting.load(Ordering::Relaxed)
     }
 
     pub fn settings(&self) -> Option<OrderedSettings> {

@@ -20,8 +20,8 @@ impl FindingLog {
         let is_due =
             |finding: &&Finding| may_warn && is_among(finding, &self.of_last_check) && !is_among(finding, &self.logged);
         let due = Vec::from_iter(findings.iter().filter(is_due).cloned());
-        for Finding { kind, message, .. } in &due {
-            tracing::warn!(finding = kind.name(), "{message} {} {}", kind.effect(), kind.remedy());
+        for Finding { kind, message, detail, remedy, .. } in &due {
+            tracing::warn!(finding = kind.name(), detail, "{message} {} {remedy}", kind.effect());
         }
         self.logged.extend(due);
         self.of_last_check = findings;
@@ -60,15 +60,7 @@ mod tests {
     use super::*;
 
     fn at(node: u32, kind: FindingKind) -> Finding {
-        Finding {
-            kind,
-            nodes: vec![node],
-            database: None,
-            message: String::new(),
-            keys: Vec::new(),
-            count: None,
-            since_ms: None,
-        }
+        Finding::new(kind, vec![node], String::new())
     }
 
     #[test]

@@ -1,94 +1,94 @@
-//! The symptoms that need a series of checks, or come from parts that don't know the node, such as TLS. These rules read the same
-//! metrics as those in `deploy/prometheus/alerts.yml`.
+//! The symptoms that need a series of checks, or come from parts that don't know the node, such as TLS.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use causeway_node::{FindingKind, NodeHandle, wall_now};
+use causeway_net::security::auth::RejectReason;
+use causeway_net::security::secrets::FileGauges;
+use causeway_node::{FindingKind, NodeHandle};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::format::report::Symptom;
-use prometheus::proto::{Metric, MetricFamily};
+use prometheus::{IntCounter, IntCounterVec};
 
-const CERTIFICATE_NOTICE_SECONDS: f64 = 7.0 * 24.0 * 3600.0;
+use crate::register::counts_by_label;
+
+const CERTIFICATE_NOTICE_SECONDS: i64 = 7 * 24 * 3600;
 /// How long a voter must lag before that is a symptom. A busy voter may lag for a moment.
 const VOTER_PATIENCE: Duration = Duration::from_secs(10);
 /// Lost spans harm no client, so their finding goes sooner than an incident.
 const LOST_SPANS_LIFETIME: Duration = Duration::from_secs(30);
 
-const FILES: [(&str, &str); 3] = [
-    ("causeway_secret_file_bad", "the file with the cluster's secrets is invalid"),
-    ("causeway_tokens_file_bad", "the file with the tokens of clients is invalid"),
-    ("causeway_tls_files_bad", "a file with a certificate or a key is invalid"),
-];
+/// The state of the parts that don't know the node.
+pub struct SymptomSources {
+    pub files: FileGauges,
+    pub peer_refusals: IntCounterVec,
+    /// `None` without a Redis port.
+    pub limit_refusals: Option<IntCounterVec>,
+    pub lost_log_lines: IntCounter,
+    pub lost_spans: [IntCounter; 2],
+}
 
 #[derive(Default)]
 pub(super) struct SymptomRules {
-    /// The values at the last check, by metric and label.
-    counters: BTreeMap<(&'static str, String), u64>,
+    /// The number of events at the last check, by the text of their symptom.
+    counts: BTreeMap<String, u64>,
     spans_lost: Option<Instant>,
     lagging_since: BTreeMap<NodeId, Instant>,
 }
 
 impl SymptomRules {
-    pub(super) fn apply(&mut self, node: &NodeHandle, metrics: &[MetricFamily]) {
-        self.note_incidents(node, metrics);
+    pub(super) fn apply(&mut self, node: &NodeHandle, sources: &SymptomSources) {
+        self.note_incidents(node, sources);
         let own = node.members().own.0;
         let mut symptoms = self.lagging_voters(node);
-        for (name, text) in FILES {
-            if gauge(metrics, name) > 0.0 {
+        let FileGauges { invalid_secrets, invalid_tokens, invalid_tls, expiry } = &sources.files;
+        for (gauge, text) in [
+            (invalid_secrets, "the file with the cluster's secrets is invalid"),
+            (invalid_tokens, "the file with the tokens of clients is invalid"),
+            (invalid_tls, "a file with a certificate or a key is invalid"),
+        ] {
+            if gauge.get() > 0 {
                 symptoms.push(FindingKind::InvalidFile.at(own, text));
             }
         }
-        let expires = gauge(metrics, "causeway_tls_certificate_expires_timestamp_seconds");
-        let seconds_left = expires - wall_now().0 as f64 / 1e3;
-        if expires > 0.0
-            && let Some(text) = certificate_notice(seconds_left)
-        {
+        if let Some(text) = expiry.seconds_left().and_then(certificate_notice) {
             symptoms.push(FindingKind::CertificateExpires.at(own, text));
         }
-        if !self.increases(metrics, "causeway_spans_lost_total").is_empty() {
+        let text = "spans were dropped";
+        if self.increase(text, sources.lost_spans.iter().map(IntCounter::get).sum()) > 0 {
             self.spans_lost = Some(Instant::now());
         }
         if self.spans_lost.is_some_and(|at| at.elapsed() < LOST_SPANS_LIFETIME.min(node.incidents().lifetime())) {
-            symptoms.push(FindingKind::SpansLost.at(own, "spans were dropped"));
+            symptoms.push(FindingKind::SpansLost.at(own, text));
         }
         node.inspector().set_checked_symptoms(symptoms);
     }
 
-    fn note_incidents(&mut self, node: &NodeHandle, metrics: &[MetricFamily]) {
-        let incidents = node.incidents();
-        for (setting, events) in self.increases(metrics, "causeway_redis_limit_refusals_total") {
-            let text = format!("a limit has refused Redis commands ({setting})");
-            incidents.note(FindingKind::LimitRefusals, &text, None, events);
+    fn note_incidents(&mut self, node: &NodeHandle, sources: &SymptomSources) {
+        let mut note = |kind, text: &str, count| {
+            let events = self.increase(text, count);
+            if events > 0 {
+                node.incidents().note(kind, text, None, events);
+            }
+        };
+        for (setting, count) in sources.limit_refusals.iter().flat_map(counts_by_label) {
+            note(FindingKind::LimitRefusals, &format!("a limit has refused Redis commands ({setting})"), count);
         }
-        for (reason, events) in self.increases(metrics, "causeway_peer_refusals_total") {
-            // Each peer gets `other-challenge` once after this node's start, which is no fault.
-            if reason != "other-challenge" {
+        for (reason, count) in counts_by_label(&sources.peer_refusals) {
+            // Each peer gets this refusal once after this node's start, which is no fault.
+            if reason != RejectReason::OtherChallenge.reason() {
                 let text = format!("requests to the port for peers had no valid signature ({reason})");
-                incidents.note(FindingKind::PeersRefused, &text, None, events);
+                note(FindingKind::PeersRefused, &text, count);
             }
         }
-        for (_, lines) in self.increases(metrics, "causeway_lost_log_lines_total") {
-            incidents.note(FindingKind::LogLinesLost, "log lines were dropped", None, lines);
-        }
-        for (_, events) in self.increases(metrics, "causeway_damaged_records_total") {
-            incidents.note(FindingKind::DamageFound, "reads have found damaged records", None, events);
-        }
+        note(FindingKind::LogLinesLost, "log lines were dropped", sources.lost_log_lines.get());
+        note(FindingKind::DamageFound, "reads have found damaged records", node.inspector().damage().found);
     }
 
-    /// Returns the label of each counter with this name that has grown since the last check, and its increase.
-    fn increases(&mut self, metrics: &[MetricFamily], name: &'static str) -> Vec<(String, u64)> {
-        let mut increases = Vec::new();
-        for metric in series(metrics, name) {
-            let label = metric.get_label().first().map_or("", |label| label.value()).to_owned();
-            let value = metric.get_counter().get_value() as u64;
-            let before = self.counters.insert((name, label.clone()), value).unwrap_or(0);
-            if value > before {
-                increases.push((label, value - before));
-            }
-        }
-        increases
+    /// Returns by how much the count of a symptom's events has grown since the last check.
+    fn increase(&mut self, text: &str, count: u64) -> u64 {
+        count.saturating_sub(self.counts.insert(text.to_owned(), count).unwrap_or(0))
     }
 
     /// Returns a symptom for each voter that has lagged for [`VOTER_PATIENCE`]. Only the primary reports lagging voters.
@@ -108,17 +108,9 @@ impl SymptomRules {
     }
 }
 
-fn certificate_notice(seconds_left: f64) -> Option<&'static str> {
-    let text = if seconds_left > 0.0 { "a certificate expires within a week" } else { "a certificate has expired" };
+fn certificate_notice(seconds_left: i64) -> Option<&'static str> {
+    let text = if seconds_left > 0 { "a certificate expires within a week" } else { "a certificate has expired" };
     (seconds_left < CERTIFICATE_NOTICE_SECONDS).then_some(text)
-}
-
-fn series<'a>(metrics: &'a [MetricFamily], name: &str) -> &'a [Metric] {
-    metrics.iter().find(|family| family.name() == name).map_or(&[], MetricFamily::get_metric)
-}
-
-fn gauge(metrics: &[MetricFamily], name: &str) -> f64 {
-    series(metrics, name).first().map_or(0.0, |metric| metric.get_gauge().get_value())
 }
 
 #[cfg(test)]
@@ -128,7 +120,7 @@ mod tests {
     #[test]
     fn certificate_gets_a_notice_from_its_last_week_on() {
         let soon = Some("a certificate expires within a week");
-        let notices = [604_800.0, 604_799.0, 1.0, 0.0].map(certificate_notice);
+        let notices = [604_800, 604_799, 1, 0].map(certificate_notice);
         assert_eq!(notices, [None, soon, soon, Some("a certificate has expired")]);
     }
 }

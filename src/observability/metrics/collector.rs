@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use causeway_node::{NodeHandle, NodeOptions, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now};
+use causeway_node::{
+    FindingKind, NodeHandle, NodeOptions, NodeStatus, ServiceState, TransferProgress, TransferTotals, wall_now,
+};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::Standing;
 use causeway_protocol::replica::{LinkView, OpRange, View};
@@ -26,6 +28,7 @@ impl NodeCollector {
     pub(super) fn collect(&self, scrape: &mut Scrape) {
         let status = self.node.inspector().status();
         self.add_node(&status.view, scrape);
+        self.add_findings(scrape);
         self.add_group(scrape);
         self.add_storage(&status.view, scrape);
         self.add_expiry(&status.view, scrape);
@@ -76,6 +79,20 @@ impl NodeCollector {
         gauge("causeway_unknown_members", "Nodes that pushed to this node and are not in CAUSEWAY_PEERS.", unknown);
     }
 
+    fn add_findings(&self, scrape: &mut Scrape) {
+        let found = self.node.inspector().last_finding_kinds();
+        for kind in FindingKind::ALL {
+            let labels = [("kind", kind.name()), ("severity", kind.severity().name())];
+            let count = found.iter().filter(|found| *found == kind).count();
+            scrape.gauge(
+                "causeway_findings",
+                "Findings about the cluster that this node shows.",
+                &labels,
+                count as f64,
+            );
+        }
+    }
+
     /// Without ordered databases, all values are 0.
     fn add_group(&self, scrape: &mut Scrape) {
         let status = self.node.ordering().status();
@@ -115,6 +132,8 @@ impl NodeCollector {
         if let Ok(bytes) = self.node.disk().disk_bytes() {
             gauge("causeway_disk_bytes", "Size of the node's data on disk.", bytes);
         }
+        let reserve = self.node.inspector().min_free_bytes();
+        gauge("causeway_disk_reserve_bytes", "With less available space, the node refuses writes.", reserve);
         if let Some(space) = self.node.inspector().disk_space() {
             gauge("causeway_disk_size_bytes", "Size of the data's file system.", space.size);
             gauge("causeway_disk_free_bytes", "Available space on the data's file system.", space.free);
@@ -207,7 +226,8 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         "Messages of peers that came too late to be delivered.",
         view.late_messages,
     );
-    counter("causeway_double_pops_total", "Elements that both this node and a peer have popped.", view.double_pops);
+    let doubles = view.double_pops + view.double_deliveries;
+    counter("causeway_double_pops_total", "Elements that both this node and a peer have given out.", doubles);
     counter("causeway_lost_updates_total", "Computed writes of peers that met a concurrent value.", view.lost_updates);
     counter(
         "causeway_late_stream_entries_total",

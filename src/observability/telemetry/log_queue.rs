@@ -46,6 +46,10 @@ impl LogQueue {
         registry.register(Box::new(self.lost.clone())).expect(VALID);
     }
 
+    pub fn lost_lines(&self) -> IntCounter {
+        self.lost.clone()
+    }
+
     /// Replaces Rust's hook for panics, which writes to standard error itself.
     pub fn log_panics(self: Arc<Self>) {
         panic::set_hook(Box::new(move |panic| {

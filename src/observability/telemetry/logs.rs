@@ -3,11 +3,13 @@
 use std::fmt;
 use std::io::IsTerminal;
 
+use causeway_node::wall_now;
 use opentelemetry::Context;
 use opentelemetry::trace::TraceContextExt;
 use opentelemetry_sdk::trace::SdkTracer;
+use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
-use tracing::{Event, Metadata, Subscriber};
+use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::filter::{FilterExt, Targets, filter_fn};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{self as lines, FmtContext, FormatEvent, FormatFields, MakeWriter};
@@ -17,7 +19,9 @@ use tracing_subscriber::{Layer, Registry};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// For people who watch a terminal: the time of day and the message. Lines of other levels than `INFO` have their fields, too.
+    Short,
+    /// For people, with all fields.
     Pretty,
     /// An object a line.
     Json,
@@ -38,6 +42,7 @@ where
     let lines = lines::layer().with_writer(writer);
     let ansi = format == LogFormat::Pretty && std::io::stderr().is_terminal();
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match format {
+        LogFormat::Short => lines.with_ansi(false).event_format(ShortLineFormat).boxed(),
         LogFormat::Pretty => {
             lines.with_ansi(ansi).map_event_format(|line| TraceIdFormat { line: line.with_ansi(ansi), format }).boxed()
         }
@@ -94,6 +99,35 @@ fn with_aliases(module: &str) -> impl Iterator<Item = String> {
     aliases.into_iter().flatten().chain([module.to_owned()])
 }
 
+struct ShortLineFormat;
+
+impl<S, N> FormatEvent<S, N> for ShortLineFormat
+where
+    S: Subscriber + for<'span> LookupSpan<'span>,
+    N: for<'writer> FormatFields<'writer> + 'static,
+{
+    fn format_event(&self, _: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        let level = *event.metadata().level();
+        let mut text = String::new();
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
+            "message" => text.insert_str(0, &format!("{value:?}")),
+            _ if level == Level::INFO => {}
+            name => text += &format!(" {name}={value:?}"),
+        });
+        let seconds = wall_now().0 / 1_000;
+        write!(writer, "{:02}:{:02}:{:02} {level:5} ", seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60)?;
+        // A client's text must not begin a line, or control the terminal.
+        for letter in text.chars() {
+            if letter.is_control() {
+                write!(writer, "{}", letter.escape_default())?
+            } else {
+                writer.write_char(letter)?
+            }
+        }
+        writeln!(writer)
+    }
+}
+
 /// Adds the ids of the current span to a line, under OpenTelemetry's names for logs.
 struct TraceIdFormat<F> {
     line: F,
@@ -127,8 +161,6 @@ where
 
 #[cfg(test)]
 mod tests {
-    use tracing::Level;
-
     use super::*;
 
     /// Returns the level of this program, that of another module, and the number of invalid parts.

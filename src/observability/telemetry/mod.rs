@@ -162,6 +162,11 @@ impl Telemetry {
         }
     }
 
+    /// Returns the counts of the spans that were not exported, one for each reason.
+    pub fn lost_spans(&self) -> [IntCounter; 2] {
+        self.lost.clone()
+    }
+
     /// The observer for the node and its senders.
     pub fn observer(&self) -> Arc<dyn Observer> {
         self.observer.clone()

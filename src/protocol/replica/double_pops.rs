@@ -3,6 +3,7 @@
 //!
 //! A node counts one if a peer pops an element that is gone already, from a key that the node itself has popped from. It
 //! remembers keys and not elements, so that it also notices after a long partition. A restart forgets them.
+//! The read of a consumer group is like a pop. It is a *double delivery* if a concurrent read has passed the same entry.
 //!
 //! The count is only a hint. It is too high if an element was gone for another reason, and it misses pops that arrive by state
 //! transfer.
@@ -23,13 +24,17 @@ pub(super) struct DoublePops {
     /// The hashes of the keys that this node has popped from. The newer set comes first.
     keys: [BTreeSet<u64>; 2],
     pub(super) count: u64,
+    pub(super) deliveries: u64,
 }
 
 impl DoublePops {
     /// Notes an entry; `before` has the records of its elements. Returns an effect if the entry has a double pop.
     pub(super) fn note(&mut self, entry: &Entry, before: &[Siblings], is_own: bool) -> Option<Effect> {
         let mut pops = entry.elements.iter().zip(before).filter(|(element, _)| element.is_pop()).peekable();
-        let hash = pops.peek().map(|_| xxh3_64(entry.key.as_bytes()))?;
+        if pops.peek().is_none() && !entry.advances_group() {
+            return None;
+        }
+        let hash = xxh3_64(entry.key.as_bytes());
         if is_own {
             let [newer, older] = &mut self.keys;
             newer.insert(hash);
@@ -44,6 +49,8 @@ impl DoublePops {
         let lacks_some = |record: &Siblings, dots: &[Dot]| dots.iter().any(|dot| record.get(*dot).is_none());
         let doubles = pops.filter(|(pop, record)| lacks_some(&record.unpacked(), &pop.replaces)).count();
         self.count += doubles as u64;
-        (doubles > 0).then(|| Effect::DoublePop { key: entry.key.clone() })
+        let deliveries = entry.repeated_deliveries(before);
+        self.deliveries += deliveries;
+        (doubles > 0 || deliveries > 0).then(|| Effect::DoublePop { key: entry.key.clone() })
     }
 }

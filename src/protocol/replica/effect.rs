@@ -552,6 +552,8 @@ pub struct View {
     pub late_messages: u64,
     /// How many [double pops](super::double_pops) this node has noticed since the start.
     pub double_pops: u64,
+    /// The same count for the entries that consumer groups have delivered twice.
+    pub double_deliveries: u64,
     /// How many [lost updates](super::statistics) this node has noticed since the start.
     pub lost_updates: u64,
     /// How many entries of streams have arrived after one with a greater id, since the start.

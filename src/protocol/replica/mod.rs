@@ -110,6 +110,7 @@ mod link;
 mod log;
 mod members;
 mod message;
+mod mixtures;
 mod op;
 mod overlay;
 mod own_ops;
@@ -481,6 +482,7 @@ impl Replica {
             stale_keys: self.statistics.stale_keys,
             late_messages: self.statistics.late_messages,
             double_pops: self.statistics.pops.count,
+            double_deliveries: self.statistics.pops.deliveries,
             late_entries: self.statistics.late_entries,
             lost_updates: self.statistics.lost_updates,
             two_primaries: self.statistics.ordered_ops.two_primaries.clone(),

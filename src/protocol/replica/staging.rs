@@ -10,6 +10,7 @@ use super::delivery::ReceivedOp;
 use super::effect::{AcceptedWrite, Append, Effect, Now, Replaces, Visible, WriteError};
 use super::log::{OpSource, StagedOp};
 use super::message::Rejection;
+use super::mixtures::is_mixture;
 use super::op::Op;
 use super::overlay::StagedState;
 use super::{KeyStates, Replica, Unreadable};
@@ -76,6 +77,13 @@ impl Replica {
             let mut update = key.apply(&op, position, entry);
             if entry.may_change_sum() {
                 update.sum = update.siblings.sum(self.cluster_time());
+            }
+            if matches!(source, OpSource::Peer(_))
+                && entry.cause.is_some()
+                && !self.options.caches.databases.has_key(&entry.key)
+                && is_mixture(op.dot, entry, &update, self.cluster_time())
+            {
+                self.statistics.note_lost_updates(entry, 1, effects);
             }
             self.keys.insert(position, &update);
             self.deferred.note(&update);

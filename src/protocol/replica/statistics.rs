@@ -5,9 +5,9 @@
 //! leaves a concurrent value in place. Two values that depend on no read are no lost update: the newer one has overwritten the
 //! other, as it would at one node.
 //!
-//! The count covers `APPEND`, `SETRANGE`, `SETBIT`, `BITFIELD`, float increments that write a whole value, and `XADD` with an
-//! id that another node has used, too. It misses conditional writes, writes that arrive by state transfer, and a `SET` or
-//! `HSET` whose value a client or a script has computed from a read.
+//! The count covers `APPEND`, `SETRANGE`, `SETBIT`, `BITFIELD`, float increments that write a whole value, `XADD` with an
+//! id that another node has used, too, and [mixtures](super::mixtures). It misses conditional writes, writes that arrive by state
+//! transfer, and a `SET` or `HSET` whose value a client or a script has computed from a read.
 
 use super::apply::KeyBefore;
 use super::double_pops::DoublePops;
@@ -38,10 +38,13 @@ impl ReplicaStatistics {
         effects.extend(self.pops.note(entry, &key.elements, is_own));
         if !is_own {
             self.late_entries += entry.late_ids(&key.elements);
-            let lost = lost_updates(entry, key);
-            self.lost_updates += lost;
-            effects.extend((lost > 0).then(|| Effect::LostUpdate { key: entry.key.clone() }));
+            self.note_lost_updates(entry, lost_updates(entry, key), effects);
         }
+    }
+
+    pub(super) fn note_lost_updates(&mut self, entry: &Entry, count: u64, effects: &mut Vec<Effect>) {
+        self.lost_updates += count;
+        effects.extend((count > 0).then(|| Effect::LostUpdate { key: entry.key.clone() }));
     }
 }
 

@@ -144,6 +144,17 @@ pub(super) fn slowlog(call: &mut Call) -> Result<Reply> {
     }
 }
 
+/// Answers like a Redis whose latency monitor and latency tracking are off. The node's metrics have its latencies.
+pub(super) fn latency(call: &mut Call) -> Result<Reply> {
+    let subcommand = call.bytes()?;
+    match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
+        (b"latest", 0) | (b"history", 1) => Ok(Reply::Array(Vec::new())),
+        (b"histogram", _) => Ok(Reply::map(Vec::<(&str, Reply)>::new())),
+        (b"reset", _) => Ok(Reply::Integer(0)),
+        _ => Err(subcommand_error(call, subcommand)),
+    }
+}
+
 fn describe_slow(call: &Call, entry: &SlowEntry) -> Reply {
     let words = if call.may_manage(entry.grant.as_ref()) { &entry.words[..] } else { &entry.words[..1] };
     Reply::array([

@@ -6,7 +6,7 @@ use tracing::warn;
 
 use super::client::take_name;
 use super::replication::role_in_hello;
-use crate::call::{Call, ClientSession};
+use crate::call::{Call, ClientSession, ReplyMode};
 use crate::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
 use crate::numbers::integer;
 use crate::reply::{OK, Reply, Resp};
@@ -123,6 +123,8 @@ pub(super) fn echo(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn reset(call: &mut Call) -> Result<Reply> {
     let library = call.session.library.clone();
-    *call.session = ClientSession { library, ..ClientSession::new(call.session.id, call.server) }.into();
+    // As in Redis, `CLIENT REPLY SKIP` still takes this command's reply.
+    let reply_mode = if call.session.skips_reply() { ReplyMode::SkipOne } else { ReplyMode::On };
+    *call.session = ClientSession { library, reply_mode, ..ClientSession::new(call.session.id, call.server) }.into();
     Ok(Reply::Status("RESET"))
 }

@@ -163,6 +163,7 @@ pub(crate) enum Flag {
     /// Is hidden from `MONITOR`.
     Unmonitored,
     /// May have a protocol version as its first argument. `MONITOR` shows the version, and redacts the other arguments.
+    /// The following commands are not parsed ahead, because a subscriber may send fewer of them in RESP2.
     NamesProtocol,
     /// May end the authentication, so the following commands are not parsed ahead.
     LogsOut,

@@ -250,5 +250,8 @@ const OF_NODE: &[CommandSpec] = &[
         .with(&[Alone, NotInScripts, WaitsForPrimary, Unmonitored, ForSentinel]),
     command(Server, "slowlog", -2, Keyless, NoKeys, server::slowlog)
         .help("GET [count]|LEN|RESET", "Lists the last slow commands").with(&[Alone, Unmonitored]),
+    command(Server, "latency", -2, Keyless, NoKeys, server::latency)
+        .help("LATEST|HISTORY event|HISTOGRAM [command ...]|RESET [event ...]", "Lists nothing: the monitor is off")
+        .with(&[NotInScripts, Unmonitored]),
     command(Server, "time", 1, Keyless, NoKeys, server::time).help("", "Returns cluster time"),
 ];

@@ -36,7 +36,7 @@ end
 redis = {
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
-    REDIS_VERSION = version, REDIS_VERSION_NUM = 0x070000,
+    REDIS_VERSION = version, REDIS_VERSION_NUM = 0x070200,
 }
 
 redis.call = caller(true, false)

@@ -11,6 +11,8 @@ use crate::files::{self, FileResult};
 
 const JOURNAL: &str = "group";
 const UNFINISHED_JOURNAL: &str = "group.new";
+/// An empty file, which says that the node once had a journal. Release 0.6.0 ignores it.
+const REMOVAL_MARK: &str = "group.removed";
 
 /// The file grows by so many zeros at a time. A sync that changes no length needs no commit of the file system.
 const GROWTH_BYTES: u64 = 64 << 10;
@@ -45,15 +47,23 @@ impl JournalFile {
         }
     }
 
-    /// Removes the file durably, if there is one. Returns whether there was.
-    pub fn remove(self) -> io::Result<bool> {
+    /// Removes the file durably, if there is one, and leaves a mark. Returns whether the mark exists.
+    pub fn remove(&self) -> io::Result<bool> {
         let directory = self.directory.path();
         let path = directory.join(JOURNAL);
-        if !fs::exists(&path).at(&path)? {
-            return Ok(false);
+        let mark = directory.join(REMOVAL_MARK);
+        if fs::exists(&path).at(&path)? {
+            // Unlike a new file, a rename also works on a full disk.
+            fs::rename(&path, &mark).at(&path)?;
+            files::sync_dir(directory)?;
+            fs::write(&mark, []).at(&mark)?;
         }
-        files::remove_file(&path)?;
-        files::sync_dir(directory).map(|()| true)
+        fs::exists(&mark).at(&mark)
+    }
+
+    /// Removes the mark that [`remove`](Self::remove) has left, if there is one.
+    pub fn forget_removal(&self) -> io::Result<()> {
+        files::remove_file(&self.directory.path().join(REMOVAL_MARK))
     }
 
     /// Replaces the file atomically and durably.

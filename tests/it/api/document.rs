@@ -17,6 +17,10 @@ async fn paths_allow_exactly_the_documented_methods() {
         if methods.contains(&"GET".to_owned()) {
             methods.push("HEAD".to_owned());
         }
+        // It also omits HAProxy's way to ask a health check, which no generated client needs.
+        if path == "/livez" || path.starts_with("/readyz") {
+            methods.push("OPTIONS".to_owned());
+        }
         methods.sort();
         assert_eq!(allowed, methods, "{path}");
     }

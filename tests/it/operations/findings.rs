@@ -10,7 +10,7 @@ use causeway_node::FindingKind;
 use causeway_testkit::redis::caches::CACHE;
 use causeway_testkit::redis::ordered::{MAJORITY, split, until_primary_among};
 use causeway_testkit::redis::{Client, RedisNode, cluster, with_all};
-use causeway_testkit::{Launch, send, send_ok, tokens, tree, until};
+use causeway_testkit::{Launch, ask, send, send_ok, tokens, tree, until};
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -22,6 +22,24 @@ fn assert_about(finding: &Value, database: u32, keys: &[&str], count: u64) {
     let shown = json!([finding["database"], finding["keys"], finding["count"]]);
     assert_eq!(shown, json!([database, keys, count]), "{finding}");
     assert!(finding["message"].as_str().unwrap().contains(&format!("atabase {database}")), "{finding}");
+}
+
+#[track_caller]
+fn assert_says(text: &Value, part: &str) {
+    assert!(text.as_str().is_some_and(|text| text.contains(part)), "{text}");
+}
+
+#[test]
+fn each_kind_has_an_alert() {
+    let alerts = include_str!("../../../deploy/prometheus/alerts.yml");
+    let manual = include_str!("../../../docs/help/troubleshooting.md");
+    let excluded = alerts.split("kind!~\"").skip(1).flat_map(|rest| rest.split('"').next().unwrap().split('|'));
+    let has_own_alert = |kind: &&str| {
+        let (_, alerts) = manual.split_once(&format!("| `{kind}` | Causeway")).unwrap_or_else(|| panic!("{kind}"));
+        !alerts.starts_with("Finding")
+    };
+    let kinds = FindingKind::ALL.iter().map(|kind| kind.name());
+    assert_eq!(BTreeSet::from_iter(excluded), kinds.filter(has_own_alert).collect());
 }
 
 #[test]
@@ -74,8 +92,11 @@ async fn layout_is_healthy_until_an_operator_interferes() {
     assert_eq!(cluster.api(0).until_finding_at("http-write-to-ordered", &[1]).await["keys"], json!(["db2/lock"]));
 
     cluster.nodes[1..].iter_mut().for_each(|node| node.crash());
-    cluster.api(0).until_finding("unreachable").await;
-    assert_eq!(cluster.api(0).until_finding_at("no-majority", &[0]).await["severity"], "critical");
+    let unreachable = cluster.api(0).until_finding_says("unreachable", "writes outside its ordered databases").await;
+    assert_says(&unreachable["remedy"], "list a new node for each that you remove");
+    let no_majority = cluster.api(0).until_finding_at("no-majority", &[0]).await;
+    assert_eq!(no_majority["severity"], "critical");
+    assert_says(&no_majority["remedy"], "docs/redis/recovery.md");
     cluster.restart(1).await;
     cluster.restart(2).await;
     cluster.until_healthy().await;
@@ -92,7 +113,7 @@ async fn partition_leaves_incidents_with_their_databases_and_keys() {
     here.call("LPOP jobs; SELECT 3; APPEND log here; SELECT 2; INCR id");
     there.call("LPOP jobs; SELECT 3; APPEND log there; SELECT 2; INCR id");
     cluster.api(1).until_finding_at("unreachable", &[2]).await;
-    cluster.api(2).until_finding_at("writing-apart", &[2]).await;
+    assert!(!cluster.api(2).until_finding_at("writing-apart", &[2]).await["remedy"].to_string().contains("third"));
 
     cluster.heal();
     cluster.until_converged().await;
@@ -220,4 +241,80 @@ async fn token_needs_the_scope_and_sees_only_keys_that_it_may_read() {
         let body = until(has_both, async || ask(&issued.token).await.body).await;
         assert_eq!(["shop/cart", "wages/ann"].map(|key| body.contains(key)), sees, "{body}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_is_cut_off_has_one_finding() {
+    let (cluster, _) = cluster(&[]).await;
+    cluster.cut_off(0);
+    cluster.api(0).until_peer(1, |peer| peer["away_since"].is_string()).await;
+    cluster.api(0).until_peer(2, |peer| peer["away_since"].is_string()).await;
+    let finding = &cluster.api(0).until_only_findings(&["unreachable"]).await[0];
+    assert_eq!(finding["message"], "Node 0 reaches no peer, and still takes writes.");
+    assert_eq!(finding["nodes"], json!([1, 2]));
+    assert!(ask(cluster.nodes[0].port, &["status"]).printed().contains("detail: The last error for http://"));
+    cluster.api(1).until_finding_says("unreachable", "Node 0 can't be reached from nodes 1 and 2.").await;
+    cluster.api(0).set_draining(true).await;
+    cluster.api(0).until_finding_says("unreachable", "Node 0 reaches no peer.").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn monitor_of_redis_programs_ignores_only_conflicts() {
+    let (cluster, ports) = cluster(&[]).await;
+    cluster.cut_off(0);
+    for port in &ports[..2] {
+        Client::connect(*port).call(&format!("SET key {port}"));
+    }
+    cluster.heal();
+    cluster.until_converged().await;
+    let finding = &cluster.api(0).until_only_findings(&["conflicts"]).await[0];
+    assert_says(&finding["remedy"], "Redis clients already see the newest value");
+    let check = |options: &[&str]| ask(cluster.nodes[0].port, &[&["status", "--check"], options].concat());
+    assert_eq!([check(&[]).code, check(&["--ignore", "conflicts"]).code], [Some(1), Some(0)]);
+    cluster.api(0).set_draining(true).await;
+    assert!(check(&["--ignore", "restarts, Conflicts"]).err.ends_with("1 finding: draining\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forgotten_ordered_setting_is_critical_until_the_node_gets_one() {
+    let (mut cluster, _) = cluster(&[ORDERED]).await;
+    until_primary_among(&cluster, &[0, 1, 2]).await;
+    // An empty value is what Compose passes for a variable that is not set.
+    for (node, settings) in [(0, ["", "", "none", ""]), (1, ["", "", "2", "none"])] {
+        for (setting, is_critical) in settings.into_iter().zip([true, true, false, false]) {
+            cluster.launches[node] = cluster.launches[node].clone().with(ORDERED.0, setting);
+            cluster.restart(node).await;
+            let api = cluster.api(node);
+            if is_critical {
+                assert_eq!(api.until_finding_at("ordered-setting-missing", &[node]).await["severity"], "critical");
+            } else {
+                api.until_no_finding("ordered-setting-missing").await;
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn last_of_two_nodes_is_not_told_a_setting_that_stops_it() {
+    let [one, other] = Launch::pair().map(|launch| RedisNode::launched(with_all(launch, &[ORDERED])));
+    let (node, peer) = tokio::join!(one, other);
+    node.client().call("SELECT 2; INCR id");
+    peer.process.kill();
+    let findings = node.process.api.until_only_findings(&["unreachable", "writing-apart"]).await;
+    assert_says(&findings[1]["remedy"], "add a third one first");
+    assert_says(&findings[1]["remedy"], "docs/redis/recovery.md");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_node_names_only_its_removal() {
+    let (mut cluster, _) = cluster(&[ORDERED]).await;
+    until_primary_among(&cluster, &[0, 1, 2]).await;
+    let peers = [0, 1].map(|node| format!("{node}=http://127.0.0.1:{}", cluster.launches[node].port)).join(",");
+    for node in [0, 1] {
+        let settings = [("CAUSEWAY_PEERS", &*peers), ("CAUSEWAY_REMOVED", "2")];
+        cluster.launches[node] = with_all(cluster.launches[node].clone(), &settings);
+        cluster.restart(node).await;
+    }
+    cluster.api(2).until_status(|status| status["ordered"]["group"]["standing"] == "cut-off").await;
+    cluster.api(2).until_only_findings(&["removed"]).await;
 }

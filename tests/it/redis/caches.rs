@@ -171,6 +171,22 @@ async fn expired_keys_make_room_before_any_other_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nodes_evict_while_they_catch_up() {
+    let (cluster, ports) = cluster(&SMALL_CACHE).await;
+    cluster.cut_off(2);
+    write(&mut connect(ports[0]), 0..700);
+    write(&mut connect(ports[2]), 700..1_400);
+    assert_eq!(ports.map(|port| evicted_keys(&mut connect(port))), [0; 3], "each side is below the limit");
+    cluster.heal();
+    cluster.until_converged().await;
+    for port in ports {
+        until_size(port, |bytes| (1..=LIMIT).contains(&bytes)).await;
+        assert!(evicted_keys(&mut connect(port)) > 0);
+    }
+    cluster.until_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
     let (mut cluster, ports) = cluster(&[CACHE]).await;
     write(&mut connect(ports[0]), 0..3_000);
@@ -195,6 +211,7 @@ async fn the_largest_limit_counts_and_a_large_eviction_is_logged() {
     cluster.nodes[0].until_logged("% of their keys are evicted").await;
     cluster.nodes[0].until_logged("the caches are within their limit again").await;
     cluster.api(0).until_finding("cache-excess").await;
+    cluster.nodes[0].until_logged("resolved: CAUSEWAY_REDIS_CACHE_MAX_BYTES differs").await;
     cluster.until_converged().await;
     for node in 0..3 {
         cluster.restart(node).await;

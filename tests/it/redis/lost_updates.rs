@@ -1,5 +1,6 @@
-//! Concurrent writes of which readers see only one.
+//! Concurrent writes of which readers see only one, or a mixture.
 
+use causeway_testkit::redis::caches::CACHE;
 use causeway_testkit::redis::{Client, cluster};
 use causeway_testkit::{Cluster, until};
 
@@ -67,4 +68,38 @@ async fn log_names_a_hundred_keys() {
     run_concurrently(&cluster, ports, &writes, &writes).await;
     let (count, keys) = noticed(&cluster, 0, 100).await;
     assert_eq!((count, keys.len()), (101.0, 100));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn collections_that_two_nodes_replace_are_counted() {
+    let (cluster, ports) = cluster(&[]).await;
+    let writes = "RPUSH l# a b c; SORT l# ALPHA STORE key:sorted; RENAME l# key:list; HSET h# f #; COPY h# key:hash REPLACE; \
+        SADD s# a #; SUNIONSTORE key:set s#; ZADD z# # a; ZUNIONSTORE key:scores 1 z#; \
+        MULTI; DEL key:renewed; ZRANGESTORE key:renewed z# 0 -1; EXPIRE key:renewed 3600; EXEC";
+    let keys = ["sorted", "list", "hash", "set", "scores", "renewed"].map(String::from);
+    // The first round meets no key, but for one that a bulk removal takes.
+    Client::connect(ports[0]).call_in_batches("SADD key:set", (0..2_000).map(|member| member.to_string()));
+    for count in [6.0, 12.0] {
+        run_concurrently(&cluster, ports, &writes.replace('#', "1"), &writes.replace('#', "2")).await;
+        for node in 0..3 {
+            assert_eq!(noticed(&cluster, node, keys.len()).await, (count, keys.to_vec()), "node {node}");
+        }
+    }
+    run_concurrently(&cluster, ports, "SUNIONSTORE key:set s1", "SUNIONSTORE key:set s1 s2").await;
+    for node in 0..3 {
+        assert_eq!(noticed(&cluster, node, 0).await.0, 13.0, "one result is a part of the other, at node {node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replacements_that_are_equal_or_cached_or_meet_an_edit_are_not_counted() {
+    let (cluster, ports) = cluster(&[CACHE]).await;
+    Client::connect(ports[0]).call("RPUSH l a b; SADD s a b; ZADD z 1 a; SADD edited old");
+    let writes = "COPY l list; SUNIONSTORE set s; ZUNIONSTORE scores 1 z; HSET h# f v; RENAME h# hash; \
+        SET t# #; RENAME t# text; SELECT 1; RPUSH l# #; RENAME l# cached";
+    run_concurrently(&cluster, ports, &writes.replace('#', "1"), &writes.replace('#', "2")).await;
+    run_concurrently(&cluster, ports, "SUNIONSTORE edited s", "SADD edited new").await;
+    for node in 0..3 {
+        assert_eq!(noticed(&cluster, node, 0).await, (0.0, Vec::new()), "node {node}");
+    }
 }

@@ -117,3 +117,29 @@ async fn double_pops_are_counted_and_logged_once_for_a_key() {
         assert_eq!(Value::from_iter(warnings.map(key_of)), keys, "{log}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_that_a_group_delivers_at_two_nodes_are_double_pops() {
+    let (cluster, ports) = cluster(&[]).await;
+    let [mut one, _, mut other] = ports.map(Client::connect);
+    for key in ["jobs", "unacked", "own", "groups"] {
+        one.call(&format!("XADD {key} 1 f v; XADD {key} 2 f v; XADD {key} 3 f v; XGROUP CREATE {key} g 0"));
+    }
+    one.call("XGROUP CREATE groups h 0; XREADGROUP GROUP g c STREAMS own >");
+    cluster.until_converged().await;
+    cluster.cut_off(2);
+    one.call("XREADGROUP GROUP g c STREAMS jobs groups > >");
+    other.call("XREADGROUP GROUP g d COUNT 2 STREAMS jobs >; XREADGROUP GROUP h d STREAMS groups >");
+    for _ in 0..2 {
+        for client in [&mut one, &mut other] {
+            client.call("XACK jobs g 1 2; XREADGROUP GROUP g c COUNT 1 NOACK STREAMS unacked >");
+            client.call("XADD own * f v; XREADGROUP GROUP g c STREAMS own >");
+        }
+    }
+    cluster.heal();
+    cluster.until_converged().await;
+    for (node, pops) in [(0, 4.0), (1, 0.0), (2, 4.0)] {
+        assert_eq!(cluster.api(node).metric(DOUBLE_POPS).await, Some(pops), "node {node}");
+    }
+    assert_eq!(cluster.api(1).until_finding_at("double-pops", &[0, 2]).await["keys"], json!(["jobs", "unacked"]));
+}

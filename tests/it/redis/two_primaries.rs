@@ -157,8 +157,17 @@ async fn different_settings_are_reported_until_they_agree() {
     until_status_prints(&cluster, 2, "At nodes 0 and 1, no group decides the writes").await;
     assert_eq!(cluster.api(2).status().await["ordered"]["group"], Value::Null);
     cluster.nodes[2].until_logged("CAUSEWAY_REDIS_ORDERED differs: 0,2 at node").await;
+    // Node 1 differs in one setting, and node 2 in the other.
+    let differences = [line, "CAUSEWAY_REDIS_ORDERED_MAJORITY differs: 0 at node 0; 1 at node 1."];
+    for difference in differences {
+        cluster.nodes[0].until_logged(difference).await;
+    }
     cluster.nodes[2].crash();
     cluster.nodes[2] = with_all(cluster.launches[2].clone(), &[ORDERED]).start_ready().await;
     until_status_prints(&cluster, 0, "_MAJORITY differs: 0 at nodes 0 and 2; 1 at node 1.").await;
     assert_eq!(cluster.api(0).status().await["ordered_differs"], json!([1]));
+    cluster.nodes[0].until_logged(&format!("resolved: {line}")).await;
+    for difference in differences {
+        assert_eq!(cluster.nodes[0].times_logged(&format!("\"{difference}")), 1, "once for each peer");
+    }
 }

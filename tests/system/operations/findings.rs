@@ -10,6 +10,7 @@ use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes};
 use causeway_testkit::redis::{BusyClient, cluster, cluster_with, start_with_full_disk, with_all};
 use causeway_testkit::{Authority, Clocks, Cluster, Launch, TlsFiles, free_port};
 use rustix::process::Signal;
+use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes long"]
@@ -88,7 +89,8 @@ async fn voter_that_gets_no_entries_lags() {
         nodes.cluster.links[&(node, lagging)].hold(GROUP_CALL);
     }
     nodes.client(nodes.primary).call("INCR id");
-    nodes.cluster.api(witness).until_finding_at("voter-lags", &[lagging]).await;
+    let finding = nodes.cluster.api(witness).until_finding_at("voter-lags", &[lagging]).await;
+    assert!(finding["effect"].as_str().unwrap().starts_with("Ordered writes at that node can wait"), "{finding}");
     nodes.cluster.heal();
     nodes.cluster.until_healthy().await;
 }
@@ -169,7 +171,8 @@ async fn peer_is_refused_until_it_has_the_secret() {
     let node = launch.with_path("CAUSEWAY_SECRET_FILE", &file).start_ready().await;
     let peer = other.start_ready().await;
     node.api.until_finding_at("peers-refused", &[0]).await;
-    node.api.until_finding_says("unreachable", "CAUSEWAY_SECRET_FILE").await;
+    let names_secret = |verdict: &Value| verdict["findings"][0]["detail"].to_string().contains("CAUSEWAY_SECRET_FILE");
+    node.api.until_shows("/findings", names_secret).await;
     peer.kill();
     let _peer = other.with_path("CAUSEWAY_SECRET_FILE", &file).start_ready().await;
     fs::write(&file, "short").unwrap();

@@ -162,7 +162,7 @@ async fn random_commands_get_the_replies_of_redis() {
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script")
         .filter(|name| !name.starts_with("geo"));
-    let expected = ["asking", "cluster", "monitor", "readonly", "readwrite", "sentinel", "slowlog"];
+    let expected = ["asking", "cluster", "latency", "monitor", "readonly", "readwrite", "sentinel", "slowlog"];
     assert_eq!(Vec::from_iter(missing), expected);
 }
 

@@ -22,7 +22,7 @@ else:
 class Sibling(Generic[Value]):
     """One of the values of a key.
 
-    `dot` is the name of the write that made it, `node` where that was accepted, and `written_at` when, by that
+    `dot` is the id of the write that made it, `node` where that was accepted, and `written_at` when, by that
     node's clock. `arrival` is the place in the order in which values reached the node that was asked.
     `expires_at` is in cluster time, and `None` means never. The value of a `counter` is its sum, in decimal.
     `map`, `set`, `zset`, `list` and `stream` mark the collections of the Redis protocol, in MessagePack;

@@ -1,6 +1,7 @@
 //! Settings as people type and paste them.
 
 use super::{file, load, node0, problems};
+use crate::config::LogStyle;
 
 const THREE_NODES: &str = "node_id = 0\npeers = '0=http://a:1,1=http://b:1,2=http://c:1'\n";
 const CACHE: &str = "CAUSEWAY_CACHE_BYTES";
@@ -25,7 +26,7 @@ fn switches_take_numbers_and_words() {
 #[test]
 fn words_have_any_letter_case() {
     let config = load(&node0(&[("CAUSEWAY_LOG_FORMAT", "Pretty"), ("CAUSEWAY_RESOLVE", "NEWEST")])).unwrap();
-    assert_eq!((config.logs_json, config.shows_newest), (false, true));
+    assert_eq!((config.telemetry.log_style, config.shows_newest), (LogStyle::Pretty, true));
 }
 
 #[test]

@@ -8,6 +8,8 @@ import { count, when, writer } from "./words.js";
 
 /** How many changes the feed keeps. It drops the oldest first. */
 const MAX_CHANGES = 200;
+/** How many earlier writes an empty feed begins with. */
+const EARLIER_WRITES = 20;
 /** How many entries of one write the feed shows. */
 const MAX_ENTRIES = 20;
 /** The minimum time between two redraws. */
@@ -42,12 +44,12 @@ export class Feed {
     };
     this.#pause.onclick = () => this.#toggle();
     this.element = h("div", { class: "view" }, h("h1", { tabindex: -1 }, "Feed"),
-      h("p", { class: "lead" }, "Writes as they become visible on this node: its own, and those that arrive from others."),
+      h("p", { class: "lead" }, "The latest writes, as they become visible on this node: its own, and those that arrive from others."),
       h("form", { class: "line", onsubmit: filter }, h("label", { for: "feed-prefix" }, "Only keys that begin with"), this.#input,
         h("button", { type: "submit" }, "Show"), this.#pause),
       this.#state, this.#list);
     this.#stream = new Stream({
-      url: () => api.watchPath({ prefix: this.#prefix, after: this.#cursor, collections: "count" }),
+      url: () => api.watchPath({ prefix: this.#prefix, after: this.#cursor, collections: "count", latest: this.#total ? null : EARLIER_WRITES }),
       // The node sends an event at least every 15 s.
       quiet_ms: 40_000,
       events: {
@@ -140,7 +142,7 @@ export class Feed {
       ? "Paused. New writes appear when you resume."
       : this.#refused ? this.#refused.message
       : !this.#up ? "Connecting to the feed."
-      : this.#total ? `${count(this.#total, "write")} since the feed began${this.#total > MAX_CHANGES ? `, the last ${MAX_CHANGES} are shown` : ""}.` : "Nothing yet. Writes appear here as they come.";
+      : this.#total ? `${count(this.#total, "write")} in the feed${this.#total > MAX_CHANGES ? `, the last ${MAX_CHANGES} are shown` : ""}.` : "Nothing yet. Writes appear here as they come.";
     this.#state.className = this.#refused && !this.#paused ? "problem" : "muted";
     render(this.#state, [this.#note, state].filter(Boolean).join(" "));
     render(this.#list, this.#changes.map(item));

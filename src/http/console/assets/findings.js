@@ -61,7 +61,8 @@ export function articles(cluster, details) {
     const [first] = findings;
     return h("article", { "data-key": kind, class: `statement ${isCritical(first) ? "bad" : "warn"}` },
       findings.map((finding) => h("div", { class: "finding", "data-key": identity(finding, findings) },
-        h("h2", {}, h("bdi", {}, finding.message)), facts(cluster, finding), keys(finding), details(finding))),
+        h("h2", {}, h("bdi", {}, finding.message)), facts(cluster, finding),
+        finding.detail ? h("p", { class: "muted" }, h("bdi", {}, finding.detail)) : null, keys(finding), details(finding))),
       h("dl", { class: "facts", "data-key": "advice" },
         h("dt", {}, "Effect"), h("dd", {}, first.effect),
         h("dt", {}, "Remedy"), h("dd", {}, first.remedy,

@@ -26,7 +26,7 @@ export class Receipt {
       location.hash = `#/write/${encodeURIComponent(this.#input.value.trim())}`;
     };
     this.element = h("div", { class: "view" }, h("h1", { tabindex: -1 }, "Follow a write"),
-      h("form", { class: "line", onsubmit: submitted }, h("label", { for: "dot" }, "Its name"), this.#input, h("button", { type: "submit" }, "Show")),
+      h("form", { class: "line", onsubmit: submitted }, h("label", { for: "dot" }, "Its dot"), this.#input, h("button", { type: "submit" }, "Show")),
       this.#body);
   }
 
@@ -78,7 +78,7 @@ export class Receipt {
   #draw() {
     const answer = this.#answer;
     if (this.#dot === null) {
-      render(this.#body, h("p", { class: "lead" }, "Enter the name (dot) of a write to see which nodes have it. You find the name in the feed and beside each value."));
+      render(this.#body, h("p", { class: "lead" }, "Enter the dot of a write, which is its id, to see which nodes have it. You find the dot in the feed and beside each value."));
       return;
     }
     if (!answer) {
@@ -104,7 +104,7 @@ export class Receipt {
           answer.keys_left_out ? ` and ${count(answer.keys_left_out, "more key")}` : ""),
         answer.messages ? [h("dt", {}, "publishes"), h("dd", {}, count(answer.messages, "message"))] : null,
         h("dt", {}, "trace"), h("dd", {}, this.#trace(answer.trace_id)),
-        h("dt", {}, "name"), h("dd", {}, h("code", {}, answer.dot))),
+        h("dt", {}, "dot"), h("dd", {}, h("code", {}, answer.dot))),
     ];
   }
 

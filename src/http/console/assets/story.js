@@ -30,14 +30,11 @@ function waiting({ to, reported }) {
 /** Describes whether other nodes reach the target of a cut link, and whether the target reaches this node. */
 function otherRoutes(cluster, cut) {
   const relays = cluster.links.filter((link) => link.to === cut.to && link.state === "up").map((link) => link.from.name);
-  const own = cluster.links.filter((link) => link.from.self);
   const words = [];
   // The other nodes need some time to notice a cut link.
   if (relays.length && since(cluster, cut.since) > FRESH_MS) words.push(`${list(relays)} can reach it: writes get there that way.`);
   if (cluster.link(cut.to, cluster.self).state === "up") {
     words.push(`The way back works: messages from ${cut.to.name} arrive here. So the link is cut in one direction only.`);
-  } else if (own.length > 1 && own.every((link) => link.state === "cut")) {
-    words.push("This node reaches no peer, so it may be the one that is cut off.");
   }
   return words.join(" ");
 }

@@ -9,7 +9,7 @@ use causeway_util::text;
 use prometheus::{IntGauge, IntGaugeVec, Registry, register_int_gauge_vec_with_registry};
 use tokio::time::sleep;
 
-use super::{FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge, invalid_gauge};
+use super::{FileGauges, FileWatch, INTERVAL, InvalidFile, Role, SecretsError, bytes, gauge};
 use crate::security::tls::{ActiveTls, CertifiedIdentity, TlsMaterial, TrustedAuthorities};
 
 /// The size limit of a file in PEM. A node may trust many authorities.
@@ -71,9 +71,8 @@ pub fn clean_pem(bytes: &[u8]) -> String {
 
 /// Returns the TLS configuration of a node. It begins with `material`, which the files had at the start, and changes
 /// with the files for as long as the current runtime lasts.
-pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registry) -> ActiveTls {
-    let invalid_gauge = invalid_gauge("causeway_tls_files_bad", "a certificate or key", registry);
-    let expiry = ExpiryMetrics::register(registry);
+pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, gauges: &FileGauges) -> ActiveTls {
+    let expiry = gauges.expiry.clone();
     let tls = ActiveTls::new(material.clone());
     let identity = files.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
     let paths: Vec<PathBuf> = identity.chain(&files.authorities).cloned().collect();
@@ -86,7 +85,7 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, registry: &Registr
     let current = tls.clone();
     let read = move || read_replacement(&files, &current.material());
     let active = tls.clone();
-    let watch = FileWatch::new(paths, material, invalid_gauge, read, move |material| {
+    let watch = FileWatch::new(paths, material, gauges.invalid_tls.clone(), read, move |material| {
         active.replace(material.clone());
         expiry.set(material);
         // Log this last: when the line appears, the new files are in force.
@@ -107,13 +106,14 @@ fn read_replacement(files: &TlsFiles, current: &TlsMaterial) -> Result<Arc<TlsMa
     Ok(material.into())
 }
 
-struct ExpiryMetrics {
+#[derive(Clone)]
+pub struct ExpiryMetrics {
     time: IntGauge,
     name: IntGaugeVec,
 }
 
 impl ExpiryMetrics {
-    fn register(registry: &Registry) -> Self {
+    pub(super) fn register(registry: &Registry) -> Self {
         let time = gauge(
             "causeway_tls_certificate_expires_timestamp_seconds",
             "When the first certificate of the node's chain and trusted authorities expires, as Unix time; 0 without one.",
@@ -125,6 +125,11 @@ impl ExpiryMetrics {
         let metrics = Self { time, name: name.expect("this is valid, and each node has a registry of its own") };
         metrics.set(&TlsMaterial::default());
         metrics
+    }
+
+    /// Returns the time until the first certificate expires; `None` without a certificate.
+    pub fn seconds_left(&self) -> Option<i64> {
+        Some(self.time.get()).filter(|expires| *expires > 0).map(|expires| expires - unix_time())
     }
 
     fn set(&self, material: &TlsMaterial) {

@@ -129,6 +129,16 @@ impl KeyCause {
     /// The cause of a delete that removes only tombstones. Release 0.6.0 would refuse a new number, and no other delete has this one.
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
+    /// Whether the command gives its target a whole new value.
+    pub(crate) fn is_replacement(self) -> bool {
+        use KeyCause::*;
+        let is_store = matches!(
+            self,
+            SInterStore | SUnionStore | SDiffStore | ZInterStore | ZUnionStore | ZDiffStore | ZRangeStore | SortStore
+        );
+        is_store || matches!(self, Rename | Move | Copy)
+    }
+
     pub fn of_number(number: u8) -> Option<Self> {
         use KeyCause::*;
         #[rustfmt::skip]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::draft::{Draft, Edit};
+use super::draft::{Draft, Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::Result;
 use crate::types::record::key_name::stored_key;
@@ -15,7 +15,8 @@ use crate::types::write::Change;
 pub(super) struct DraftSource {
     /// How many other keys were changed before.
     order: usize,
-    /// `None` unless all commands that changed the key have this cause.
+    /// `None` unless all commands that changed the key have this cause. But a [replacement](KeyCause::is_replacement) keeps its cause
+    /// after a delete, and that of a collection also before a renewal. Peers need it to notice a mixture.
     cause: Option<KeyCause>,
     /// The mark of a delete in a cache. It stays if later commands write the key.
     invalidation: Option<Invalidation>,
@@ -66,8 +67,17 @@ impl Keyspace<'_> {
         match self.drafts.get(key) {
             None => DraftSource { order: self.drafts.len(), cause: self.cause, invalidation: None },
             Some(earlier) if earlier.source.cause == self.cause => earlier.source,
+            Some(deleted @ Draft { item: None, .. }) if self.cause.is_some_and(KeyCause::is_replacement) => {
+                DraftSource { cause: self.cause, ..deleted.source }
+            }
             Some(earlier) => DraftSource { cause: None, ..earlier.source },
         }
+    }
+
+    /// Returns the key's value, if it is a collection that the last command on the key has written whole.
+    pub(super) fn replaced_collection(&mut self, key: &str) -> Option<&mut Item> {
+        let Draft { item, source, .. } = self.drafts.get_mut(key)?;
+        item.as_mut().filter(|item| !item.is_string() && source.cause.is_some_and(KeyCause::is_replacement))
     }
 
     pub(super) fn change_with_cause(&self, key: &str, draft: Draft) -> Result<Change> {

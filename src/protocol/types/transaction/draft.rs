@@ -68,7 +68,7 @@ pub(super) enum Edit {
         is_continued: bool,
         has_changed: bool,
     },
-    /// A write of a string that was computed from the stored one. It has the cause of the last such command.
+    /// A write of a string that was computed from the stored one. If several commands did that, the cause names the last one.
     Update(Option<KeyCause>),
     /// Any other write of a string, or a delete.
     Write,

@@ -220,6 +220,10 @@ impl<'a> Keyspace<'a> {
     /// Gives the key's value another expiry, if it has a value.
     pub fn renew(&mut self, key: &str, ttl: Ttl) -> Result<()> {
         let Some(item) = self.get_blanked(key)? else { return Ok(()) };
+        if let Some(replaced) = self.replaced_collection(key) {
+            replaced.expiry = ExpiryChange::Set(ttl);
+            return Ok(());
+        }
         let edit = self.take_edit(key);
         self.draft(key, Some(Item { expiry: ExpiryChange::Set(ttl), ..item }), edit)
     }

@@ -161,6 +161,9 @@ impl KeyTransition<'_> {
         let cause = self.entry.cause.filter(|_| is_shown);
         if let Some(event) = cause.and_then(KeyEvent::of_replacement) {
             events.push(event);
+            if is_renewed && after.collection().is_some() && after.expiry.end().is_some() {
+                events.push(KeyEvent::EXPIRE);
+            }
             return Ok(events);
         }
         let is_heartbeat = is_renewed && self.entry.cause == Some(KeyCause::Set);

@@ -4,8 +4,8 @@ use rmp::encode::ByteBuf;
 
 use super::collection::Element;
 use crate::types::record::{
-    Cause, CollectionType, CompactBytes, ElementEntry, Entry, EntryContent, NoteKind, Sibling, Siblings, StreamId,
-    StreamState, decode_note, merged_note, write_msgpack,
+    Cause, CollectionType, CompactBytes, ConsumerGroup, ElementEntry, Entry, EntryContent, NoteKind, Sibling, Siblings,
+    StreamId, StreamState, decode_note, merged_note, name_hash, write_msgpack,
 };
 
 /// Returns the value of an entry or a note from its shown siblings.
@@ -46,7 +46,46 @@ pub(super) fn event_name(element: &ElementEntry) -> Option<&'static str> {
     })
 }
 
+fn writes_group(element: &ElementEntry) -> bool {
+    NoteKind::at(&element.name) == Some(NoteKind::Group) && !element.is_removal()
+}
+
 impl Entry {
+    /// Whether the entry may be a read of a consumer group.
+    pub(crate) fn advances_group(&self) -> bool {
+        self.collection_type() == Some(CollectionType::Stream)
+            && self.cause.is_none()
+            && self.elements.iter().any(writes_group)
+    }
+
+    /// Returns how many of the ids that the entry delivers to consumers a concurrent read has delivered, too.
+    /// `before` has the records of the entry's elements.
+    pub(crate) fn repeated_deliveries(&self, before: &[Siblings]) -> u64 {
+        let mut count = 0;
+        for (write, record) in self.elements.iter().zip(before).filter(|(element, _)| writes_group(element)) {
+            let concurrent = record.iter().filter(|sibling| !write.replaces.contains(&sibling.dot));
+            let concurrent: Vec<ConsumerGroup> = concurrent.map(bytes).filter_map(decode_note).collect();
+            if !concurrent.is_empty()
+                && let Some(group) = write.value.as_ref().and_then(|value| decode_note(value.string()?.as_bytes()))
+            {
+                let is_repeated = |id: &StreamId| concurrent.iter().any(|other| other.has_passed(*id, &group));
+                count += self.delivered_ids(write, &group).into_iter().filter(is_repeated).count() as u64;
+            }
+        }
+        count
+    }
+
+    /// Returns the ids that the entry makes pending in the group that `write` writes. A read with `NOACK` shows only its last id.
+    fn delivered_ids(&self, write: &ElementEntry, group: &ConsumerGroup) -> Vec<StreamId> {
+        let long_name = write.meta.as_ref().and_then(|meta| meta.name.as_deref());
+        let name = long_name.or(write.name.short()).and_then(|note| note.get(1..)).unwrap_or_default();
+        let prefix = NoteKind::Pending.name(&[&name_hash(name)]);
+        let new = self.elements.iter().filter(|element| element.replaces.is_empty() && !element.is_removal());
+        let pending = new.filter_map(|element| element.name.short()).filter(|name| name.starts_with(&prefix));
+        let ids = Vec::from_iter(pending.map(StreamId::of_name));
+        if ids.is_empty() && !write.replaces.is_empty() { vec![group.last_id] } else { ids }
+    }
+
     /// Returns how many of the ids that the entry adds to a stream are not after the last id of a concurrent write.
     /// `before` has the records of the entry's elements.
     pub(crate) fn late_ids(&self, before: &[Siblings]) -> u64 {

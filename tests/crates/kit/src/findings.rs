@@ -29,30 +29,46 @@ impl Api {
     /// Waits for a finding that names exactly these nodes.
     pub async fn until_finding_at(&self, kind: &str, nodes: &[usize]) -> Value {
         let is_wanted = |finding: &Value| finding["kind"] == kind && finding["nodes"] == json!(nodes);
-        self.until_findings(&format!("{kind} at {nodes:?}"), |all| all.into_iter().find(is_wanted)).await
+        self.until_exported(&format!("{kind} at {nodes:?}"), is_wanted).await
     }
 
     /// Waits for a finding whose message contains `text`.
     pub async fn until_finding_says(&self, kind: &str, text: &str) -> Value {
         let is_wanted =
             |finding: &Value| finding["kind"] == kind && finding["message"].as_str().unwrap().contains(text);
-        self.until_findings(&format!("{kind} with '{text}'"), |all| all.into_iter().find(is_wanted)).await
+        self.until_exported(&format!("{kind} with '{text}'"), is_wanted).await
     }
 
     pub async fn until_no_finding(&self, kind: &str) {
-        let is_gone = |all: Vec<Value>| all.iter().all(|finding| finding["kind"] != kind).then_some(());
+        let is_gone = async |all: Vec<Value>| all.iter().all(|finding| finding["kind"] != kind).then_some(());
         self.until_findings(&format!("the end of {kind}"), is_gone).await;
     }
 
     /// Waits until the node has no finding.
     pub async fn until_healthy(&self) {
-        self.until_findings("the end of all findings", |all| all.is_empty().then_some(())).await;
+        self.until_findings("the end of all findings", async |all| all.is_empty().then_some(())).await;
     }
 
-    async fn until_findings<T>(&self, wanted: &str, select: impl Fn(Vec<Value>) -> Option<T>) -> T {
+    /// Waits until the kinds of the findings are exactly these, and returns the findings.
+    pub async fn until_only_findings(&self, kinds: &[&str]) -> Vec<Value> {
+        let are_wanted = |all: &Vec<Value>| all.iter().map(|finding| &finding["kind"]).eq(kinds);
+        self.until_findings(&format!("only {kinds:?}"), async |all| Some(all).filter(are_wanted)).await
+    }
+
+    /// Waits for a finding that the metrics count, too.
+    async fn until_exported(&self, wanted: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
+        let select = async |all: Vec<Value>| {
+            let finding = all.into_iter().find(&is_wanted)?;
+            let series = format!("causeway_findings{{kind={},severity={}}}", finding["kind"], finding["severity"]);
+            (self.metric(&series).await.expect(&series) > 0.0).then_some(finding)
+        };
+        self.until_findings(wanted, select).await
+    }
+
+    async fn until_findings<T>(&self, wanted: &str, select: impl AsyncFn(Vec<Value>) -> Option<T>) -> T {
         let describe = async || format!("waited for {wanted}: {}", self.get("/findings").await.body);
         // Some findings take up to 30 seconds to come or go, even if nothing hangs.
-        until_within(2 * HANG_TIMEOUT, async || select(self.findings().await), describe).await
+        until_within(2 * HANG_TIMEOUT, async || select(self.findings().await).await, describe).await
     }
 }
 

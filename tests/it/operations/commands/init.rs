@@ -57,6 +57,7 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     refuses(&["--install", "causeway-cluster/a", "--dir", "causeway-cluster/b"], "must name a volume");
     refuses(&["--dir", "new", "--ordered-majority", "a", "b", "c"], "add --ordered 2");
     refuses(&["--dir", "new", "--ordered", "all", "--ordered-majority", "a", "b"], "at least 3 hosts");
+    refuses(&["--dir", "new", "--ordered", "2", "--ordered-majority", "True", "a", "b", "c"], "take no value");
     assert!(!place.path("../new").exists());
     fs::rename(place.path("b/causeway.toml"), place.path("b/saved")).unwrap();
     refuses(&["--add", "c"], "b is a member, but causeway-cluster/b/causeway.toml is missing");
@@ -108,6 +109,29 @@ fn added_host_gets_the_settings_that_all_hosts_have() {
             "{notes}"
         );
     }
+}
+
+#[test]
+fn added_host_follows_the_addresses_of_all_hosts_or_says_that_it_cannot() {
+    let hosts = ["192.0.2.1", "192.0.2.2"];
+    let place = InitDirectory::with(&hosts);
+    for host in hosts {
+        let file = format!("{host}/causeway.toml");
+        place.edit(&file, "0.0.0.0:8000", "127.0.0.1:8443");
+        place.edit(&file, "0.0.0.0:7000", &format!("{host}:7443"));
+        place.edit(&file, "redis_listen = ", "# ");
+        place.edit(&file, "\"data\"", "\"/srv/kv\"");
+    }
+    assert!(!place.init(&["--add", "192.0.2.3"]).err.contains("own values"));
+    let config = place.read("192.0.2.3/causeway.toml");
+    for part in ["\nlisten = \"127.0.0.1:8443", "peer_listen = \"192.0.2.3:7443", "data_dir = \"/srv/kv"] {
+        assert!(config.contains(part) && !config.contains("redis_listen"), "{part}: {config}");
+    }
+    assert!(place.read("192.0.2.1/causeway.toml").contains("2=https://192.0.2.3:7443"));
+
+    place.edit("192.0.2.1/causeway.toml", "127.0.0.1:8443", "198.51.100.1:8443");
+    let notes = place.init(&["--replace", "192.0.2.2", "192.0.2.4"]).err;
+    assert!(notes.contains("own values for listen, and each new folder has the default"), "{notes}");
 }
 
 /// Returns the members of a's configuration after b has left and d has joined.

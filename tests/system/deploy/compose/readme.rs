@@ -41,7 +41,7 @@ impl Clone {
         shell.run(&format!(
             r#"docker() {{ if [ "$1" = compose ]; then command {compose} "${{@:2}}"; else command docker "$@"; fi; }}"#
         ));
-        shell.run("docker compose down -v");
+        shell.run("docker compose down -v && rm -f .env");
         Self { directory, shell }
     }
 
@@ -93,7 +93,8 @@ async fn one_command_in_a_fresh_clone_starts_the_cluster() {
 async fn paste_readme(clone: &mut Clone) {
     clone.shell.paste(README, &["## Run it"]);
     for (id, node) in NODES.into_iter().enumerate() {
-        let last_line = format!("the console is at http://127.0.0.1:800{id}");
+        let last_line =
+            format!("the console is at http://127.0.0.1:800{id} and the traces are at http://127.0.0.1:16686");
         let started = until(async || Some(log(node)).filter(|log| log.contains(&last_line)), async || log(node)).await;
         assert!(!started.contains("no tokens"), "{started}");
     }
@@ -103,6 +104,10 @@ async fn paste_readme(clone: &mut Clone) {
     // A local database would usually give the same replies. At most one of the two nodes is the primary.
     let metrics = clone.shell.run("curl -sS 'http://127.0.0.1:800[1-2]/metrics'");
     assert!(metrics.contains("causeway_redis_ordered_batches_total{outcome=\"forwarded\"} 1"), "{metrics}");
+    let ordered = containers();
+    clone.shell.run("docker compose up -d");
+    assert_eq!(containers(), ordered, "a later start keeps the settings");
+    clone.shell.paste(README, &["## Use it"]);
 }
 
 /// Reloads the README's link until the newest trace has the spans of its picture.

@@ -200,6 +200,25 @@ async fn hung_sync_of_the_journal_is_a_stall() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs strace"]
+async fn deposed_primary_with_a_hung_disk_is_no_second_primary() {
+    let (cluster, ports) = cluster(&[ORDERED, MAJORITY]).await;
+    let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
+    let _fault = CallFault::inject(&cluster.nodes[primary], "", "fdatasync", HANG).await;
+    let _writer = sent(ports[primary], "INCR id");
+    let others = [(primary + 1) % 3, (primary + 2) % 3];
+    let is_stalled = async || {
+        let mut kinds = Vec::new();
+        for node in &cluster.nodes {
+            kinds.extend(node.api.findings().await.into_iter().map(|mut finding| finding["kind"].take()));
+        }
+        assert!(!kinds.contains(&json!("two-primaries")));
+        kinds.contains(&json!("disk-stalled")).then_some(())
+    };
+    tokio::join!(until(is_stalled, async || "no node finds the stall".into()), until_primary_among(&cluster, &others));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs strace"]
 async fn stalled_node_leaves_a_balancer_only_while_a_peer_serves() {
     let (cluster, ports) = cluster(&[]).await;
     let probe = async |node| cluster.api(node).get("/readyz/strict?stand_in=1").await;

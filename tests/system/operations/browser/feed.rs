@@ -31,11 +31,12 @@ async fn feed_shows_new_writes() {
     assert_eq!(browser.texts(".feed li").await.len(), 3, "nothing is missing and nothing is there twice");
 
     browser.run("document.querySelector('#feed-prefix').value = 'let'; document.querySelector('#feed-prefix').form.requestSubmit()", &[]).await;
-    browser.until(".view", "Nothing yet.").await;
+    browser.until(".view", "1 write in the feed").await;
+    assert_eq!(browser.texts(".feed a.key").await, ["letter"], "it begins with the latest writes");
     cluster.api(2).set("parcel", "gone").await;
     cluster.api(2).set("letter", "thick").await;
     browser.until(".feed li", "letter = thick").await;
-    assert_eq!(browser.texts(".feed li").await.len(), 1, "only what begins so");
+    assert_eq!(browser.texts(".feed li").await.len(), 2, "only what begins so");
 
     browser.click(".feed a.dot", "2.").await;
     browser.until(".view", "All 3 nodes have it.").await;
@@ -68,7 +69,7 @@ async fn feed_resumes_after_a_restart() {
     let node = launch.start_ready().await;
     browser.until(".view", "The missed writes are too old to be shown").await;
     browser.until("#liveness", "live").await;
-    browser.until(".view", "3 writes since the feed began").await;
+    browser.until(".view", "3 writes in the feed").await;
     node.api.set("parcel", "lost").await;
     browser.until(".feed li", "parcel = lost").await;
 }

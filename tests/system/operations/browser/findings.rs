@@ -87,7 +87,7 @@ async fn cuts_of_other_links_and_of_all_own_links_are_described() {
     browser.until(".finding", "cut one way only").await;
 
     cluster.cut_off(0);
-    browser.until(".finding + .finding", "it may be the one that is cut off").await;
+    browser.until(".finding", "Node 0 reaches no peer, and still takes writes.").await;
     assert_eq!(browser.texts("[data-key=unreachable] dt").await, ["Effect", "Remedy"]);
     browser.pictures("cut-off").await;
     browser.assert_no_errors().await;

@@ -158,7 +158,7 @@ async fn missing_permission_is_shown_in_its_view() {
     locked.set("private", "letters").await;
     browser.until(".held", "letters").await;
     browser.click("nav a", "Feed").await;
-    browser.until(".view", "Nothing yet.").await;
+    browser.until(".view", "in the feed").await;
     locked.set("cart/1", "pears").await;
     browser.until(".feed li", "cart/1 = pears").await;
     browser.run(&format!("location.hash = '#/write/{dot}'"), &[]).await;
@@ -178,7 +178,7 @@ async fn missing_permission_is_shown_in_its_view() {
     give(&browser, &shop.token).await;
     browser.until(".view .problem", "'shop' does not cover all keys with the prefix ''. Enter a prefix").await;
     browser.run("document.querySelector('#feed-prefix').value = 'cart/'; document.querySelector('#feed-prefix').form.requestSubmit()", &[]).await;
-    browser.until(".view", "Nothing yet.").await;
+    browser.until(".view", "in the feed").await;
     browser.click("nav a", "Keys").await;
     browser.until(".view .problem", "'shop' does not cover all keys with the prefix ''").await;
     browser.run("location.hash = '#/keys?prefix=cart/&key=cart/1'", &[]).await;
@@ -203,7 +203,7 @@ async fn token_is_rotated_without_a_reload() {
     locked.set("cart", "apples").await;
     browser.open(&locked.node, "/#/feed").await;
     give(&browser, &old.token).await;
-    browser.until(".view", "Nothing yet.").await;
+    browser.until(".view", "in the feed").await;
     locked.set("cart", "pears").await;
     browser.until(".feed li", "cart = pears").await;
     browser.click(".feed a.key", "cart").await;

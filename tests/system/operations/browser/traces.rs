@@ -15,7 +15,7 @@ async fn only_the_writes_of_the_page_are_traced() {
     for (path, selector, text) in [
         ("/", "#verdict", "All is well"),
         ("/#/conflicts", ".view", "No key has a conflict."),
-        ("/#/feed", ".view", "Nothing yet"),
+        ("/#/feed", ".view", "in the feed"),
         ("/#/keys?key=cart", ".elements", "tea"),
         ("/#/keys?key=motto", ".one", "It has no value."),
     ] {

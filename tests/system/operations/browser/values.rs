@@ -66,7 +66,7 @@ async fn collections_are_paged_and_followed() {
     browser.picture("hash").await;
 
     browser.open(&cluster.nodes[0], "/#/feed").await;
-    browser.until(".view", "Nothing yet").await;
+    browser.until(".view", "in the feed").await;
     let members: Vec<_> = (0..150).map(|member| format!("m{member:03}")).collect();
     Client::connect(ports[0]).call(&format!("SADD tags {}", members.join(" ")));
     browser.until(".entry", "tags = a set of 150 members").await;

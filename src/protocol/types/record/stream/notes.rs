@@ -142,6 +142,16 @@ impl ConsumerGroup {
         self.epoch as u32
     }
 
+    /// Whether this value of a group has passed an entry that the concurrent value `other` has delivered. The id does not tell
+    /// the entry's lane, so this value must have passed it in each lane that may have it.
+    pub(crate) fn has_passed(&self, id: StreamId, other: &Self) -> bool {
+        let mut possible = other.positions.iter().filter(|lane| (lane.first..=lane.last).contains(&id));
+        self.moves() == other.moves()
+            && self.floor < id
+            && id <= self.last_id
+            && possible.all(|lane| self.positions.get(lane.id).map_or(self.positions.has_archive, |own| id <= own.last))
+    }
+
     pub(crate) fn merged(self, other: Self) -> Self {
         match self.moves().cmp(&other.moves()) {
             Ordering::Greater => self,

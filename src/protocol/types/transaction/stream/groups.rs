@@ -112,7 +112,7 @@ impl Keyspace<'_> {
         }))
     }
 
-    /// Sets where a group goes on. Creates the group and its stream if they are missing.
+    /// Sets which entries a group delivers from now on. Creates the group and its stream if they are missing.
     pub fn start_group(&mut self, at: GroupName<'_>, start: GroupStart, entries_read: Option<i64>) -> Result<()> {
         self.keep_stream(at.key)?;
         let epoch = match self.group(at)? {

@@ -1,0 +1,86 @@
+//! The settings of `config.template` that each host has for itself: its addresses and paths. A new host follows the edits that all
+//! hosts share, so that it does not open a port that the operator has moved or closed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use itertools::Itertools;
+
+use super::folder::{CA, CERTIFICATE, HostFolder, KEY, SECRET, TOKENS};
+use super::host::SiteHost;
+
+pub(super) const CLIENT_PORT: u16 = 8000;
+pub(super) const PEER_PORT: u16 = 7000;
+pub(super) const REDIS_PORT: u16 = 6379;
+
+/// The values by their names. A setting that the user has deleted is missing.
+pub(super) type OwnSettings = BTreeMap<String, String>;
+
+pub(super) fn defaults(host: &SiteHost) -> OwnSettings {
+    let settings = [
+        ("peer_listen", host.listen(PEER_PORT).to_string()),
+        ("listen", host.listen(CLIENT_PORT).to_string()),
+        ("redis_listen", host.listen(REDIS_PORT).to_string()),
+        ("redis_advertise", host.with_port(REDIS_PORT)),
+        ("data_dir", "data".to_owned()),
+        ("secret_file", SECRET.to_owned()),
+        ("tokens_file", TOKENS.to_owned()),
+        ("tls_cert_file", CERTIFICATE.to_owned()),
+        ("tls_key_file", KEY.to_owned()),
+        ("tls_ca_file", CA.to_owned()),
+    ];
+    settings.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+/// Returns the settings for a new host. It keeps the default where the members suggest no single value; `unclear` gets these names.
+pub(super) fn like_members(host: &SiteHost, members: &[HostFolder], unclear: &mut BTreeSet<String>) -> OwnSettings {
+    let mut settings = defaults(host);
+    settings.retain(|key, value| {
+        match members.iter().map(|member| suggestion(key, member, host)).all_equal_value() {
+            Ok(SuggestedValue::Deleted) => return false,
+            Ok(SuggestedValue::Text(text)) => *value = text,
+            _ if members.is_empty() => {}
+            _ => _ = unclear.insert(key.clone()),
+        }
+        true
+    });
+    settings
+}
+
+#[derive(PartialEq)]
+enum SuggestedValue {
+    Text(String),
+    Deleted,
+    /// The member's value suits only that member.
+    Unknown,
+}
+
+/// Translates a member's setting to a new host.
+fn suggestion(key: &str, member: &HostFolder, host: &SiteHost) -> SuggestedValue {
+    let Some(value) = member.settings.own.get(key) else { return SuggestedValue::Deleted };
+    let old_default = &defaults(&member.host)[key];
+    let new_default = &defaults(host)[key];
+    let Some(((address, _), port)) = value.rsplit_once(':').zip(port_of(value)) else {
+        // The new folder has its files under the default names.
+        let fits = key == "data_dir" || value == old_default;
+        return if fits { SuggestedValue::Text(value.clone()) } else { SuggestedValue::Unknown };
+    };
+    let is_on_every_host = |address: IpAddr| address.is_loopback() || address.is_unspecified();
+    if *value == with_port(old_default, port) {
+        SuggestedValue::Text(with_port(new_default, port))
+    } else if address.trim_matches(['[', ']']).parse().is_ok_and(is_on_every_host) {
+        SuggestedValue::Text(value.clone())
+    } else if *value == member.host.with_port(port) && (key == "peer_listen" || matches!(host, SiteHost::Address(_))) {
+        SuggestedValue::Text(host.with_port(port))
+    } else {
+        SuggestedValue::Unknown
+    }
+}
+
+pub(super) fn port_of(address: &str) -> Option<u16> {
+    address.rsplit_once(':')?.1.parse().ok()
+}
+
+fn with_port(address: &str, port: u16) -> String {
+    format!("{}:{port}", address.rsplit_once(':').map_or(address, |(host, _)| host))
+}

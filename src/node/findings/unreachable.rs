@@ -1,0 +1,78 @@
+//! The findings about peers that don't answer.
+
+use std::collections::BTreeMap;
+
+use causeway_protocol::format::group::reports::Standing;
+use causeway_protocol::format::report::{LinkReport, NodeReport};
+use causeway_protocol::members::nodes;
+
+use super::reported::is_removed;
+use super::{Finding, FindingKind};
+
+/// `current` has `own` and the reports of the peers that this node reaches.
+pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding> {
+    let mut by_peer = BTreeMap::<_, (Vec<u32>, Vec<&LinkReport>)>::new();
+    for report in current.iter().filter(|report| !is_removed(report)) {
+        for link in report.links.iter().filter(|link| link.away_since_ms.is_some() && !is_stalled(link, current)) {
+            let (sources, links) = by_peer.entry((link.to, peer_name(link))).or_default();
+            sources.push(report.node);
+            links.push(link);
+        }
+    }
+    if current.len() == 1 && !by_peer.is_empty() && by_peer.len() == own.links.len() {
+        let message = format!("Node {} reaches no peer{}.", own.node, writes_of(own));
+        return vec![unreachable(message, &Vec::from_iter(&own.links))];
+    }
+    let mut findings = Vec::new();
+    for ((_, name), (sources, links)) in by_peer {
+        findings.push(unreachable(format!("{name} can't be reached from {}.", nodes(&sources)), &links));
+    }
+    if !is_removed(own) {
+        findings.extend(own.links.iter().filter_map(|link| missing_report(link, current)));
+    }
+    findings
+}
+
+/// Whether the peer answers no push because its disk hangs, which is a finding itself.
+fn is_stalled(link: &LinkReport, current: &[&NodeReport]) -> bool {
+    current.iter().any(|report| Some(report.node) == link.to && FindingKind::DiskStalled.is_in(report))
+}
+
+/// Returns a clause about the writes that a node without peers takes.
+fn writes_of(report: &NodeReport) -> &'static str {
+    use FindingKind::{DiskFull, DiskStalled, ReadOnly};
+    let is_draining = report.members.as_ref().is_some_and(|members| members.draining);
+    let is_cut_off = report.group.as_ref().is_some_and(|group| group.standing == Standing::CutOff);
+    if report.read_only || is_draining || [ReadOnly, DiskFull, DiskStalled].iter().any(|kind| kind.is_in(report)) {
+        ""
+    } else if is_cut_off || report.ordered.is_some_and(|ordered| ordered.needs_majority) {
+        ", and still takes writes outside its ordered databases"
+    } else {
+        ", and still takes writes"
+    }
+}
+
+fn unreachable(message: String, links: &[&LinkReport]) -> Finding {
+    let mut peers = Vec::from_iter(links.iter().filter_map(|link| link.to));
+    peers.sort_unstable();
+    peers.dedup();
+    let error = |link: &&LinkReport| Some(format!("The last error for {}: {}.", link.address, link.why.as_ref()?));
+    Finding {
+        detail: links.iter().find_map(error),
+        since_ms: links.iter().filter_map(|link| link.away_since_ms).min(),
+        ..Finding::new(FindingKind::Unreachable, peers, message)
+    }
+}
+
+fn missing_report(link: &LinkReport, current: &[&NodeReport]) -> Option<Finding> {
+    if link.away_since_ms.is_some() || current.iter().any(|report| Some(report.node) == link.to) {
+        return None;
+    }
+    let message = format!("{} has sent no recent report.", peer_name(link));
+    Some(Finding::new(FindingKind::NoReport, Vec::from_iter(link.to), message))
+}
+
+/// Returns the peer's name for the start of a sentence.
+fn peer_name(link: &LinkReport) -> String {
+    link.to.map_or_else(|| format!("The peer at {}", link.address), |id| format!("Node {id}"))
+}
