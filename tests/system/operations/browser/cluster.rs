@@ -95,7 +95,7 @@ async fn page_shows_the_voters_writes_apart_and_different_settings() {
     for node in [0, 2] {
         assert_eq!(Client::connect(ports[node]).call("INCR id"), 1);
     }
-    browser.until("[data-key=voter-lags]", "node 2").await;
+    browser.until("[data-key=unreachable]", "Node 2").await;
     // Node 2 still reaches no peer, so it keeps the role.
     cluster.links[&(0, 2)].heal();
     browser.until("[data-key=two-primaries]", "acts as the primary").await;

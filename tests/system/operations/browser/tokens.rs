@@ -238,7 +238,7 @@ async fn token_is_rotated_without_a_reload() {
     browser.click("nav a", "Feed").await;
     browser.until(".feed li", "cart = cherries").await;
     let fed = browser.texts(".feed li .entry bdi.value").await;
-    assert_eq!(fed, ["cherries", "plums", "pears"], "nothing is missing and nothing is there twice");
+    assert_eq!(fed, ["cherries", "plums", "pears", "apples"], "nothing is missing and nothing is there twice");
     assert_eq!(browser.run("return window.loaded", &[]).await, "once", "it was loaded anew");
     let kept: Value = browser.run("return { ...sessionStorage }", &[]).await;
     assert_eq!(kept, json!({ "causeway-token": next.token }));
