@@ -79,9 +79,8 @@ impl Replica {
                 update.sum = update.siblings.sum(self.cluster_time());
             }
             if matches!(source, OpSource::Peer(_))
-                && entry.cause.is_some()
-                && !self.options.caches.databases.has_key(&entry.key)
                 && is_mixture(op.dot, entry, &update, self.cluster_time())
+                && !self.options.caches.databases.has_key(&entry.key)
             {
                 self.statistics.note_lost_updates(entry, 1, effects);
             }

@@ -65,7 +65,7 @@ pub(super) fn remove_collections(
         match changes.filter(|changes| changes.kind == kind) {
             Some(ElementChanges { continued: Some(stored), trim: Some(trim), .. }) => write_trim(entry, stored, trim),
             Some(ElementChanges { continued: Some(_), .. }) => {}
-            _ if entry.siblings.tally.values(kind) == 0 => {}
+            // No other element is stored.
             changes if replaced(changes).count() as u64 >= entry.siblings.tally.values(kind) => {}
             changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
         }
