@@ -248,6 +248,7 @@ pub(super) fn http_options(config: &Config) -> HttpOptions {
         resolve,
         traces_url,
         traces_keys: config.telemetry.traces_keys,
+        flush_needs_admin: config.flush_needs_admin,
         revision: REVISION,
         ..HttpOptions::default()
     }
@@ -277,6 +278,7 @@ fn redis_options(
             &config.sentinel_aliases.local,
         ),
         clients: api.clients.clone(),
+        flush_needs_admin: config.flush_needs_admin,
         sampler: api.sampler.clone(),
         traces_keys: config.telemetry.traces_keys,
         metrics,

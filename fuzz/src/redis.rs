@@ -76,6 +76,7 @@ pub fn server_with(node: NodeHandle, limits: RedisLimits, bodies: Arc<Budget>, a
         only_sentinel: false,
         master_names: MasterNames::with_aliases(&[], &[], &[]),
         clients,
+        flush_needs_admin: false,
         sampler: None,
         traces_keys: false,
         metrics,

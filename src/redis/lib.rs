@@ -105,6 +105,8 @@ pub struct RedisOptions {
     pub only_sentinel: bool,
     pub master_names: MasterNames,
     pub clients: ClientAccess,
+    /// Whether only a token with the scope `admin` may empty a database that is no cache.
+    pub flush_needs_admin: bool,
     /// Decides which batches get a span. Without it, none does.
     pub sampler: Option<Sampler>,
     /// Whether a span names its first key.

@@ -113,6 +113,8 @@ pub struct Config {
     pub secrets: Option<(PathBuf, Secrets)>,
     /// The file with the clients' tokens, and its content at the start.
     pub tokens: Option<(PathBuf, Tokens)>,
+    /// Whether only a token with the scope `admin` may empty a database that is no cache.
+    pub flush_needs_admin: bool,
     /// The configured files for TLS, and their content at the start.
     pub tls: (TlsFiles, Arc<TlsMaterial>),
     /// Host names that this node accepts in requests, in addition to those that every node accepts.
@@ -310,6 +312,7 @@ fn take_config(values: &mut MergedValues, input: &ConfigSources) -> Option<Confi
         peer_listen: peer_listen?,
         data_dir: data_dir?.unwrap_or(default_data_dir(node?.0)),
         secrets: protection.as_ref()?.secrets.clone(),
+        flush_needs_admin: protection.as_ref()?.flush_needs_admin,
         tokens: protection?.tokens,
         tls: tls?,
         hosts: hosts?,

@@ -26,6 +26,7 @@ const NO_TOKENS: &str = "and this node has no tokens: anybody who can connect ca
 pub(super) struct Protection {
     pub(super) secrets: Option<(PathBuf, Secrets)>,
     pub(super) tokens: Option<(PathBuf, Tokens)>,
+    pub(super) flush_needs_admin: bool,
     insecure: bool,
     allows_anonymous: bool,
 }
@@ -40,7 +41,18 @@ pub(super) fn take(values: &mut MergedValues) -> Option<Protection> {
     let allows_anonymous = values.switch("allow_anonymous");
     let secrets = read(values, "secret_file", SECRETS, secrets::read);
     let tokens = read(values, "tokens_file", TOKENS, secrets::read_tokens);
-    Some(Protection { secrets: secrets?, tokens: tokens?, insecure: insecure?, allows_anonymous: allows_anonymous? })
+    let flush_needs_admin = values.switch("flush_needs_admin")?;
+    if flush_needs_admin && matches!(tokens, Some(None)) {
+        let expected = "that CAUSEWAY_TOKENS_FILE is set, too: without tokens, each client has all scopes";
+        return values.invalid("flush_needs_admin", expected);
+    }
+    Some(Protection {
+        secrets: secrets?,
+        tokens: tokens?,
+        flush_needs_admin,
+        insecure: insecure?,
+        allows_anonymous: allows_anonymous?,
+    })
 }
 
 /// Reads a file if one is configured. Returns `None` after recording a problem.

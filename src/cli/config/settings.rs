@@ -62,6 +62,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
         None,
         "File with the clients' tokens, NAME SCOPES PREFIXES HASH per line: each client needs a token; reloaded when it changes",
     ),
+    setting(
+        "flush_needs_admin",
+        Some("0"),
+        "1: only a token with the scope admin may empty a database that is no cache",
+    ),
     setting("tls_cert_file", None, "PEM file with this node's certificate chain; all its ports use TLS"),
     setting("tls_key_file", None, "PEM file with the certificate's key, without a password"),
     setting("tls_ca_file", None, "PEM file with the certificate authorities that this node trusts for peers"),

@@ -41,6 +41,17 @@ impl KeyAccess {
         self.0.as_ref().is_none_or(|(grant, _)| grant.has(Scope::Read) && grant.is_for(key))
     }
 
+    /// Refuses a token that lacks the scope. A node without tokens refuses nobody.
+    pub(crate) fn require(&self, scope: Scope) -> Result<(), Problem> {
+        match &self.0 {
+            Some((grant, metrics)) if !grant.has(scope) => {
+                metrics.access_denied(Kind::NotAllowed);
+                Err(lacks(grant, scope))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Refuses a key that the token does not cover.
     pub(crate) fn to_key(&self, key: &str) -> Result<(), Problem> {
         self.check(key, "the key").map_err(|problem| problem.about(key))
@@ -92,8 +103,7 @@ fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut Request) -
         RequiredScope::ForAll(scope) => (Some(scope), true),
     };
     if let Some(scope) = scope.filter(|scope| !grant.has(*scope)) {
-        let detail = format!("the token '{}' lacks the scope '{}'", grant.name(), scope.name());
-        return Err(Problem::new(Kind::NotAllowed, detail).with("scope", scope.name()));
+        return Err(lacks(&grant, scope));
     }
     if for_all && !grant.is_for_all() {
         let detail = format!("the token '{}' covers only some keys, but this call needs access to all", grant.name());
@@ -101,6 +111,11 @@ fn admit(clients: &ClientAccess, metrics: &HttpMetrics, request: &mut Request) -
     }
     request.extensions_mut().insert(KeyAccess(Some((grant, metrics.clone()))));
     Ok(())
+}
+
+fn lacks(grant: &Grant, scope: Scope) -> Problem {
+    let detail = format!("the token '{}' lacks the scope '{}'", grant.name(), scope.name());
+    Problem::new(Kind::NotAllowed, detail).with("scope", scope.name())
 }
 
 fn unknown(token: &str) -> Problem {

@@ -77,6 +77,8 @@ pub struct HttpOptions {
     pub hosts: AllowedHosts,
     /// The tokens that clients need, if any.
     pub clients: ClientAccess,
+    /// Whether only a token with the scope `admin` may empty a database that is no cache.
+    pub flush_needs_admin: bool,
     /// Decides which requests get a span. Without it, none does.
     pub sampler: Option<Sampler>,
     /// Whether the listener speaks TLS.
@@ -103,6 +105,7 @@ impl Default for HttpOptions {
             resolve: Resolve::Arrival,
             hosts: AllowedHosts::default(),
             clients: ClientAccess::default(),
+            flush_needs_admin: false,
             sampler: None,
             tls: false,
             metrics: HttpMetrics::default(),

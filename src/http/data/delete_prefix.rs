@@ -2,6 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use causeway_net::security::auth::Scope;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_protocol::replica::Replaces;
@@ -91,7 +92,7 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
     let missing = || query::missing("prefix", "the start of the keys to delete, at least one character");
     let prefix = prefix.filter(|prefix| !prefix.is_empty()).ok_or_else(missing)?;
     let scope = DeleteScope::of(&prefix, database.as_deref())?;
-    KeyAccess::of(request.extensions()).to_prefix(&scope.prefix)?;
+    scope.check(&state, &KeyAccess::of(request.extensions()))?;
     write.session.reached(&state.node).await?;
 
     let scanned = state.clone();
@@ -161,6 +162,23 @@ impl DeleteScope {
             Err(query::bad_value("prefix", prefix, &format!("the start of a key in database {database}, so {form}")))
         }
     }
+
+    /// Refuses a token that does not cover the prefix, or that may not empty a database that the prefix covers.
+    fn check(&self, state: &DataState, access: &KeyAccess) -> Result<(), Problem> {
+        access.to_prefix(&self.prefix)?;
+        let caches = state.node.caches().configured();
+        let empties = |database: usize| DATABASES[database].starts_with(&self.prefix) && !self.spares(state, database);
+        let is_flush = (0..DATABASES.len()).any(|database| empties(database) && !caches.has(database));
+        if state.options.flush_needs_admin && is_flush { access.require(Scope::Admin) } else { Ok(()) }
+    }
+
+    /// Whether the keys of a database stay even if they have the prefix.
+    fn spares(&self, state: &DataState, database: usize) -> bool {
+        match self.database {
+            Some(named) => named != database,
+            None => state.node.ordering().settings().is_some_and(|ordered| ordered.has(database)),
+        }
+    }
 }
 
 /// The keys that one request deletes.
@@ -194,13 +212,12 @@ impl DeleteBatch {
         let mut more = false;
         let reader = ValueReader::new(snapshot, now, 0);
         let mut room = ValueBudget::new(limits.request_bytes);
-        let is_ordered = |database| state.node.ordering().settings().is_some_and(|ordered| ordered.has(database));
         let mut spared = Vec::new();
         let mut walk = snapshot.walk(&scope.prefix, None);
         while let Some((key, siblings)) = walk.next().transpose()? {
             let database = database_of(&key);
             // Skips the databases that must stay. Database 0 is never skipped: a prefix that reaches its keys counts as naming it.
-            if scope.database.map_or_else(|| is_ordered(database), |named| named != database)
+            if scope.spares(state, database)
                 && let Some(end) = skip_database(&key)
             {
                 spared.extend((scope.database.is_none() && !spared.contains(&database)).then_some(database));

@@ -1,8 +1,9 @@
 //! Commands that walk over many keys. A pattern that begins with plain text reads only the keys with that prefix.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
+use causeway_net::security::auth::Scope;
 use causeway_node::Glob;
 use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
 use causeway_protocol::types::{DataType, Key, Keyspace, OpSize, Outline, Siblings};
@@ -220,6 +221,18 @@ pub(super) fn randomkey(call: &mut Call) -> Result<Reply> {
     Ok(fastrand::choice(first.collect::<Result<Vec<_>>>()?).as_deref().map(name_of).as_deref().into())
 }
 
+/// Refuses a client that may not empty a database, or all of them. The node that runs the flush applies its own
+/// setting, so the primary decides for an ordered database.
+pub(super) fn check_flush(call: &Call, database: Option<usize>) -> Result<()> {
+    let caches = call.server.node.caches().configured();
+    let only_caches = flushed_databases(database).all(|flushed| caches.has(flushed));
+    if call.server.options.flush_needs_admin && !only_caches { call.require(Scope::Admin) } else { Ok(()) }
+}
+
+fn flushed_databases(database: Option<usize>) -> Range<usize> {
+    database.map_or(0..DATABASES.len(), |only| only..only + 1)
+}
+
 /// Deletes as many keys as suit one op. If more remain, it notes in the session where it stopped, and is called again.
 pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     /// The most bytes of values that one part of a flush reads. Short values come with their keys' records, and other writes
@@ -228,6 +241,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
     if call.args.len() > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
         return Err(SYNTAX);
     }
+    check_flush(call, database)?;
     if database.is_none() {
         (0..DATABASES.len()).try_for_each(|database| call.turn.enter(database))?;
     }
@@ -251,7 +265,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
             return Ok(OK);
         }
     }
-    for flushed in (0..DATABASES.len()).filter(|other| database.is_none_or(|only| only == *other)) {
+    for flushed in flushed_databases(database) {
         if call.keys.invalidate_database(flushed)? && after.is_some() {
             call.session.unfinished = Some(UnfinishedCommand::Flushed);
         }

@@ -247,7 +247,9 @@ impl CommandSpec {
 
     /// Whether the client has the command's scopes, and may use its keys or shard channels.
     pub(crate) fn is_allowed(&self, call: &Call, args: Words) -> bool {
+        let flushed = (self.name == "flushdb").then_some(call.session.database);
         self.access.scopes().iter().all(|scope| call.session.has(*scope))
+            && (!self.flushes() || super::scans::check_flush(call, flushed).is_ok())
             && self.key_positions.select(args).all(|key| call.key_in(call.session.database, key).is_ok())
     }
 

@@ -1,5 +1,7 @@
 //! Tokens and TLS.
 
+mod flushes;
+
 use std::sync::Arc;
 
 use causeway_testkit::redis::{Client, RedisNode};

@@ -57,6 +57,17 @@ fn secrets_are_read_at_the_start_and_never_shown() {
 }
 
 #[test]
+fn flush_needs_admin_only_with_tokens() {
+    let (_file, path) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
+    let tokens = ("CAUSEWAY_TOKENS_FILE", &*path);
+    let setting = ("CAUSEWAY_FLUSH_NEEDS_ADMIN", "1");
+    assert!(!load(&node0(&[tokens])).unwrap().flush_needs_admin);
+    assert!(load(&node0(&[tokens, setting])).unwrap().flush_needs_admin);
+    let listed = problems(&node0(&[setting]));
+    assert!(listed.len() == 1 && listed[0].contains("CAUSEWAY_TOKENS_FILE is set, too"), "{listed:?}");
+}
+
+#[test]
 fn tokens_protect_only_the_client_port() {
     let (_file, path) = temporary_file(&format!("shop read * {}\n", "5f".repeat(32)));
     let open = [("CAUSEWAY_TOKENS_FILE", &*path), ("CAUSEWAY_LISTEN", "0.0.0.0:8000")];
