@@ -24,6 +24,8 @@ mod receipt;
 mod session;
 mod set;
 mod status;
+mod stop;
+mod undo;
 mod value;
 mod verify;
 mod watch;
@@ -156,16 +158,16 @@ pub enum CliCommand {
                       the nodes still have different writes"
     )]
     Verify(verify::VerifyArgs),
-    /// Saves the whole state of a node, as of one instant, in a file
+    /// Saves the whole state of a node, as of one instant, in a file; or keeps an archive of all writes
     ///
     /// The node stays in service. The command checks every byte, and the file gets its name only when it is complete
     /// and on disk.
     #[command(
-        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged or not a backup, 2 wrong command line or \
+        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged, too old or not a backup, 2 wrong command line or \
                       FILE exists, 3 no answer or a refusal, or a file can't be read or written"
     )]
     Backup(backup::BackupArgs),
-    /// Makes a data directory from a backup
+    /// Makes a data directory from a backup, or from a moment of an archive
     ///
     /// The command checks every byte of the backup. Options that are left out come from the node's settings: the
     /// environment, and then the file that CAUSEWAY_CONFIG names. A node that starts on the directory gets what it lacks
@@ -174,7 +176,16 @@ pub enum CliCommand {
         after_help = "Exit codes: 0 restored, 1 damaged or not a backup, 2 wrong command line or the directory is not \
                       empty, 3 a file can't be read or written. Start a node on the directory only after 0"
     )]
-    Restore(backup::RestoreArgs),
+    Restore(backup::restore::RestoreArgs),
+    /// Brings the keys of a flush, or of another delete, back from an archive into the running cluster
+    ///
+    /// Keys that clients have changed since stay as they are, and the command names them. It can be repeated. The token needs the scopes
+    /// admin and write.
+    #[command(
+        after_help = "Exit codes: 0 done, 1 the archive lacks something or keys are left over, 2 wrong command line, 3 no answer or \
+                      a refusal, a peer is away, or the archive is behind"
+    )]
+    Undo(undo::UndoArgs),
     /// Copies keys from one Redis URL to another, with their expiries and databases
     ///
     /// Either side can be Redis, Valkey or a node. Each key replaces the target's key of that name, so the command can be
@@ -250,7 +261,8 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
         CliCommand::Watch(watch) => watch::run(watch).await,
         CliCommand::Verify(verify) => verify::run(verify).await,
         CliCommand::Backup(backup) => backup::run(backup).await,
-        CliCommand::Restore(restore) => backup::restore(restore),
+        CliCommand::Restore(restore) => backup::restore::run(restore),
+        CliCommand::Undo(undo) => undo::run(undo).await,
         CliCommand::Copy(copy) => copy::run(copy).await,
         CliCommand::Init(init) => init::run(init),
         CliCommand::Token(token) => credentials::token(token),

@@ -14,6 +14,7 @@ mod accept_times;
 mod admission;
 mod apart;
 mod backlog;
+mod backups;
 mod caches;
 mod catch_up;
 mod command;
@@ -57,6 +58,7 @@ mod writers;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use admission::{AdmissionLimit, Overloaded, Permit};
+pub use backups::UndoOutcome;
 pub use caches::{CacheFull, Caches, keep_caches};
 pub use catch_up::{CatchUp, StalledJoin};
 pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};

@@ -1,5 +1,6 @@
 //! A node as its operators use it: commands, backups, metrics, logs and traces.
 
+mod archive;
 mod backup;
 mod commands;
 mod exports;
@@ -7,3 +8,4 @@ mod findings;
 mod first_steps;
 mod metrics;
 mod processes;
+mod undo;

@@ -49,6 +49,7 @@ mod faults {
 }
 
 mod operations {
+    mod archive;
     mod browser;
     mod findings;
     mod reports;

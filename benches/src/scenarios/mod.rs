@@ -1,5 +1,6 @@
 //! The scenarios. `docs/internals/benchmarks.md` says what each measures.
 
+mod archive;
 mod cloud_disk;
 mod collections;
 mod commands;
@@ -49,6 +50,8 @@ pub(crate) enum Scenario {
     Keys,
     /// Writes after 500 restarts, and after 500 changes of the primary
     Restarts,
+    /// The cost of a continuous backup beside that of a peer, and the time for a restore
+    Archive,
     /// Each Redis command on a thousand and on a million elements, beside Valkey
     Commands,
 }
@@ -61,7 +64,7 @@ impl Scenario {
     /// Returns the programs that must be in `PATH`.
     pub(crate) fn tools(self) -> &'static [&'static str] {
         match self {
-            Self::Reads | Self::Distance | Self::Keys | Self::Restarts => &[],
+            Self::Reads | Self::Distance | Self::Keys | Self::Restarts | Self::Archive => &[],
             Self::Collections | Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
             Self::Redis => &[VALKEY, GENERATOR],
             Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
@@ -87,6 +90,7 @@ impl Scenario {
             Self::Failover => failover::run(bench),
             Self::Keys => keys::run(bench),
             Self::Restarts => restarts::run(bench),
+            Self::Archive => archive::run(bench),
             Self::Commands => commands::run(bench),
         }
     }

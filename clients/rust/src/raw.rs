@@ -45,6 +45,12 @@ impl RawRequest {
         Self { call: Call { method, body: body.to_string().into(), ..get.call }, ..get }
     }
 
+    /// Creates a request with a method such as `POST`, and a binary body.
+    pub fn bytes(method: &'static str, path: &str, body: Vec<u8>) -> Self {
+        let get = Self::get(path).header("content-type", "application/octet-stream");
+        Self { call: Call { method, body, ..get.call }, ..get }
+    }
+
     /// Appends a segment to the path, and encodes it.
     pub fn segment(mut self, segment: &str) -> Self {
         self.url.path_segments_mut().expect("an HTTP URL has a path").push(segment);

@@ -12,7 +12,7 @@ use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderValue, Method};
 use axum::response::{IntoResponse, Response};
-use causeway_node::{CatchUp, NodeHandle, wall_now};
+use causeway_node::{CatchUp, NodeHandle};
 use causeway_protocol::format::backup::{self, BackupHead, BackupWriter};
 use causeway_protocol::types::Address;
 use causeway_storage::{BatchLimit, Snapshot};
@@ -103,7 +103,8 @@ async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, Back
         return Err(Problem::new(Kind::StorageUnreadable, "the newest commit is not published; try again"));
     };
     let members = node.members();
-    let head = BackupHead { cluster: members.cluster.to_string(), node: members.own, taken: wall_now(), state };
+    let head =
+        BackupHead { cluster: members.cluster.to_string(), node: members.own, taken: node.cluster_time(), state };
     Ok((snapshot, head))
 }
 

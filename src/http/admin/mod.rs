@@ -1,5 +1,6 @@
 //! The routes for operators' tools: health checks, metrics, backups and fingerprints.
 
+pub(super) mod archive;
 pub(super) mod backup;
 pub(super) mod fingerprint;
 pub(super) mod monitoring;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::routing::get;
+use axum::routing::{get, post};
 use causeway_node::NodeHandle;
 use tokio::sync::Semaphore;
 
@@ -43,6 +44,8 @@ pub(super) fn router(node: NodeHandle, options: Arc<HttpOptions>, answers: Arc<A
         .route(routes::READYZ_STRICT, get(monitoring::strictly_ready).options(monitoring::strictly_ready))
         .route(routes::METRICS, get(monitoring::metrics))
         .route(routes::BACKUP, get(backup::backup))
+        .route(routes::BACKUP_OPS, get(archive::fetch_ops))
+        .route(routes::BACKUP_KEYS, post(archive::return_keys))
         .route(routes::FINGERPRINT, get(fingerprint::fingerprint))
         .with_state(Arc::new(state))
 }

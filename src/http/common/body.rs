@@ -55,6 +55,9 @@ pub(crate) const OF_VALUE: &[Kind] = &[
     Kind::Overloaded,
 ];
 
+/// Why a body in one of the node's own formats can be refused.
+pub(crate) const OF_BYTES: &[Kind] = &[Kind::RequestTooLarge, Kind::BodyTooSlow, Kind::BadBody, Kind::Overloaded];
+
 /// Counts the memory of entries that were not parsed from a body. Their keys have `bytes` in all.
 pub(crate) fn hold_entries(options: &HttpOptions, entries: usize, bytes: usize) -> Result<Lease, Problem> {
     let mut held = options.bodies.lease(0);
@@ -118,6 +121,12 @@ pub(crate) async fn value<'a>(
     let limit =
         BodyLimit { bytes: value_bytes.min(request_bytes), value_of: (value_bytes <= request_bytes).then_some(key) };
     read(options, &parts.headers, body, limit).await
+}
+
+/// Reads a body of at most `limit` bytes, whatever its content type.
+pub(crate) async fn bytes(options: &HttpOptions, request: Request, limit: usize) -> Result<RequestBody<'_>, Problem> {
+    let (parts, body) = request.into_parts();
+    read(options, &parts.headers, body, BodyLimit { bytes: limit, value_of: None }).await
 }
 
 async fn read<'a>(

@@ -8,6 +8,8 @@ use axum::http::header::{
     TRANSFER_ENCODING,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::context;
 use causeway_protocol::replica::MAX_IDEMPOTENCY_KEY_BYTES;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -125,6 +127,17 @@ pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Prob
         // Other methods have no such header.
         _ => problem,
     })
+}
+
+/// Parses the header `Causal-Context`.
+pub(crate) fn causal_context(headers: &HeaderMap) -> Result<Option<CausalContext>, Problem> {
+    let bad = |why: &str| Problem::new(Kind::BadContext, format!("the header Causal-Context {why}"));
+    let Some(value) = single(headers, CAUSAL_CONTEXT, || bad("is given more than once"))? else { return Ok(None) };
+    let text = value.to_str().map_err(|_| bad("is not ASCII"))?;
+    match context::decode(text) {
+        Ok(context) => Ok(Some(context)),
+        Err(error) => Err(bad(&format!("is not a context of this service: {error}"))),
+    }
 }
 
 fn is_json(content_type: &str) -> bool {

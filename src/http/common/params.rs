@@ -21,11 +21,19 @@ const CONTEXT: &str = "What the client has seen: the context of its last answer,
 const PREFER: &str = "`wait=SECONDS`: how long to wait for that state, and for acknowledgements (default 2, at most \
     30; fractions are allowed). Other preferences are ignored.";
 pub(crate) struct SessionHeaders;
-parameters!(
-    SessionHeaders,
-    optional(Header, "Causal-Context", CONTEXT, text().format(Some(SchemaFormat::Custom("causal-context".to_owned())))),
-    optional(Header, "Prefer", PREFER, text().examples(["wait=0.5"])),
-);
+parameters!(SessionHeaders, context_header(CONTEXT), optional(Header, "Prefer", PREFER, text().examples(["wait=0.5"])),);
+
+pub(crate) struct ContextOfArchive;
+parameters!(ContextOfArchive, context_header("The writes that the client has."));
+
+fn context_header(description: &str) -> Parameter {
+    optional(
+        Header,
+        "Causal-Context",
+        description,
+        text().format(Some(SchemaFormat::Custom("causal-context".to_owned()))),
+    )
+}
 
 pub(crate) struct IfNoneMatch;
 parameters!(

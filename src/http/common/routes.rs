@@ -14,6 +14,8 @@ pub(crate) const GROUPS: &str = "/groups";
 pub(crate) const CONFLICTS: &str = "/conflicts";
 pub(crate) const FINGERPRINT: &str = "/fingerprint";
 pub(crate) const BACKUP: &str = "/backup";
+pub(crate) const BACKUP_OPS: &str = "/backup/ops";
+pub(crate) const BACKUP_KEYS: &str = "/backup/keys";
 pub(crate) const WRITES: &str = "/writes/{dot}";
 pub(crate) const STATUS: &str = "/status";
 pub(crate) const FINDINGS: &str = "/findings";
@@ -50,7 +52,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
         Some(READ | KEYS | KEY | ELEMENTS | GROUPS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
         Some(SET) => RequiredScope::ForSome(Scope::Write),
         Some(FINGERPRINT | WRITES | PENDING) => RequiredScope::ForAll(Scope::Read),
-        Some(BACKUP) => RequiredScope::ForAll(Scope::Admin),
+        Some(BACKUP | BACKUP_OPS | BACKUP_KEYS) => RequiredScope::ForAll(Scope::Admin),
         Some(STATUS | FINDINGS | CLUSTER | CLUSTER_EVENTS | LATENCY | METRICS) => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) if is_seen => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) => RequiredScope::ForSome(Scope::Admin),
@@ -68,6 +70,8 @@ pub(crate) const PATHS: &[&str] = &[
     CONFLICTS,
     FINGERPRINT,
     BACKUP,
+    BACKUP_OPS,
+    BACKUP_KEYS,
     WRITES,
     STATUS,
     FINDINGS,

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use axum::http::header::ToStrError;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use causeway_node::NodeHandle;
 use causeway_protocol::causality::{CausalContext, VersionVector};
@@ -20,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::DataState;
-use crate::common::headers::{CAUSAL_CONTEXT, context_value, single};
+use crate::common::headers::{causal_context, context_value};
 use crate::common::options::HttpOptions;
 use crate::common::problem::{Kind, Problem};
 use crate::common::view::CatchingUp;
@@ -44,7 +43,7 @@ pub(super) struct RequestSession {
 impl RequestSession {
     /// Parses the headers `Causal-Context` and `Prefer`.
     pub(super) fn of(headers: &HeaderMap, options: &HttpOptions) -> Result<Self, Problem> {
-        let context = context(headers)?;
+        let context = causal_context(headers)?;
         Ok(Self { context, deadline: Instant::now() + wait(headers, options) })
     }
 
@@ -123,17 +122,6 @@ pub(super) struct SessionState {
     pub(super) catching_up: CatchingUp,
     pub(super) snapshot: Arc<dyn Snapshot>,
     pub(super) context: Arc<StateContext>,
-}
-
-/// Parses the header `Causal-Context`.
-fn context(headers: &HeaderMap) -> Result<Option<CausalContext>, Problem> {
-    let bad = |why: &str| Problem::new(Kind::BadContext, format!("the header Causal-Context {why}"));
-    let Some(value) = single(headers, CAUSAL_CONTEXT, || bad("is given more than once"))? else { return Ok(None) };
-    let text = value.to_str().map_err(|_: ToStrError| bad("is not ASCII"))?;
-    match context::decode(text) {
-        Ok(context) => Ok(Some(context)),
-        Err(error) => Err(bad(&format!("is not a context of this service: {error}"))),
-    }
 }
 
 /// Returns how long the client is willing to wait: `Prefer: wait=SECONDS`, also with a fraction. An invalid preference

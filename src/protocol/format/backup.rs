@@ -48,7 +48,7 @@ pub struct BackupHead {
     /// The node that made it.
     #[n(1)]
     pub node: NodeId,
-    /// When the node made it, by its own clock.
+    /// When the node made it, in cluster time.
     #[n(2)]
     pub taken: WallMs,
     #[n(3)]

@@ -8,6 +8,7 @@
 //! input makes it panic. This module must not do I/O, nor decide anything about causality.
 
 pub mod ancestry;
+pub mod archive;
 pub mod backup;
 pub mod base;
 pub mod block_counts;
@@ -16,6 +17,7 @@ pub mod context;
 mod cursor;
 mod dto;
 mod error;
+pub mod fetched_ops;
 pub mod file_usage;
 mod fingerprint;
 pub mod forwarding;
@@ -29,6 +31,7 @@ pub mod report;
 pub mod role;
 pub mod siblings;
 pub mod state_transfer;
+pub mod undo;
 mod value;
 mod writer;
 

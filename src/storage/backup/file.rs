@@ -6,7 +6,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::{BackupCheck, BackupError, BackupSummary};
+use causeway_protocol::format::backup::BackupHead;
+
+use super::{BackupCheck, BackupError, BackupSummary, COMPRESSION_LEVEL};
 
 /// A backup that is being written to `PATH.unfinished`. If it is dropped before [`finish`](Self::finish), it removes
 /// this file.
@@ -14,6 +16,8 @@ pub struct BackupFile {
     path: PathBuf,
     unfinished: PathBuf,
     file: File,
+    /// Writes to the same file, if the backup is compressed.
+    encoder: Option<zstd::Encoder<'static, File>>,
     checked: BackupCheck,
     replaces: bool,
     is_finished: bool,
@@ -39,21 +43,40 @@ impl BackupFile {
             Err(error) => return Err(BackupError::file(&unfinished)(error)),
         };
         let checked = BackupCheck::new(path);
-        Ok(Self { path: path.to_owned(), unfinished, file, checked, replaces, is_finished: false })
+        Ok(Self { path: path.to_owned(), unfinished, file, encoder: None, checked, replaces, is_finished: false })
+    }
+
+    /// Like [`create`](Self::create), for a file that Zstandard compresses.
+    pub(super) fn create_compressed(path: &Path) -> Result<Self, BackupError> {
+        let mut created = Self::create(path, true)?;
+        let encoder = created.file.try_clone().and_then(|file| zstd::Encoder::new(file, COMPRESSION_LEVEL));
+        created.encoder = Some(encoder.map_err(BackupError::file(path))?);
+        Ok(created)
     }
 
     /// Checks and writes the next bytes.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
         self.checked.add(bytes, |_| Ok(()))?;
-        self.file.write_all(bytes).map_err(BackupError::file(&self.unfinished))
+        let written = match &mut self.encoder {
+            Some(encoder) => encoder.write_all(bytes),
+            None => self.file.write_all(bytes),
+        };
+        written.map_err(BackupError::file(&self.unfinished))
+    }
+
+    /// Checks that the backup is complete, and syncs it under its unfinished name.
+    pub fn sync(&mut self) -> Result<BackupHead, BackupError> {
+        let head = self.checked.whole_head()?.clone();
+        let ended = self.encoder.take().map(zstd::Encoder::finish).transpose();
+        ended.and_then(|_| self.file.sync_all()).map_err(BackupError::file(&self.unfinished))?;
+        Ok(head)
     }
 
     /// Checks that the backup is complete, and gives the file its final name. When this returns, the file is safe from
     /// a power cut.
     pub fn finish(mut self) -> Result<BackupSummary, BackupError> {
-        let checked = std::mem::replace(&mut self.checked, BackupCheck::new(&self.path));
-        let summary = checked.finish()?;
-        self.file.sync_all().map_err(BackupError::file(&self.unfinished))?;
+        self.sync()?;
+        let summary = self.checked.summary()?;
         if !self.replaces {
             check_absent(&self.path)?;
         }

@@ -1,29 +1,36 @@
-//! Backup files: writes what a node sends, checks it, and makes a data directory from it.
+//! Backup files: writes what a node sends, checks it, and makes a data directory from it. An [`archive`] is the folder of a
+//! continuous backup.
 //!
 //! A file with its final name is complete, on disk, and was checked byte by byte. A restore checks the whole backup
 //! before it writes anything. This module must not talk to a node: its callers pass the bytes.
 
+pub mod archive;
 mod file;
+mod restore;
 mod stream;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use causeway_protocol::causality::NodeId;
+use causeway_protocol::causality::{VersionVector, WallMs};
 use causeway_protocol::format::FormatError;
 pub use causeway_protocol::format::backup::CONTENT_TYPE;
 use causeway_protocol::format::backup::{BackupHead, BackupPart, BackupReader};
 pub use file::BackupFile;
+pub use restore::{RestoreTarget, RestoredState, TemporaryState, restore};
 pub use stream::BackupStream;
 
-use crate::{DirectoryBuilder, OpenError, PeerState, StoreIdentity, has_redis_header};
+use crate::{OpenError, has_redis_header};
 pub use crate::{REDIS_FILE_REMEDY, has_redis_name};
 
 /// How many bytes are read from a file at once.
 const BLOCK_BYTES: usize = 64 << 10;
+
+/// Higher levels of Zstandard save little of ops, and take much longer.
+const COMPRESSION_LEVEL: i32 = 1;
 
 /// Where a backup comes from, and how large it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +38,7 @@ pub struct BackupSummary {
     pub cluster: String,
     /// The node that made it.
     pub node: u32,
-    /// When the backup was taken, by that node's clock.
+    /// When the backup was taken, in cluster time.
     pub taken: SystemTime,
     /// The version vector: for each origin, the last op that the backup includes.
     pub vector: BTreeMap<String, u64>,
@@ -50,6 +57,11 @@ pub enum BackupError {
         /// The position of the damaged part in the file.
         at: u64,
     },
+    /// A file is missing or unreadable, or an archive lacks what is asked for.
+    #[error("{path} {problem}")]
+    Incomplete { path: PathBuf, problem: String },
+    #[error("{path} is in use by another follower")]
+    InUse { path: PathBuf },
     #[error("{path} is compressed: unpack it with gzip -d first")]
     Compressed { path: PathBuf },
     /// The file is one of Redis, such as `dump.rdb`.
@@ -77,6 +89,10 @@ impl BackupError {
         )
     }
 
+    fn incomplete(path: &Path, problem: impl ToString) -> Self {
+        Self::Incomplete { path: path.to_owned(), problem: problem.to_string() }
+    }
+
     fn file(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
         move |source| Self::File { path: path.to_owned(), source }
     }
@@ -86,61 +102,65 @@ impl BackupError {
 pub fn check(path: &Path) -> Result<BackupSummary, BackupError> {
     let mut checked = BackupCheck::new(path);
     each_block(path, |block| checked.add(block, |_| Ok(())))?;
-    checked.finish()
+    checked.summary()
 }
 
-/// Makes the data directory of the node `node` from a backup. With `cluster`, the node belongs to this cluster instead of
-/// the backup's. The directory must be empty or missing, and stays so if the backup is damaged.
-pub fn restore(file: &Path, directory: &Path, node: u32, cluster: Option<&str>) -> Result<BackupSummary, BackupError> {
-    // A pipe can be read only once, so its damage shows during the restore.
-    if file.metadata().map_err(BackupError::file(file))?.is_file() {
-        check(file)?;
+/// Reads only the head of a backup.
+pub fn read_head(path: &Path) -> Result<BackupHead, BackupError> {
+    let mut checked = BackupCheck::new(path);
+    let mut blocks = BackupBlocks::open(path)?;
+    while let Some(block) = blocks.next()? {
+        checked.add(block, |_| Ok(()))?;
+        if let Some(head) = checked.head {
+            return Ok(*head);
+        }
     }
-    let mut restoring = None;
-    let mut checked = BackupCheck::new(file);
-    each_block(file, |block| {
-        checked.add(block, |found| {
-            match (found, &mut restoring) {
-                (BackupPart::Head(head), _) => {
-                    let cluster = cluster.unwrap_or(&head.cluster).to_owned();
-                    let identity = StoreIdentity { cluster, node: NodeId(node) };
-                    let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
-                    restoring = Some(DirectoryBuilder::begin(directory, &identity, state)?);
-                }
-                (BackupPart::Keys(keys), Some(restoring)) => restoring.put(keys)?,
-                (BackupPart::Keys(_), None) | (BackupPart::End(_), _) => {}
-            }
-            Ok(())
-        })
-    })?;
-    let summary = checked.finish()?;
-    restoring.expect("a whole backup has a head").finish()?;
-    Ok(summary)
+    checked.whole_head().cloned()
 }
 
-/// The first bytes of a gzip file.
-const GZIP: &[u8] = b"\x1f\x8b";
-
-/// Passes a file to `take`, block by block. Refuses a file of gzip or of Redis.
+/// Passes a file to `take`, block by block. Unpacks a file of Zstandard, and refuses one of gzip or of Redis.
 pub fn each_block(path: &Path, mut take: impl FnMut(&[u8]) -> Result<(), BackupError>) -> Result<(), BackupError> {
-    let mut file = File::open(path).map_err(BackupError::file(path))?;
-    let mut block = vec![0; BLOCK_BYTES];
-    let mut is_first = true;
-    loop {
-        match file.read(&mut block) {
-            Ok(0) => return Ok(()),
-            Ok(read) if is_first && block[..read].starts_with(GZIP) => {
-                return Err(BackupError::Compressed { path: path.to_owned() });
+    let mut blocks = BackupBlocks::open(path)?;
+    while let Some(block) = blocks.next()? {
+        take(block)?;
+    }
+    Ok(())
+}
+
+/// The first bytes of compressed files.
+const GZIP: &[u8] = b"\x1f\x8b";
+const ZSTANDARD: &[u8] = b"\x28\xb5\x2f\xfd";
+
+struct BackupBlocks<'a> {
+    path: &'a Path,
+    from: Box<dyn Read>,
+    block: Vec<u8>,
+}
+
+impl<'a> BackupBlocks<'a> {
+    fn open(path: &'a Path) -> Result<Self, BackupError> {
+        let mut file = BufReader::with_capacity(BLOCK_BYTES, File::open(path).map_err(BackupError::file(path))?);
+        let from: Box<dyn Read> = match file.fill_buf().map_err(BackupError::file(path))? {
+            start if start.starts_with(GZIP) => return Err(BackupError::Compressed { path: path.to_owned() }),
+            start if has_redis_header(start) => return Err(BackupError::OfRedis { path: path.to_owned() }),
+            start if start.starts_with(ZSTANDARD) => {
+                Box::new(zstd::Decoder::with_buffer(file).map_err(BackupError::file(path))?)
             }
-            Ok(read) if is_first && has_redis_header(&block[..read]) => {
-                return Err(BackupError::OfRedis { path: path.to_owned() });
+            _ => Box::new(file),
+        };
+        Ok(Self { path, from, block: vec![0; BLOCK_BYTES] })
+    }
+
+    fn next(&mut self) -> Result<Option<&[u8]>, BackupError> {
+        loop {
+            match self.from.read(&mut self.block) {
+                Ok(read) => return Ok((read > 0).then(|| &self.block[..read])),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.raw_os_error().is_some() => return Err(BackupError::file(self.path)(error)),
+                Err(error) => {
+                    return Err(BackupError::incomplete(self.path, format!("is damaged or cut short: {error}")));
+                }
             }
-            Ok(read) => {
-                is_first = false;
-                take(&block[..read])?;
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(BackupError::file(path)(error)),
         }
     }
 }
@@ -173,16 +193,20 @@ impl BackupCheck {
         Ok(())
     }
 
-    /// Checks that the backup is complete, and returns its summary.
-    fn finish(self) -> Result<BackupSummary, BackupError> {
+    /// Checks that the backup is complete, and returns its head.
+    fn whole_head(&self) -> Result<&BackupHead, BackupError> {
         self.reader.check_whole().map_err(|problem| self.damaged(problem))?;
-        let BackupHead { cluster, node, taken, state } = *self.head.expect("a whole backup has a head");
-        let entries = state.vector.entries();
+        Ok(self.head.as_ref().expect("a whole backup has a head"))
+    }
+
+    /// Checks that the backup is complete, and returns its summary.
+    fn summary(&self) -> Result<BackupSummary, BackupError> {
+        let BackupHead { cluster, node, taken, state } = self.whole_head()?;
         Ok(BackupSummary {
-            cluster,
+            cluster: cluster.clone(),
             node: node.0,
-            taken: UNIX_EPOCH + Duration::from_millis(taken.0.min(LAST_MS)),
-            vector: entries.map(|dot| (dot.origin.to_string(), dot.counter)).collect(),
+            taken: system_time(*taken),
+            vector: by_origin(&state.vector),
             keys: self.reader.keys(),
             bytes: self.reader.position(),
         })
@@ -193,5 +217,12 @@ impl BackupCheck {
     }
 }
 
-/// The end of the year 9999: later times can't be written as text.
-const LAST_MS: u64 = 253_402_300_799_999;
+fn by_origin(vector: &VersionVector) -> BTreeMap<String, u64> {
+    vector.entries().map(|dot| (dot.origin.to_string(), dot.counter)).collect()
+}
+
+pub fn system_time(time: WallMs) -> SystemTime {
+    /// The end of the year 9999: later times can't be written as text.
+    const LAST_MS: u64 = 253_402_300_799_999;
+    UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS))
+}

@@ -41,7 +41,7 @@ impl BackupStream {
     /// Checks that the backup is complete, and returns its summary.
     pub fn finish(mut self) -> Result<BackupSummary, BackupError> {
         self.to.flush().map_err(BackupError::file(&self.path))?;
-        self.checked.finish()
+        self.checked.summary()
     }
 }
 

@@ -206,6 +206,10 @@ impl DiskStorage {
         self.shared.log.ops(ranges, limit)
     }
 
+    pub fn has_ops(&self, ranges: &[OpRange]) -> bool {
+        self.shared.log.has(ranges)
+    }
+
     pub fn has_ops_in_memory(&self, ranges: &[OpRange]) -> bool {
         self.shared.log.has_in_memory(ranges)
     }

@@ -38,6 +38,11 @@ impl OpLog {
         Ok(batch.items)
     }
 
+    pub(crate) fn has(&self, ranges: &[OpRange]) -> bool {
+        let committed = self.committed.read();
+        ranges.iter().all(|range| committed.index.clip(range) == Some(*range))
+    }
+
     pub(crate) fn has_in_memory(&self, ranges: &[OpRange]) -> bool {
         self.committed.read().tail.has(ranges)
     }

@@ -12,7 +12,7 @@ pub(super) const APPLICATION: &str = include_str!("../../../docs/redis/applicati
 const INSTALL: &str = include_str!("../../../docs/operating/install.md");
 const MEMBERS: &str = include_str!("../../../docs/operating/members.md");
 pub(super) const SITES: &str = include_str!("../../../docs/operating/sites.md");
-pub(super) const BACKUP: &str = include_str!("../../../docs/operating/backup.md");
+pub(crate) const BACKUP: &str = include_str!("../../../docs/operating/backup.md");
 
 /// The script finds the commands of each section in a file that has the name of its heading.
 const TYPED_SECTIONS: [(&str, &[&str]); 5] = [
@@ -20,16 +20,23 @@ const TYPED_SECTIONS: [(&str, &[&str]); 5] = [
     (INSTALL, &["## The binary", "## A node with systemd", "## Start and stop"]),
     (SITES, &["## Start", "## Clients", "## Change a setting", "## Renew the certificates"]),
     (MEMBERS, &["## Add a host", "## Replace a dead host", "## Remove a host"]),
-    (BACKUP, &["## Take a backup", "## Open a backup", "## Bring a prefix back", "### One node"]),
+    (
+        BACKUP,
+        &[
+            "## The follower as a service",
+            "## Take a backup",
+            "## Open a backup",
+            "## Bring a prefix back",
+            "### One node",
+        ],
+    ),
 ];
 
 #[test]
-#[ignore = "needs root, systemd, rsync, iproute2, curl, openssl and redis-cli"]
+#[ignore = "needs root, systemd, rsync, iproute2, curl, openssl, zstd, age and redis-cli"]
 fn documented_cluster_is_installed_grown_and_repaired_under_load() {
     assert_eq!(lines_to_type(SITES, "## Start").count(), 5);
     let directory = typed_sections();
-    let (_, crontab) = section(BACKUP, "## Take a backup").split_once("```crontab\n0 3 * * * ").unwrap();
-    fs::write(directory.path().join("typed/crontab"), crontab.lines().next().unwrap().replace(r"\%", "%")).unwrap();
     run_on_hosts(directory.path(), include_str!("sites/walk.sh"));
 }
 

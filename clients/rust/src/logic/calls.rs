@@ -175,7 +175,7 @@ impl Call {
             headers.push(("authorization", format!("Bearer {token}")));
         }
         headers.extend(self.headers.iter().cloned());
-        if !self.body.is_empty() {
+        if !self.body.is_empty() && headers.iter().all(|(name, _)| *name != "content-type") {
             headers.push(("content-type", "application/json".to_owned()));
         }
         Request { method: self.method, url, headers, body: self.body.clone(), answer_within: within, deadline }

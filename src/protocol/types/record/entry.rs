@@ -130,7 +130,7 @@ impl KeyCause {
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
     /// Whether the command gives its target a whole new value.
-    pub(crate) fn is_replacement(self) -> bool {
+    pub fn is_replacement(self) -> bool {
         use KeyCause::*;
         let is_store = matches!(
             self,
@@ -210,6 +210,11 @@ impl Entry {
     /// Whether the entry only removes.
     pub fn is_delete(&self) -> bool {
         self.value.as_ref().is_none_or(Value::is_tombstone) && !self.expiry.is_set()
+    }
+
+    /// Whether the entry is a delete that has found a value.
+    pub fn deletes_key(&self) -> bool {
+        self.is_delete() && !self.replaces.is_empty() && !self.removes_only_tombstones()
     }
 
     /// Whether the entry changes nothing that a client can see, so that no client must hear of it.

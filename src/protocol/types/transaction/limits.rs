@@ -53,6 +53,11 @@ pub struct KeyspaceLimits {
     pub op_bytes: usize,
 }
 
+impl KeyspaceLimits {
+    pub const NONE: Self =
+        Self { key_bytes: usize::MAX, value_bytes: usize::MAX, op_keys: usize::MAX, op_bytes: usize::MAX };
+}
+
 /// What a transaction knows of the op that its changes will become.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OpSettings {

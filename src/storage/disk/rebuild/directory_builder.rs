@@ -1,19 +1,24 @@
-//! Restoring a backup: builds a data directory from a saved state.
+//! Restoring a backup: builds a data directory from a saved state, and from the ops that have followed it.
 //!
 //! The files are built in a subdirectory. The directory itself gets its identity in the last step, by a rename. So no
 //! node can start on an unfinished one, whenever the restore is interrupted.
 
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use causeway_protocol::replica::Checkpoint;
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::replica::{Checkpoint, LEAP, Op};
 use causeway_protocol::types::{Address, Siblings};
 
 use crate::disk::directory::{self, IDENTITY, RESTORING};
 use crate::disk::{DiskStorage, STORE};
 use crate::files::{self, FileResult};
 use crate::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
+
+/// The siblings of ops arrive after those of the saved state, and before the position at which the log continues.
+const OP_POSITIONS: Range<u64> = LEAP + LEAP / 4..LEAP + LEAP / 2;
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
 pub(crate) struct DirectoryBuilder {
@@ -23,6 +28,8 @@ pub(crate) struct DirectoryBuilder {
     open_store: Option<(DiskStorage, Box<StateBuilder>)>,
     /// How many of the added keys have a value.
     keys: u64,
+    /// How many ops have followed the keys; `None` while further keys may come.
+    ops: Option<u64>,
     _lock: File,
 }
 
@@ -37,7 +44,7 @@ impl DirectoryBuilder {
             store.begin_state_transfer(state, MergeBase::State).map_err(|error| directory::unusable(path, error))?;
         let path = path.to_owned();
         let identity = identity.clone();
-        Ok(Self { path, identity, open_store: Some((store, builder)), keys: 0, _lock: lock })
+        Ok(Self { path, identity, open_store: Some((store, builder)), keys: 0, ops: None, _lock: lock })
     }
 
     /// Adds the next records, in order.
@@ -51,25 +58,50 @@ impl DirectoryBuilder {
         Ok(())
     }
 
-    /// Completes the directory, after the last key. Once this returns, the directory survives a power cut.
-    pub(crate) fn finish(mut self) -> Result<(), OpenError> {
-        let (store, mut builder) = self.open_store.take().expect("it is taken only here");
+    /// Applies the next ops, after the last key. The saved state must lack them.
+    pub(crate) fn apply(&mut self, ops: Vec<Op>) -> Result<(), OpenError> {
         let unusable = |error| directory::unusable(&self.path, error);
-        builder.put(Vec::new(), None).map_err(unusable)?;
-        let installed = store.install(builder).map_err(unusable)?;
-        drop(store);
-        self.check(&installed.checkpoint)?;
-        self.put_in_place().map_err(|error| directory::io_error(&self.path, error))
+        let (_, builder) = self.open_store.as_mut().expect("it is there until this is finished");
+        if self.ops.is_none() {
+            builder.put(Vec::new(), None).map_err(unusable)?;
+        }
+        let before = self.ops.unwrap_or(0);
+        self.ops = Some(before + ops.len() as u64);
+        let positions = (before..).map(|count| OP_POSITIONS.end.min(OP_POSITIONS.start + count));
+        builder.continue_with(positions.zip(ops).collect()).map_err(unusable)
     }
 
-    /// Checks that a start finds all that was added.
-    fn check(&self, expected: &Checkpoint) -> Result<(), OpenError> {
-        let (_, recovered) = DiskStorage::open(&self.path.join(RESTORING), &self.identity)?;
-        let found = recovered.checkpoint;
-        if found.totals.keys == self.keys && found.vector == expected.vector {
+    /// Completes the store, and opens it as a start would. Nothing can be added afterwards. Drop it before this builder.
+    pub(crate) fn open(&mut self) -> Result<DiskStorage, OpenError> {
+        self.apply(Vec::new())?;
+        let (store, builder) = self.open_store.take().expect("it is taken only here");
+        let installed = store.install(builder).map_err(|error| directory::unusable(&self.path, error))?;
+        drop(store);
+        let (store, recovered) = DiskStorage::open(&self.path.join(RESTORING), &self.identity)?;
+        self.check(&recovered.checkpoint, &installed.checkpoint)?;
+        Ok(store)
+    }
+
+    /// Completes the directory. Once this returns, the directory survives a power cut. Returns its live keys at each of the times.
+    pub(crate) fn finish<const N: usize>(mut self, times: [WallMs; N]) -> Result<[u64; N], OpenError> {
+        let store = self.open()?;
+        let mut counts = [0; N];
+        for (count, time) in counts.iter_mut().zip(times) {
+            let counted = store.count_keys(time).map_err(|error| directory::unusable(&self.path, error))?;
+            *count = counted.databases.iter().map(|database| database.keys).sum();
+        }
+        drop(store);
+        self.put_in_place().map_err(|error| directory::io_error(&self.path, error))?;
+        Ok(counts)
+    }
+
+    /// Checks that a start has found all that was added.
+    fn check(&self, found: &Checkpoint, installed: &Checkpoint) -> Result<(), OpenError> {
+        let expected = if self.ops == Some(0) { self.keys } else { installed.totals.keys };
+        if found.totals.keys == expected && found.vector == installed.vector {
             return Ok(());
         }
-        let problem = format!("it has {} keys, but the backup has {}", found.totals.keys, self.keys);
+        let problem = format!("it has {} keys, but the backup has {expected}", found.totals.keys);
         Err(directory::unusable(&self.path, StorageError::damaged("the restored store", problem)))
     }
 

@@ -17,6 +17,7 @@ use parking_lot::MutexGuard;
 use super::replayed::ReplayedChanges;
 use crate::disk::CommitState;
 use crate::disk::directory::generation::{Generation, Generations};
+use crate::disk::elements::gc::SweepStep;
 use crate::disk::engine::{CommitChanges, Engine};
 use crate::disk::record;
 use crate::disk::snapshot::DiskSnapshot;
@@ -98,7 +99,11 @@ impl StateBuilder {
             if pause.is_some() {
                 self.flush()?;
             }
-            self.redo(&ops)?;
+            let decode = |StoredOp { position, bytes, .. }: &StoredOp| {
+                Ok((*position, format::op::decode(bytes).map_err(|error| oplog::unreadable(*position, error))?))
+            };
+            // If an op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
+            self.redo(ops.iter().map(decode), KeptBytes::DEFAULT_LIMIT)?;
             if pause.is_some() {
                 self.flush()?;
             }
@@ -110,16 +115,38 @@ impl StateBuilder {
         Ok(replayed)
     }
 
-    fn redo(&mut self, ops: &[StoredOp]) -> Result<(), StorageError> {
+    /// Applies ops that follow the peer's state, and are not in this node's log. Each comes with the position of its siblings.
+    pub(super) fn continue_with(&mut self, ops: Vec<(u64, Op)>) -> Result<(), StorageError> {
+        self.incoming.check_whole()?;
+        self.generation
+            .engine()
+            .directory
+            .allow(ops.iter().map(|(_, op)| op.min_protocol()).max().unwrap_or_default())?;
+        self.redo(ops.into_iter().map(Ok), usize::MAX)?;
+        // Each mask that stayed would slow all later ops on its key.
+        let engine = self.generation.engine();
+        while let Some(mut step) = SweepStep::begin(engine) {
+            engine.wait_for_room()?;
+            step.search(engine)?;
+            step.finish(engine)?;
+            seal_if_full(engine)?;
+        }
+        Ok(())
+    }
+
+    fn redo(
+        &mut self,
+        ops: impl Iterator<Item = Result<(u64, Op), StorageError>>,
+        max_kept_bytes: usize,
+    ) -> Result<(), StorageError> {
         let Self { generation, incoming, .. } = self;
         let engine = generation.engine();
         let mut redo = ReplayedChanges::new(engine);
-        for StoredOp { position, bytes, .. } in ops {
-            let op = format::op::decode(bytes).map_err(|error| oplog::unreadable(*position, error))?;
+        for op in ops {
+            let (position, op) = op?;
             incoming.check_follows(&op)?;
-            // If the op keeps too much of the peer's state, the transfer fails. The next one begins after the op.
-            let mut kept = KeptBytes::at_most(KeptBytes::DEFAULT_LIMIT);
-            redo.op(&op, |entry, records| incoming.apply(*position, &op, entry, records, &mut kept))?;
+            let mut kept = KeptBytes::at_most(max_kept_bytes);
+            redo.op(&op, |entry, records| incoming.apply(position, &op, entry, records, &mut kept))?;
             incoming.advance(&op);
             if redo.is_large() {
                 redo.write()?;

@@ -1,14 +1,15 @@
-//! Commands that run to their end, and their output.
+//! Commands, and their output.
 
 use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::process::causeway;
-use crate::until_done;
+use crate::{WORK_TIMEOUT, until, until_done, until_within};
 
 /// The result of a command.
 #[derive(Debug)]
@@ -97,6 +98,64 @@ impl Drop for KillOnDrop {
         // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
+    }
+}
+
+/// A command that runs until it is stopped.
+pub struct RunningCommand {
+    process: KillOnDrop,
+    outputs: TempDir,
+}
+
+impl RunningCommand {
+    pub fn start(arguments: &[&str]) -> Self {
+        Self::of(causeway().args(arguments))
+    }
+
+    pub fn of(command: &mut Command) -> Self {
+        let outputs = TempDir::new().unwrap();
+        let [out, err] = ["out", "err"].map(|name| fs::File::create(outputs.path().join(name)).unwrap());
+        Self { process: KillOnDrop(command.stdin(Stdio::null()).stdout(out).stderr(err).spawn().unwrap()), outputs }
+    }
+
+    pub fn id(&self) -> u32 {
+        self.process.0.id()
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process.0), signal).unwrap();
+    }
+
+    /// Returns its standard error so far.
+    pub fn notes(&self) -> String {
+        fs::read_to_string(self.outputs.path().join("err")).unwrap()
+    }
+
+    pub async fn until_noted(&self, text: &str) {
+        until(async || self.notes().contains(text).then_some(()), async || format!("no '{text}' in: {}", self.notes()))
+            .await;
+    }
+
+    pub fn kill(&mut self) {
+        self.process.0.kill().unwrap();
+        self.process.0.wait().unwrap();
+    }
+
+    /// Sends SIGTERM, and waits for the end.
+    pub async fn stop(&mut self) -> Run {
+        self.signal(Signal::TERM);
+        self.ended().await
+    }
+
+    pub async fn ended(&mut self) -> Run {
+        let status =
+            until_within(WORK_TIMEOUT, async || self.process.0.try_wait().unwrap(), async || "it does not end".into())
+                .await;
+        Run {
+            code: status.code(),
+            out: fs::read_to_string(self.outputs.path().join("out")).unwrap(),
+            err: self.notes(),
+        }
     }
 }
 

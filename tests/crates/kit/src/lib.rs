@@ -2,7 +2,7 @@
 //!
 //! | subject | types and modules |
 //! |---|---|
-//! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`init`], [`usage`] |
+//! | nodes and commands of the real binary | [`Launch`], [`Process`], [`Cluster`], [`Group`], [`Run`], [`BackupFollower`], [`init`], [`usage`] |
 //! | clients | [`Api`], [`Events`], [`raw`], [`redis`] |
 //! | faults | [`Link`], [`Clocks`], [`Disk`], [`namespace`], [`network`] |
 //! | inputs | [`Random`], [`corpus`], [`pages`] |
@@ -22,6 +22,7 @@ pub mod corpus;
 mod disk;
 mod document;
 mod findings;
+mod follower;
 mod group;
 pub mod history;
 pub mod init;
@@ -46,6 +47,7 @@ pub use self::cluster::*;
 pub use self::command::*;
 pub use self::disk::*;
 pub use self::document::*;
+pub use self::follower::*;
 pub use self::group::*;
 pub use self::link::*;
 pub use self::process::*;

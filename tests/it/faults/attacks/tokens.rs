@@ -62,7 +62,7 @@ async fn set(api: &Api, token: &str, values: &Value) {
 }
 
 const ONE_OUTSIDE: &str = r#"{"values": {"cart/2": "x", "private": "x"}}"#;
-const CALLS: [(&str, &str); 23] = [
+const CALLS: [(&str, &str); 25] = [
     ("GET", "/read?key=private"),
     ("POST", "/read"),
     ("PATCH", "/set"),
@@ -76,6 +76,8 @@ const CALLS: [(&str, &str); 23] = [
     ("GET", "/conflicts"),
     ("GET", "/fingerprint"),
     ("GET", "/backup"),
+    ("GET", "/backup/ops"),
+    ("POST", "/backup/keys"),
     ("GET", "/writes/0.00c0ffee00c0ffee.7"),
     ("GET", "/status"),
     ("GET", "/cluster"),
@@ -180,7 +182,7 @@ async fn wrong_token_cannot_read_or_write() {
     assert_eq!(world.ask(root, "GET", "/read?key=private", None).await.body, "out of reach");
     assert_eq!(world.ask(root, "GET", "/status", None).await.json()["draining"], Value::Null);
     let metrics = world.ask(Some(ops), "GET", "/metrics", None).await.body;
-    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 92\n"), "{metrics}");
+    assert!(metrics.contains("causeway_client_refusals_total{reason=\"not-authenticated\"} 100\n"), "{metrics}");
     for issued in [&world.shop, &world.reader, &world.ops, &world.root] {
         assert!(!world.node.log().contains(&issued.token) && !metrics.contains(&issued.token));
     }

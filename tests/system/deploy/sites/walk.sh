@@ -42,6 +42,10 @@ ssh single "sed -i 's/^data_dir/stop_on_change = 1\n&/' /etc/causeway/causeway.t
 eventually ssh single '. causeway-cluster/client.env; causeway get greeting'
 ssh single "sed -i 's/^data_dir/max_key_bytes = 100\n&/' /etc/causeway/causeway.toml && systemctl reload causeway"
 eventually ssh single ". causeway-cluster/client.env; causeway set $(printf %0101d 0) v 2>&1 | grep CAUSEWAY_MAX_KEY_BYTES"
+type_at single 'The follower as a service'
+[ -z "$(ssh single systemd-analyze verify /etc/causeway-backup/causeway-backup.service 2>&1 | tee /dev/stderr)" ]
+eventually ssh single causeway backup --max-age 5m /var/lib/causeway-backup
+ssh single 'systemctl stop causeway-backup && ! systemctl is-failed causeway-backup'
 type_at single 'Start and stop' >printed
 grep -q 'causeway runs' printed
 
@@ -68,9 +72,11 @@ all_give_ids a c d e
 
 causeway set cart/ann=tea cart/bob=jam carton=old --acks all
 redis a.example.com -n 1 HSET cart/eve milk 2
+age-keygen -o backup.key
+age-keygen -y backup.key >backup.pub
 type_here 'Take a backup'
 [ "$(stat --format %a nightly.backup)" = 600 ]
-env -i PATH=/usr/bin sh typed/crontab
+age --decrypt --identity backup.key nightly.backup.zst.age | causeway restore - --data-dir decrypted --node-id 0
 causeway delete --prefix cart/ --acks all
 causeway set carton=new --acks all
 redis a.example.com -n 1 DEL cart/eve

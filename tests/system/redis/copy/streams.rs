@@ -2,12 +2,11 @@
 
 use causeway_testkit::Run;
 use causeway_testkit::redis::copy::{add_entries, copy, linked_cluster, until_info};
-use causeway_testkit::redis::{BINARY, Client, EMPTY, RealRedis, RedisNode, strings, until_newer};
-use serde_json::{Value, json};
+use causeway_testkit::redis::{
+    BINARY, Client, EMPTY, HOUR_MS, RealRedis, RedisNode, describe_stream, reply_field, strings, until_newer,
+};
 
 use super::END;
-
-const HOUR_MS: u64 = 3_600_000;
 
 fn fill(client: &mut Client) {
     let max = u64::MAX;
@@ -34,33 +33,11 @@ fn fill(client: &mut Client) {
     ));
 }
 
-fn field(reply: &Value, name: &str) -> Value {
-    reply.as_array().unwrap().chunks(2).find(|pair| pair[0] == name).unwrap()[1].clone()
-}
-
-/// Returns all that a copy must keep of a stream. Idle times are in hours.
-fn describe(client: &mut Client, key: &str) -> Vec<Value> {
-    let info = client.call(&format!("XINFO STREAM {key}"));
-    let mut facts = client.pipeline(&format!("XRANGE {key} - +; PEXPIRETIME {key}"));
-    facts.extend(["last-generated-id", "entries-added", "max-deleted-entry-id"].map(|name| field(&info, name)));
-    for group in client.call(&format!("XINFO GROUPS {key}")).as_array().unwrap() {
-        facts.push(group.clone());
-        let name = group[1].as_str().unwrap();
-        for consumer in client.call(&format!("XINFO CONSUMERS {key} {name}")).as_array().unwrap() {
-            facts.push(json!([field(consumer, "name"), field(consumer, "pending")]));
-        }
-        for pending in client.call(&format!("XPENDING {key} {name} - + 10000")).as_array().unwrap() {
-            facts.push(json!([pending[0], pending[1], pending[2].as_u64().unwrap() / HOUR_MS, pending[3]]));
-        }
-    }
-    facts
-}
-
 fn copy_and_compare(from: u16, to: u16) {
     copy(from, to).printed();
     let [mut source, mut target] = [from, to].map(Client::connect);
     for key in strings(&source.call("KEYS *")) {
-        let [original, copied] = [&mut source, &mut target].map(|client| describe(client, &key));
+        let [original, copied] = [&mut source, &mut target].map(|client| describe_stream(client, &key));
         assert_eq!(original.iter().zip(&copied).find(|(original, copied)| original != copied), None, "{key}");
         assert_eq!(original.len(), copied.len(), "{key}");
     }
@@ -89,7 +66,7 @@ async fn group_that_has_read_what_a_cap_left_is_copied_without_a_lag() {
     client.call(&["XADD s MAXLEN 100 * f v"; 999].join("; "));
     client.call("XREADGROUP GROUP g c STREAMS s >");
     copy_and_compare(node.port, redis.port);
-    assert_eq!(field(&redis.client().call("XINFO GROUPS s")[0], "lag"), 0);
+    assert_eq!(reply_field(&redis.client().call("XINFO GROUPS s")[0], "lag"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,12 +4,14 @@
 use std::fmt::Debug;
 
 use causeway_protocol::causality::CausalContext;
+use causeway_protocol::format::fetched_ops::FetchedOps;
 use causeway_protocol::format::forwarding::BatchOutcome;
 use causeway_protocol::format::group::{calls, journal};
 use causeway_protocol::format::message::{decode_answer, encode_answer};
 use causeway_protocol::format::removal::Sweep;
 use causeway_protocol::format::report::{decode_report, decode_request, encode_report, encode_request};
 use causeway_protocol::format::siblings::KeyRecord;
+use causeway_protocol::format::undo::UndoRequest;
 use causeway_protocol::format::{
     FormatError, ancestry, base, checkpoint, context, file_usage, identity, message, op, role, siblings, state_transfer,
 };
@@ -23,7 +25,7 @@ use super::examples_of_protocol_6 as sixth;
 use super::examples_of_release_6 as added;
 use super::examples_of_release_7 as latest;
 use super::state_transfer::write_chunk;
-use super::{examples, write_push};
+use super::{archive, examples, write_push};
 
 macro_rules! fixture {
     ($($part:expr),+) => {
@@ -52,6 +54,9 @@ fn stored_siblings_of(bytes: &[u8]) -> Result<Siblings, FormatError> {
 
 golden!(op, examples::op(), op::encode, op::decode);
 golden!(plain_op, examples::plain_op(), op::encode, op::decode);
+golden!(op_file, "archive1", archive::op_file(), archive::write_parts, archive::read_parts);
+golden!(fetched_ops, "archive1", archive::fetched_ops(), FetchedOps::encode, FetchedOps::decode);
+golden!(undo_request, "archive1", archive::undo_request(), UndoRequest::encode, UndoRequest::decode);
 golden!(siblings, examples::siblings(), siblings::encode, siblings::decode);
 golden!(stored_siblings, "directory5", examples::stored_siblings(), siblings::encode, stored_siblings_of);
 golden!(key_record, "directory7", examples::key_record(), KeyRecord::encode, KeyRecord::decode);

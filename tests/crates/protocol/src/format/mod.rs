@@ -1,5 +1,6 @@
 //! Formats: all values are read as written, released bytes never change, and other bytes are refused.
 
+mod archive;
 mod backup;
 mod canonical;
 mod context;

@@ -1,34 +1,59 @@
-//! `causeway backup` and `causeway restore`: saves the state of a node in a file, checks, copies and lists such files,
-//! and makes a data directory from one.
+//! `causeway backup`: saves the state of a node in a file, and checks, copies and lists such files. [`follower`] has continuous
+//! backups, and [`restore`] makes a data directory from either kind.
+
+mod chains;
+pub(super) mod fetch;
+mod follower;
+mod listing;
+pub(super) mod restore;
+mod times;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use causeway_client::{RawRequest, RawResponse};
+use causeway_storage::backup::archive::{Archive, SurveyDepth};
 use causeway_storage::backup::{self, BackupError, BackupFile, BackupStream, BackupSummary, CONTENT_TYPE};
 use clap::Args;
-use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
+use serde_json::{Value, json};
 
 use super::client::{NodeClient, check_status, of_type};
-use super::config::{self, ConfigSources};
 use super::failure::CliError;
 use super::nodes::NodeAddresses;
 use super::output::{self, Table, counted};
+use super::stop::StopSignals;
 
 #[derive(Clone, Debug, Args)]
 pub struct BackupArgs {
-    /// The backup file, called FILE.unfinished until it is complete; '-' is standard output
+    /// The backup file, called FILE.unfinished until it is complete; '-' is standard output. Or the directory of an archive
     file: PathBuf,
-    /// Only checks an existing backup; needs no node
+    /// Keeps an archive in the directory FILE, until it is stopped: backups, and each write that follows
+    #[arg(long, conflicts_with_all = ["check", "from", "list", "force", "json"])]
+    follow: bool,
+    /// Drops from the archive what no moment within this time needs, such as 7d. Without --follow, it deletes the cluster's older
+    /// files *.backup beside FILE
+    #[arg(long, value_name = "TIME", value_parser = times::duration, conflicts_with_all = ["check", "from", "list"])]
+    keep: Option<Duration>,
+    /// How long the follower waits for a node that can continue the archive, before it leaves a gap
+    #[arg(long, value_name = "TIME", value_parser = times::duration, default_value = "1m", requires = "follow")]
+    patience: Duration,
+    /// Only checks that the archive is not older than this, such as 5m; needs no node
+    #[arg(long, value_name = "TIME", value_parser = times::duration)]
+    #[arg(conflicts_with_all = ["follow", "keep", "check", "from", "list", "force", "allow_behind", "json"])]
+    max_age: Option<Duration>,
+    /// Only checks an existing backup or archive; needs no node
     #[arg(long, conflicts_with = "force")]
     check: bool,
     /// Copies and checks the backup SOURCE, where '-' is standard input; needs no node
     #[arg(long, value_name = "SOURCE", conflicts_with_all = ["check", "allow_behind"])]
     from: Option<PathBuf>,
-    /// Lists the files in the directory FILE, the oldest first; needs no node
-    #[arg(long, conflicts_with_all = ["check", "from", "force", "allow_behind", "json"])]
+    /// Lists the times and the flushes of an archive, or the files of another directory; needs no node
+    #[arg(long, conflicts_with_all = ["check", "from", "force", "allow_behind"])]
     list: bool,
+    /// Lists all writes that have deleted a key with this prefix, instead of the flushes
+    #[arg(long, value_name = "PREFIX", requires = "list")]
+    deleted: Option<String>,
     /// Replaces FILE and FILE.unfinished if they exist
     #[arg(long)]
     force: bool,
@@ -42,47 +67,48 @@ pub struct BackupArgs {
     nodes: NodeAddresses,
 }
 
-#[derive(Clone, Debug, Args)]
-pub struct RestoreArgs {
-    /// The backup file; '-' is standard input
-    file: PathBuf,
-    /// The data directory to make; it must be empty or missing
-    #[arg(long, value_name = "DIR", env = "CAUSEWAY_DATA_DIR", hide_env_values = true)]
-    data_dir: Option<PathBuf>,
-    /// The id of the node that will use the directory; any id, not only that of the node in the backup
-    #[arg(long, value_name = "ID", env = "CAUSEWAY_NODE_ID", hide_env_values = true)]
-    node_id: Option<u32>,
-    /// The cluster of this node [default: the cluster in the backup]
-    #[arg(long, value_name = "NAME", env = "CAUSEWAY_CLUSTER", hide_env_values = true)]
-    cluster: Option<String>,
-    /// Prints JSON
-    #[arg(long)]
-    json: bool,
+pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
+    let BackupArgs { file, check, list, deleted, max_age, json, .. } = backup;
+    if backup.follow {
+        let mut stop = StopSignals::new()?;
+        return tokio::select! {
+            failed = follower::run(backup) => failed,
+            () = stop.next() => Ok(()),
+        };
+    }
+    if let Some(max_age) = max_age {
+        return listing::check_age(file, *max_age);
+    }
+    match (*check, *list) {
+        (true, _) if file.is_dir() => listing::print(&Archive::open(file)?, SurveyDepth::AllBytes, *json),
+        (true, _) => print(file, &backup::check(file)?, *json),
+        (_, true) => match Archive::open(file)? {
+            archive if archive.is_empty() && deleted.is_none() && !json => list_files(file),
+            archive => {
+                listing::print(&archive, deleted.as_deref().map_or(SurveyDepth::Flushes, SurveyDepth::Deletes), *json)
+            }
+        },
+        _ => take(backup).await,
+    }
 }
 
-pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
-    let BackupArgs { file, check, from, list, force, allow_behind, json, nodes } = backup;
-    if *check {
-        let summary = backup::check(file)?;
-        return print(file, &summary, *json, "");
-    }
-    if *list {
-        return list_files(file);
-    }
+async fn take(backup: &BackupArgs) -> Result<(), CliError> {
+    let BackupArgs { file, from, force, allow_behind, keep, json, nodes, .. } = backup;
     let source = match from {
         Some(path) => BackupSource::File(path),
         None => BackupSource::Node { client: Box::new(NodeClient::new(nodes)?), allow_behind: *allow_behind },
     };
     if let Some(mut stream) = BackupStream::open(file)? {
+        if keep.is_some() {
+            return Err(CliError::Usage("--keep needs a file in a directory, not a stream".to_owned()));
+        }
         source.read(|chunk| stream.write(chunk)).await?;
         let summary = stream.finish()?;
-        output::note(summary_line(file, &summary, ""));
+        output::note(summary_line(file, &summary));
         return Ok(());
     }
     // Handle signals before the file is created: a stop must remove the unfinished file.
-    let stop = |kind| signal(kind).map_err(|error| CliError::Failed(format!("can't wait for signals: {error}")));
-    let mut interrupt = stop(SignalKind::interrupt())?;
-    let mut terminate = stop(SignalKind::terminate())?;
+    let mut stop = StopSignals::new()?;
     let mut written = BackupFile::create(file, *force).map_err(|error| match error {
         BackupError::Exists { path } if path == *file => {
             CliError::Usage(format!("{} is there already; --force replaces it", path.display()))
@@ -95,11 +121,33 @@ pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
     })?;
     tokio::select! {
         received = source.read(|chunk| written.write(chunk)) => received?,
-        _ = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => {
+        () = stop.next() => {
             return Err(CliError::Failed("stopped before the backup was whole".to_owned()));
         }
     }
-    print(file, &written.finish()?, *json, "")
+    let summary = written.finish()?;
+    if let Some(keep) = keep {
+        delete_older(file, &summary, *keep)?;
+    }
+    print(file, &summary, *json)
+}
+
+/// Deletes the files `*.backup` beside a new backup that are of its cluster, and more than `keep` older.
+fn delete_older(file: &Path, newest: &BackupSummary, keep: Duration) -> Result<(), CliError> {
+    let directory = file.with_file_name(".");
+    for entry in fs::read_dir(&directory).map_err(CliError::file(&directory))? {
+        let path = file.with_file_name(entry.map_err(CliError::file(&directory))?.file_name());
+        if path.is_file()
+            && path.extension().is_some_and(|extension| extension == "backup")
+            && let Ok(head) = backup::read_head(&path)
+            && head.cluster == newest.cluster
+            && newest.taken.duration_since(backup::system_time(head.taken)).is_ok_and(|age| age > keep)
+        {
+            fs::remove_file(&path).map_err(CliError::file(&path))?;
+            output::note(format_args!("deleted {}", output::escaped(&path.to_string_lossy())));
+        }
+    }
+    Ok(())
 }
 
 enum BackupSource<'a> {
@@ -180,52 +228,35 @@ async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse,
     of_type(answer, CONTENT_TYPE)
 }
 
-pub(super) fn restore(restore: &RestoreArgs) -> Result<(), CliError> {
-    let RestoreArgs { file, data_dir, node_id, cluster, json } = restore;
-    let configured = match (data_dir, node_id, cluster) {
-        (Some(_), Some(_), Some(_)) => Default::default(),
-        _ => config::load_directory(&ConfigSources::of_process(None))
-            .map_err(|problems| CliError::Usage(problems.to_string()))?,
-    };
-    let missing = |option| CliError::Usage(format!("give {option}, or the node's settings with CAUSEWAY_CONFIG"));
-    let data_dir = data_dir.clone().or(configured.data_dir).ok_or_else(|| missing("--data-dir"))?;
-    let node_id = node_id.or(configured.node_id).ok_or_else(|| missing("--node-id"))?;
-    let cluster = cluster.clone().or(configured.cluster);
-    let summary = backup::restore(input_path(file), &data_dir, node_id, cluster.as_deref())?;
-    let cluster = cluster.as_ref().unwrap_or(&summary.cluster);
-    let data_dir = std::path::absolute(&data_dir).unwrap_or(data_dir);
-    let made = format!("{} is the data of node {node_id} of cluster '{cluster}' now, from ", data_dir.display());
-    print(file, &summary, *json, &made)
+fn print(file: &Path, summary: &BackupSummary, json: bool) -> Result<(), CliError> {
+    if json { output::line(summary_json(file, summary)) } else { output::line(summary_line(file, summary)) }
 }
 
-fn print(file: &Path, summary: &BackupSummary, json: bool, before: &str) -> Result<(), CliError> {
-    if json {
-        let BackupSummary { cluster, node, taken, vector, keys, bytes } = summary;
-        let text = json!({
-            "file": file.display().to_string(), "cluster": cluster, "node": node, "taken_at": output::time(*taken),
-            "vector": vector, "keys": keys, "bytes": bytes,
-        });
-        return output::line(text);
-    }
-    output::line(summary_line(file, summary, before))
+fn summary_json(file: &Path, summary: &BackupSummary) -> Value {
+    let BackupSummary { cluster, node, taken, vector, keys, bytes } = summary;
+    json!({
+        "file": file.display().to_string(), "cluster": cluster, "node": node, "taken_at": output::time(*taken),
+        "vector": vector, "keys": keys, "bytes": bytes,
+    })
 }
 
-fn summary_line(file: &Path, summary: &BackupSummary, before: &str) -> String {
+fn summary_line(file: &Path, summary: &BackupSummary) -> String {
     let BackupSummary { cluster, node, taken, keys, bytes, .. } = summary;
     let file = file.display();
     let taken = output::time(*taken);
     let keys = counted(*keys, "key");
     let bytes = counted(*bytes, "byte");
-    format!("{before}{file}: {keys}, {bytes}, node {node} of cluster '{cluster}' as of {taken}")
+    format!("{file}: {keys}, {bytes}, node {node} of cluster '{cluster}' as of {taken}")
 }
 
 impl From<BackupError> for CliError {
     fn from(error: BackupError) -> Self {
         match error {
-            BackupError::Damaged { .. } | BackupError::Compressed { .. } | BackupError::OfRedis { .. } => {
-                Self::Negative(error.to_string())
-            }
-            BackupError::Exists { .. } => Self::Usage(error.to_string()),
+            BackupError::Damaged { .. }
+            | BackupError::Incomplete { .. }
+            | BackupError::Compressed { .. }
+            | BackupError::OfRedis { .. } => Self::Negative(error.to_string()),
+            BackupError::Exists { .. } | BackupError::InUse { .. } => Self::Usage(error.to_string()),
             BackupError::File { path, source } => Self::File { path, source },
             BackupError::Directory(_) if error.is_refusal() => Self::Usage(error.to_string()),
             BackupError::Directory(_) | BackupError::Superseded { .. } => Self::Failed(error.to_string()),

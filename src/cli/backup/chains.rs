@@ -1,0 +1,137 @@
+//! Takes the backups with which the chains of an archive begin. A thread downloads each, while the follower goes on fetching ops.
+
+use std::time::{Duration, Instant};
+
+use causeway_protocol::format::backup::BackupHead;
+use causeway_storage::backup::archive::{ArchiveWriter, BegunChain};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::task::spawn_blocking;
+
+use super::BackupSource;
+use crate::client::NodeClient;
+use crate::output::{self, counted};
+
+/// The pause after a failure or a gap doubles between these limits. It starts anew after a time without either.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+
+/// If the archive has all that most nodes had so long after a backup, the rest of the backup's writes is lost or cut off.
+const LOST_AFTER_MS: u64 = 60_000;
+
+type ChainDownload = Box<(BegunChain, BackupHead)>;
+
+pub(super) struct ChainMaker {
+    allow_behind: bool,
+    stage: ChainStage,
+    next_attempt: Instant,
+    pause: Duration,
+}
+
+#[derive(Default)]
+enum ChainStage {
+    #[default]
+    Idle,
+    /// Dropping the receiver ends the download.
+    Downloading(oneshot::Receiver<Result<ChainDownload, String>>),
+    /// The backup waits until the op files have its ops.
+    Downloaded(ChainDownload),
+}
+
+impl ChainMaker {
+    pub(super) fn new(allow_behind: bool) -> Self {
+        Self { allow_behind, stage: ChainStage::Idle, next_attempt: Instant::now(), pause: FIRST_PAUSE }
+    }
+
+    fn may_begin(&self) -> bool {
+        matches!(self.stage, ChainStage::Idle) && self.next_attempt <= Instant::now()
+    }
+
+    /// `node` has just continued the archive.
+    pub(super) fn begin_if_needed(&mut self, archive: &mut ArchiveWriter, node: &NodeClient) {
+        if !self.may_begin() || !archive.needs_chain() {
+            return;
+        }
+        if self.next_attempt.elapsed() > LONGEST_PAUSE {
+            self.pause = FIRST_PAUSE;
+        }
+        let mut chain = match archive.begin_chain() {
+            Ok(chain) => chain,
+            Err(error) => return self.fail(&error.to_string()),
+        };
+        let source = BackupSource::Node { client: node.clone().into(), allow_behind: self.allow_behind };
+        let (mut sender, receiver) = oneshot::channel();
+        self.stage = ChainStage::Downloading(receiver);
+        let download = async move {
+            let read = tokio::select! {
+                read = source.read(|chunk| chain.backup.write(chunk)) => read.map_err(|error| error.to_string()),
+                () = sender.closed() => return,
+            };
+            let head = read.and_then(|()| chain.sync());
+            // If the follower has stopped, this deletes the file.
+            let _ = sender.send(head.map(|head| (chain, head).into()));
+        };
+        spawn_blocking(|| Handle::current().block_on(download));
+    }
+
+    /// Finishes a chain whose backup is ready.
+    pub(super) fn tend(&mut self, archive: &mut ArchiveWriter) {
+        let download = match std::mem::take(&mut self.stage) {
+            ChainStage::Idle => return,
+            ChainStage::Downloaded(download) => download,
+            ChainStage::Downloading(mut receiver) => match receiver.try_recv() {
+                Ok(Ok(download)) => download,
+                Ok(Err(why)) => return self.fail(&why),
+                Err(TryRecvError::Closed) => return self.fail("its thread has ended"),
+                Err(TryRecvError::Empty) => {
+                    self.stage = ChainStage::Downloading(receiver);
+                    return;
+                }
+            },
+        };
+        let (_, head) = &*download;
+        if archive.has_reached(head) {
+            self.finish(archive, download.0);
+        } else if archive.end().is_some_and(|end| end.start.horizon > head.taken.plus(LOST_AFTER_MS)) {
+            self.fail("it has writes that the other nodes lack");
+        } else {
+            self.stage = ChainStage::Downloaded(download);
+        }
+    }
+
+    /// Returns whether a chain could begin at once. A backup that waits for its ops will never get them, and is kept as it is.
+    pub(super) fn allows_gap(&mut self, archive: &mut ArchiveWriter) -> bool {
+        match std::mem::take(&mut self.stage) {
+            ChainStage::Downloaded(download) => self.finish(archive, download.0),
+            stage => self.stage = stage,
+        }
+        self.may_begin()
+    }
+
+    fn finish(&mut self, archive: &mut ArchiveWriter, chain: BegunChain) {
+        let is_after_gap = archive.end().is_none_or(|end| end.backup.is_none());
+        match archive.finish_chain(chain) {
+            Ok(summary) => {
+                output::note(format_args!(
+                    "took a backup of {} as of {}",
+                    counted(summary.keys, "key"),
+                    output::time(summary.taken)
+                ));
+                if is_after_gap {
+                    self.back_off();
+                }
+            }
+            Err(error) => self.fail(&error.to_string()),
+        }
+    }
+
+    fn fail(&mut self, why: &str) {
+        output::note(format_args!("a backup has failed, and is tried again in {} s: {why}", self.pause.as_secs()));
+        self.back_off();
+    }
+
+    fn back_off(&mut self) {
+        self.next_attempt = Instant::now() + self.pause;
+        self.pause = LONGEST_PAUSE.min(2 * self.pause);
+    }
+}

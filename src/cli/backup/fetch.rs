@@ -1,0 +1,44 @@
+//! Asks one node for the ops that follow a version vector.
+
+use std::time::Duration;
+
+use causeway_client::RawRequest;
+use causeway_protocol::causality::{CausalContext, VersionVector};
+use causeway_protocol::format::context;
+use causeway_protocol::format::fetched_ops::{CONTENT_TYPE, FetchedOps};
+use tokio::time::timeout;
+
+use crate::client::{NodeClient, TIMEOUT, check_status, of_type};
+use crate::failure::CliError;
+
+/// Returns the answer of the first node that accepts a connection, and that node's URL. The node must belong to `cluster`.
+pub(crate) async fn fetch_ops(
+    client: &NodeClient,
+    cluster: Option<&str>,
+    after: Option<&VersionVector>,
+) -> Result<(FetchedOps, String), CliError> {
+    let mut request = RawRequest::get("/backup/ops").stream();
+    if let Some(after) = after {
+        request = request.header("causal-context", context::encode(&CausalContext::of_state(after.clone())));
+    }
+    let answer = client.send(&request).await?;
+    check_status(&answer, (answer.status() == 404).then(|| "the node needs release 0.7.0 or later".to_owned()))?;
+    let mut answer = of_type(answer, CONTENT_TYPE)?;
+    let node = answer.node.clone();
+    let interrupted = || CliError::Failed(format!("{node}: the answer was interrupted"));
+    let mut body = Vec::new();
+    while let Some(chunk) = timeout(TIMEOUT, answer.chunk()).await.ok().and_then(Result::ok).ok_or_else(interrupted)? {
+        body.extend_from_slice(&chunk);
+    }
+    let fetched = FetchedOps::decode(&body).map_err(|error| CliError::bad_answer(&answer, error))?;
+    match cluster.filter(|cluster| *cluster != fetched.cluster) {
+        None => Ok((fetched, node)),
+        Some(cluster) => Err(CliError::Usage(format!(
+            "{node} belongs to the cluster '{}', and the archive to '{cluster}': choose another directory or node",
+            fetched.cluster
+        ))),
+    }
+}
+
+/// The pause after an answer with all ops. It is also the precision of `restore --until`.
+pub(crate) const FETCH_PAUSE: Duration = Duration::from_millis(250);

@@ -1,0 +1,197 @@
+//! `causeway backup --follow`: fetches ops into an archive. This file chooses the node; [`chains`](super::chains) takes the backups.
+//!
+//! The follower stays at a node that continues the archive and is not cut off. Otherwise it asks the others. If only a node that
+//! can't continue the archive would do, it waits for `--patience`, and then leaves a gap.
+
+use std::time::{Duration, Instant};
+
+use causeway_protocol::causality::WallMs;
+use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
+use causeway_storage::backup::archive::ArchiveWriter;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use itertools::Itertools;
+use tokio::time::sleep;
+
+use super::chains::ChainMaker;
+use super::fetch::{FETCH_PAUSE, fetch_ops};
+use super::{BackupArgs, times};
+use crate::client::NodeClient;
+use crate::failure::CliError;
+use crate::output;
+
+/// A node counts as cut off if it may lack writes that most nodes have had for this long.
+const CUT_OFF_MS: u64 = 10_000;
+
+/// The pause after a failure, and between two searches for a better node.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const DROP_INTERVAL: Duration = Duration::from_secs(10);
+/// A lasting problem is reported again after this time.
+const REPORT_INTERVAL: Duration = Duration::from_secs(600);
+
+struct Follower<'a> {
+    arguments: &'a BackupArgs,
+    client: NodeClient,
+    archive: ArchiveWriter,
+    chains: ChainMaker,
+    node: String,
+    /// The cluster time of the last answer; `None` before the first.
+    time: Option<WallMs>,
+    /// Since when only a gap would help.
+    stuck_since: Option<Instant>,
+    next_search: Instant,
+    next_drop: Instant,
+}
+
+/// The answer of a node.
+struct NodeOffer {
+    node: String,
+    answer: FetchedOps,
+    continues: bool,
+    is_cut_off: bool,
+}
+
+impl NodeOffer {
+    fn is_good(&self) -> bool {
+        self.continues && !self.is_cut_off
+    }
+
+    fn describe(&self) -> String {
+        let node = &self.node;
+        match self.answer.supply {
+            OpSupply::Trimmed => format!("{node} no longer has the next writes in its log"),
+            OpSupply::Behind => format!("{node} lacks writes that the archive has"),
+            _ if self.is_cut_off => format!("following {node}, which may lack the writes of most nodes"),
+            _ => format!("following {node}"),
+        }
+    }
+}
+
+/// Returns only if the archive can't be opened, or all nodes refuse the first request.
+pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
+    let client = NodeClient::new(&arguments.nodes)?;
+    let mut archive = ArchiveWriter::open(&arguments.file)?;
+    if let Err(fault) = archive.resume() {
+        output::note(format_args!("the archive needs a new backup: {fault}"));
+    }
+    let now = Instant::now();
+    let node = client.nodes[0].clone();
+    let chains = ChainMaker::new(arguments.allow_behind);
+    let mut follower = Follower {
+        arguments,
+        client,
+        archive,
+        chains,
+        node,
+        time: None,
+        stuck_since: None,
+        next_search: now,
+        next_drop: now,
+    };
+    let mut reported = String::new();
+    let mut reported_at = now;
+    loop {
+        let (state, pause) = match follower.step().await {
+            Ok(offer) if offer.answer.supply == OpSupply::Part => (offer.describe(), Duration::ZERO),
+            Ok(offer) => (offer.describe(), FETCH_PAUSE),
+            Err(error) if follower.time.is_none() && is_refusal(&error) => return Err(error),
+            Err(error) => (format!("the archive stands still: {error}"), RETRY_PAUSE),
+        };
+        if state != reported || (pause == RETRY_PAUSE && reported_at.elapsed() > REPORT_INTERVAL) {
+            output::note(&state);
+            reported = state;
+            reported_at = Instant::now();
+        }
+        follower.drop_old_files();
+        sleep(pause).await;
+    }
+}
+
+fn is_refusal(error: &CliError) -> bool {
+    matches!(error, CliError::Usage(_) | CliError::Refused { status: 400..500, .. })
+}
+
+impl Follower<'_> {
+    /// Stores the next answer, and returns it.
+    async fn step(&mut self) -> Result<NodeOffer, CliError> {
+        self.chains.tend(&mut self.archive);
+        let offer = match self.ask(&self.node).await {
+            Ok(offer) if offer.is_good() || (offer.continues && Instant::now() < self.next_search) => offer,
+            first => self.search(first).await?,
+        };
+        self.time = Some(offer.answer.time);
+        self.node.clone_from(&offer.node);
+        if offer.is_good() {
+            self.stuck_since = None;
+        }
+        self.archive.append(&offer.answer)?;
+        self.chains.begin_if_needed(&mut self.archive, &self.client.only(&self.node));
+        Ok(offer)
+    }
+
+    async fn ask(&self, node: &str) -> Result<NodeOffer, CliError> {
+        let after = self.archive.end().map(|end| &end.start.vector);
+        let (answer, node) = fetch_ops(&self.client.only(node), self.archive.cluster().as_deref(), after).await?;
+        let continues = after.is_some() && answer.supply.continues();
+        Ok(NodeOffer { node, continues, is_cut_off: answer.horizon.plus(CUT_OFF_MS) < answer.time, answer })
+    }
+
+    /// Returns the answers of the other nodes, up to the first good one.
+    async fn ask_others(&self) -> Vec<Result<NodeOffer, CliError>> {
+        let others = self.client.nodes.iter().filter(|node| **node != self.node);
+        let mut asked: FuturesUnordered<_> = others.map(|node| self.ask(node)).collect();
+        let mut outcomes = Vec::new();
+        while !outcomes.iter().flatten().any(NodeOffer::is_good)
+            && let Some(outcome) = asked.next().await
+        {
+            outcomes.push(outcome);
+        }
+        outcomes
+    }
+
+    /// Returns the best answer that continues the archive, if need be after a gap. `first` is from the present node.
+    async fn search(&mut self, first: Result<NodeOffer, CliError>) -> Result<NodeOffer, CliError> {
+        let (mut offers, mut errors): (Vec<_>, Vec<_>) =
+            [first].into_iter().chain(self.ask_others().await).partition_result();
+        self.next_search = Instant::now() + RETRY_PAUSE;
+        if offers.is_empty() && errors.iter().all(is_refusal) {
+            return Err(errors.swap_remove(0));
+        }
+        offers.sort_by_key(|offer| (offer.is_cut_off, !offer.continues));
+        let why =
+            offers.iter().map(NodeOffer::describe).chain(errors.iter().map(CliError::to_string)).sorted().join("; ");
+        if offers.first().is_some_and(|best| !best.continues) {
+            let has_waited = self.stuck_since.get_or_insert_with(Instant::now).elapsed() >= self.arguments.patience;
+            let is_hopeless = errors.is_empty() && offers.iter().all(|offer| offer.answer.supply == OpSupply::Trimmed);
+            if (has_waited || is_hopeless || self.archive.end().is_none()) && self.chains.allows_gap(&mut self.archive)
+            {
+                return self.restart_at(offers.swap_remove(0), &why);
+            }
+        } else {
+            self.stuck_since = None;
+        }
+        offers.into_iter().find(|offer| offer.continues).ok_or(CliError::Failed(why))
+    }
+
+    fn restart_at(&mut self, mut offer: NodeOffer, why: &str) -> Result<NodeOffer, CliError> {
+        let had_end = self.archive.end().is_some();
+        self.archive.restart_at(&offer.answer)?;
+        if had_end {
+            output::note(format_args!("the archive goes on after a gap: {why}"));
+        }
+        self.stuck_since = None;
+        offer.answer.supply = OpSupply::All;
+        Ok(NodeOffer { continues: true, ..offer })
+    }
+
+    fn drop_old_files(&mut self) {
+        let Some((keep, time)) = self.arguments.keep.zip(self.time).filter(|_| self.next_drop <= Instant::now()) else {
+            return;
+        };
+        self.next_drop = Instant::now() + DROP_INTERVAL;
+        // One clock that is far ahead must not empty the archive.
+        if let Err(error) = self.archive.drop_before(times::earlier(time.min(times::now()), keep)) {
+            output::note(format_args!("can't drop an old file: {error}"));
+        }
+    }
+}

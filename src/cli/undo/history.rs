@@ -1,0 +1,151 @@
+//! Reads the ops since a mistake: first from the archive, and then from the node that gets the keys.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use causeway_protocol::causality::VersionVector;
+use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
+use causeway_storage::backup::archive::{Archive, ArchivePlace, ArchiveStep};
+use tokio::time::sleep;
+
+use super::fates::KeyFates;
+use crate::backup::fetch::{FETCH_PAUSE, fetch_ops};
+use crate::client::NodeClient;
+use crate::failure::CliError;
+
+/// How long the node may take to get the writes that its peers have.
+const PEER_WAIT: Duration = Duration::from_secs(60);
+/// How long an archive that is behind may stand still.
+const FOLLOWER_WAIT: Duration = Duration::from_secs(10);
+
+/// The node that gets the keys.
+pub(super) struct UndoNode {
+    pub(super) client: NodeClient,
+    cluster: String,
+}
+
+impl UndoNode {
+    /// Chooses the first node that answers.
+    pub(super) async fn choose(client: &NodeClient, archive: &Path) -> Result<Self, CliError> {
+        let cluster = Archive::open(archive)?.end()?.cluster;
+        let (_, node) = fetch_ops(client, Some(&cluster), None).await?;
+        Ok(Self { client: client.only(&node), cluster })
+    }
+
+    async fn fetch(&self, after: Option<&VersionVector>) -> Result<FetchedOps, CliError> {
+        let (answer, node) = fetch_ops(&self.client, Some(&self.cluster), after).await?;
+        match answer.away.first() {
+            None => Ok(answer),
+            Some(peer) => Err(CliError::Failed(format!(
+                "{node} does not reach its peer {peer}, whose clients may have changed the keys: try again when it is back or removed"
+            ))),
+        }
+    }
+
+    /// Waits until the node has all writes that its peers have at this moment. Returns its state.
+    pub(super) async fn wait_for_peers(&self) -> Result<FetchedOps, CliError> {
+        let began = Instant::now();
+        let mut state = self.fetch(None).await?;
+        let moment = state.time;
+        while state.horizon_of_all < moment {
+            if began.elapsed() > PEER_WAIT {
+                return Err(lacks_writes("of its peers"));
+            }
+            sleep(FETCH_PAUSE).await;
+            state = self.fetch(None).await?;
+        }
+        Ok(state)
+    }
+}
+
+fn lacks_writes(whose: &str) -> CliError {
+    CliError::Failed(format!("the node lacks writes {whose}: try again when 'causeway status' shows no finding"))
+}
+
+/// Waits until the archive has the ops of a node's state.
+pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Result<(), CliError> {
+    let mut last = None;
+    let mut moved = Instant::now();
+    loop {
+        let end = Archive::open(directory)?.end()?.start;
+        if state.vector.above(&end.vector).next().is_none() || end.horizon >= state.time {
+            return Ok(());
+        }
+        if last.replace(end.vector.clone()) != Some(end.vector) {
+            moved = Instant::now();
+        } else if moved.elapsed() > FOLLOWER_WAIT {
+            let directory = directory.display();
+            return Err(CliError::Failed(format!(
+                "{directory} is behind the cluster: 'causeway backup --follow {directory}' must be running"
+            )));
+        }
+        sleep(FETCH_PAUSE).await;
+    }
+}
+
+pub(super) struct UndoHistory {
+    pub(super) node: UndoNode,
+    pub(super) fates: KeyFates,
+    /// The ops that `fates` knows of, and their end in the archive.
+    pub(super) checked: VersionVector,
+    place: ArchivePlace,
+}
+
+impl UndoHistory {
+    pub(super) fn new(node: UndoNode, fates: KeyFates, place: ArchivePlace) -> Self {
+        Self { node, fates, checked: VersionVector::new(), place }
+    }
+
+    /// Reads what the archive has got since the last call.
+    pub(super) fn read_archive(&mut self, directory: &Path, allows_gaps: bool) -> Result<(), CliError> {
+        let archive = Archive::open(directory)?;
+        let mut walk = archive.walk(self.place);
+        while let Some(step) = walk.step().transpose() {
+            let gap = match step {
+                Ok(ArchiveStep::Batch(batch)) => {
+                    walk.ops(&batch)?.iter().for_each(|op| self.fates.note(op));
+                    self.checked = batch.end.vector;
+                    continue;
+                }
+                Ok(ArchiveStep::File { is_after_gap: false, .. }) => continue,
+                Ok(ArchiveStep::File { head, .. }) => {
+                    self.checked = head.start.vector;
+                    "the archive has a gap after the mistake".to_owned()
+                }
+                Err(fault) => fault.to_string(),
+            };
+            if !allows_gaps {
+                return Err(CliError::Negative(format!(
+                    "{gap}. Keys that clients have deleted in that time would come back; --allow-gaps accepts that"
+                )));
+            }
+            self.fates.note_gap();
+        }
+        self.place = walk.place();
+        Ok(())
+    }
+
+    /// Reads the node's further ops. The archive can't be read afterwards.
+    pub(super) async fn read_node(&mut self) -> Result<(), CliError> {
+        let began = Instant::now();
+        loop {
+            let answer = self.node.fetch(Some(&self.checked)).await?;
+            match answer.supply {
+                OpSupply::Behind if began.elapsed() > PEER_WAIT => return Err(lacks_writes("that the archive has")),
+                OpSupply::Behind => sleep(FETCH_PAUSE).await,
+                OpSupply::Trimmed => {
+                    return Err(CliError::Failed("this command has fallen behind the node's log".to_owned()));
+                }
+                OpSupply::All | OpSupply::Part => {
+                    for op in answer.ops.decoded() {
+                        self.fates.note(&op.map_err(|error| CliError::Failed(error.to_string()))?);
+                    }
+                    self.checked = answer.vector;
+                }
+            }
+            if answer.supply == OpSupply::All {
+                return Ok(());
+            }
+        }
+    }
+}

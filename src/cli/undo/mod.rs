@@ -1,0 +1,152 @@
+//! `causeway undo`: brings the keys that a mistake has deleted back into the running cluster.
+//!
+//! 1. It reads the archive from the mistake on, and so learns the [`fates`] of the deleted keys.
+//! 2. It restores the keys that are still lost into a temporary store, each as it was before its delete.
+//! 3. The [`sender`] gives them to one node, with the version vector of the ops that it has read. The node looks at its later ops in
+//!    the transaction that writes the keys. So no change at that node is overwritten or undone.
+//! 4. It reads what the other nodes have written meanwhile, and prints the [`report`].
+//!
+//! The ops of an undo are marked. So a second run knows how far the first has come, also within a large collection.
+
+mod fates;
+mod history;
+mod report;
+mod sender;
+
+use std::path::PathBuf;
+
+use causeway_protocol::causality::{Dot, WallMs};
+use causeway_protocol::format::fetched_ops::FetchedOps;
+use causeway_protocol::types::key_name::DATABASES;
+use causeway_protocol::types::{Key, Keyspace, KeyspaceLimits};
+use causeway_storage::Snapshot;
+use causeway_storage::backup::archive::{Archive, RestorePoint};
+use clap::Args;
+
+use self::fates::{KeyFate, KeyFates};
+use self::history::{UndoHistory, UndoNode, wait_for_archive};
+use self::report::UndoReport;
+use self::sender::KeySender;
+use super::client::NodeClient;
+use super::failure::CliError;
+use super::nodes::NodeAddresses;
+use super::output::{self, counted};
+
+#[derive(Clone, Debug, Args)]
+pub struct UndoArgs {
+    /// The directory of 'causeway backup --follow'
+    #[arg(value_name = "DIR")]
+    archive: PathBuf,
+    /// The first dot of a flush, or the dot of another delete, as 'causeway backup --list DIR' shows it
+    #[arg(value_name = "DOT", required = true)]
+    dots: Vec<Dot>,
+    /// Only these Redis databases, which may be ordered ones [default: all but ordered databases and caches]
+    #[arg(long, value_name = "NUMBER", value_delimiter = ',', value_parser = clap::value_parser!(u8).range(..DATABASES.len() as i64))]
+    database: Vec<u8>,
+    /// Shows what would happen, and writes nothing to the cluster
+    #[arg(long)]
+    dry_run: bool,
+    /// Goes on although the archive lacks some of the writes since the mistake
+    #[arg(long)]
+    allow_gaps: bool,
+    #[command(flatten)]
+    nodes: NodeAddresses,
+}
+
+impl UndoArgs {
+    /// Returns why a database is left out, if it is.
+    fn exclusion(&self, database: usize, cluster: &FetchedOps) -> Option<String> {
+        if cluster.cache_databases.contains(&database) {
+            Some("it is a cache".to_owned())
+        } else if self.database.contains(&(database as u8)) {
+            None
+        } else if cluster.ordered_databases.contains(&database) {
+            Some(format!("it is ordered; stop its clients, and add --database {database}"))
+        } else {
+            (!self.database.is_empty()).then(|| "--database does not name it".to_owned())
+        }
+    }
+}
+
+pub(super) async fn run(undo: &UndoArgs) -> Result<(), CliError> {
+    let node = UndoNode::choose(&NodeClient::new(&undo.nodes)?, &undo.archive).await?;
+    let cluster = node.wait_for_peers().await?;
+    wait_for_archive(&undo.archive, &cluster).await?;
+
+    let archive = Archive::open(&undo.archive)?;
+    let chains =
+        undo.dots.iter().map(|dot| archive.chain_to(RestorePoint::Before(*dot))).collect::<Result<Vec<_>, _>>()?;
+    let chain = chains.iter().min_by_key(|chain| (chain.place, chain.number)).expect("there is a dot");
+    let left_out = (0..DATABASES.len()).filter(|database| undo.exclusion(*database, &cluster).is_some());
+    let mut history = UndoHistory::new(node, KeyFates::new(&undo.dots, left_out), chain.place);
+    history.read_archive(&undo.archive, undo.allow_gaps)?;
+    if let Some(dot) = history.fates.harmless.first() {
+        return Err(CliError::Usage(format!(
+            "the write {dot} has deleted no key; 'causeway restore --before' shows the state before it"
+        )));
+    }
+
+    let keys = Vec::from_iter(history.fates.keys.keys().cloned());
+    let deletes = history.fates.deletes.clone();
+    output::progress(format_args!("reading {} from the archive", counted(keys.len() as u64, "key")));
+    let before =
+        Archive::open(&undo.archive)?.keys_before(chain, deletes.clone(), |key| history.fates.delete_of(key))?;
+    history.read_archive(&undo.archive, undo.allow_gaps)?;
+
+    let mut report = UndoReport::new(undo.dry_run);
+    let snapshot = before.snapshot().map_err(unreadable)?;
+    let sent = bring_back(&keys, &*snapshot, cluster.time, &mut history, &mut report).await;
+    sent.map_err(|error| CliError::Failed(format!("{error}. The undo is not complete: run the command again")))?;
+    report.print(&history.fates, |database| undo.exclusion(database, &cluster))?;
+    if history.fates.deletes != deletes {
+        return Err(CliError::Negative(
+            "the flush was still running: run the command again for its other keys".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+async fn bring_back(
+    keys: &[Key],
+    before: &dyn Snapshot,
+    now: WallMs,
+    history: &mut UndoHistory,
+    report: &mut UndoReport,
+) -> Result<(), CliError> {
+    let values = Keyspace::new(before.records(), KeyspaceLimits::NONE, now);
+    let mut sender = KeySender::new(history);
+    for key in keys {
+        let siblings = before.siblings(key).map_err(unreadable)?;
+        let fate = sender.history.fates.keys.get_mut(key).expect("each key keeps a fate");
+        let mut progress = match fate {
+            // A concurrent delete has come first.
+            KeyFate::Lost(_) if !siblings.has_value() => {
+                *fate = KeyFate::Deleted;
+                continue;
+            }
+            KeyFate::Lost(_) => None,
+            KeyFate::Returned(returned) if returned.progress.is_some() => returned.progress.clone(),
+            _ => continue,
+        };
+        while let Some((saved, rest)) = values.save(key, progress.as_ref()).map_err(unreadable)? {
+            report.note_saved(key, siblings.value_count() > 1);
+            if report.is_dry_run {
+                break;
+            }
+            sender.add(saved).await?;
+            if rest.is_none() {
+                break;
+            }
+            progress = rest;
+        }
+    }
+    sender.send().await?;
+    report.refused = sender.refused.into_iter().collect();
+    // All peers have the keys, so their later writes are not concurrent.
+    history.node.wait_for_peers().await?;
+    history.read_node().await
+}
+
+fn unreadable(error: impl std::fmt::Debug) -> CliError {
+    CliError::Failed(format!("the temporary store can't be read: {error:?}"))
+}

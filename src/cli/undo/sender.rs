@@ -1,0 +1,101 @@
+//! Sends saved keys to the node, in batches. Before each batch, it reads the node's new ops, and drops the keys that these have changed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use causeway_client::RawRequest;
+use causeway_protocol::format::undo::UndoRequest;
+use causeway_protocol::types::{Key, SavedKey};
+use serde::Deserialize;
+use tokio::time::sleep;
+
+use super::fates::KeyFate;
+use super::history::UndoHistory;
+use crate::backup::fetch::FETCH_PAUSE;
+use crate::client::{check_status, parse};
+use crate::failure::CliError;
+
+/// The node answers when all its peers have the keys, or after half of this time.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_ATTEMPTS: usize = 100;
+
+#[derive(Deserialize)]
+struct UndoAnswer {
+    present: BTreeSet<Key>,
+    unchecked: BTreeSet<Key>,
+    everywhere: bool,
+}
+
+pub(super) struct KeySender<'a> {
+    pub(super) history: &'a mut UndoHistory,
+    batch: Vec<SavedKey>,
+    weight: usize,
+    /// The keys that are too large for the node, each with its refusal.
+    pub(super) refused: Vec<(Key, String)>,
+}
+
+impl<'a> KeySender<'a> {
+    pub(super) fn new(history: &'a mut UndoHistory) -> Self {
+        Self { history, batch: Vec::new(), weight: 0, refused: Vec::new() }
+    }
+
+    /// A full page goes alone, so no batch has two pages of one key.
+    pub(super) async fn add(&mut self, saved: SavedKey) -> Result<(), CliError> {
+        if self.weight + saved.weight() > SavedKey::FULL_WEIGHT {
+            self.send().await?;
+        }
+        self.weight += saved.weight();
+        self.batch.push(saved);
+        Ok(())
+    }
+
+    pub(super) async fn send(&mut self) -> Result<(), CliError> {
+        self.weight = 0;
+        let mut keys = std::mem::take(&mut self.batch);
+        for _ in 0..MAX_ATTEMPTS {
+            self.history.read_node().await?;
+            keys.retain(|saved| self.is_wanted(saved));
+            if !keys.is_empty() {
+                keys = self.attempt(keys).await?;
+            }
+            if keys.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(CliError::Failed("the node is too busy to take the keys".to_owned()))
+    }
+
+    fn is_wanted(&self, saved: &SavedKey) -> bool {
+        match &self.history.fates.keys[&saved.key] {
+            _ if self.refused.last().is_some_and(|(key, _)| *key == saved.key) => false,
+            KeyFate::Lost(_) => saved.begins_key(),
+            KeyFate::Returned(returned) => !saved.begins_key() && returned.progress.is_some(),
+            KeyFate::Written | KeyFate::Deleted => false,
+        }
+    }
+
+    /// Returns the keys that need another attempt.
+    async fn attempt(&mut self, keys: Vec<SavedKey>) -> Result<Vec<SavedKey>, CliError> {
+        let body = UndoRequest { checked: self.history.checked.clone(), keys };
+        let request = RawRequest::bytes("POST", "/backup/keys", body.encode()).timeout(ANSWER_TIMEOUT);
+        let mut keys = body.keys;
+        let answer = self.history.node.client.send(&request).await?;
+        match answer.problem() {
+            Some(problem) if problem.status == 413 => {
+                self.refused.extend(keys.drain(..).map(|saved| (saved.key, problem.detail.clone())))
+            }
+            Some(problem) if problem.problem_type == "/problems/overloaded" => sleep(FETCH_PAUSE).await,
+            _ => {
+                check_status(&answer, None)?;
+                let UndoAnswer { present, unchecked, everywhere } = parse(&answer)?;
+                if !everywhere {
+                    return Err(CliError::Failed("a peer does not take the keys".to_owned()));
+                }
+                // A concurrent write has survived the mistake, or a write is in a gap of the archive.
+                self.history.fates.keys.extend(present.into_iter().map(|key| (key, KeyFate::Written)));
+                keys.retain(|saved| unchecked.contains(&saved.key));
+            }
+        }
+        Ok(keys)
+    }
+}

@@ -1,0 +1,175 @@
+//! The node's part of continuous backups: it reads the ops that a client lacks, and takes deleted keys back. It keeps nothing for
+//! such a client, and never waits for one.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use causeway_protocol::causality::{Dot, VersionVector};
+use causeway_protocol::format::fetched_ops::{EncodedOps, FetchedOps, OpSupply};
+use causeway_protocol::format::op;
+use causeway_protocol::format::undo::{self, UndoRequest};
+use causeway_protocol::replica::{LinkView, OpRange, View, Write};
+use causeway_protocol::types::key_name::DATABASES;
+use causeway_protocol::types::{Horizon, Key, Keyspace, KeyspaceError, KeyspaceLimits, SavedKey};
+use causeway_storage::{BatchLimit, DiskStorage, StorageError, StoredOp};
+use tokio::task::spawn_blocking;
+
+use super::{KeyReader, NodeHandle, SubmitError};
+
+const BATCH: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 4 << 20 };
+
+/// What has become of the keys of an [`UndoRequest`]. Those that it does not name are back, or have expired.
+#[derive(Default)]
+pub struct UndoOutcome {
+    pub dot: Option<Dot>,
+    /// The keys that have another value.
+    pub present: Vec<Key>,
+    /// The keys that ops beyond the checked ones may have changed. The client must check these ops, too.
+    pub unchecked: Vec<Key>,
+}
+
+impl NodeHandle {
+    /// Returns the next synced ops that `after` lacks; without it, no ops. May wait for the disk.
+    pub fn fetch_ops(&self, after: Option<VersionVector>) -> Result<FetchedOps, StorageError> {
+        let asked = self.cluster_time();
+        let view = self.view();
+        let mut vector = view.synced_vector().clone();
+        let mut ops = EncodedOps::default();
+        let mut supply = OpSupply::All;
+        if let Some(mut after) = after {
+            supply = read_lacking(self.disk(), &view, &vector, &mut after, |stored| ops.push(&stored.bytes))?;
+            if supply.continues() {
+                vector = after;
+            }
+        }
+        // An idle node without peers publishes no views.
+        let horizon = if view.links.is_empty() { Some(Horizon { majority: asked, all: asked }) } else { view.horizon };
+        let peers = self.members().addresses.iter().zip(&view.links);
+        let is_ordered = |database: &usize| self.ordering().settings().is_some_and(|ordered| ordered.has(*database));
+        Ok(FetchedOps {
+            cluster: self.members().cluster.to_string(),
+            node: self.members().own,
+            time: self.cluster_time(),
+            supply,
+            vector,
+            ops,
+            horizon: horizon.map(|horizon| horizon.majority).unwrap_or_default(),
+            horizon_of_all: horizon.map(|horizon| horizon.all).unwrap_or_default(),
+            away: peers.filter(|(_, link)| link.away_since.is_some()).map(|(address, _)| address.clone()).collect(),
+            cache_databases: view.caches.numbers().collect(),
+            ordered_databases: (0..DATABASES.len()).filter(is_ordered).collect(),
+        })
+    }
+
+    /// Writes, in one op, those of the keys that have no value and that no unchecked op has changed.
+    pub async fn put_back<E>(&self, UndoRequest { checked, keys }: UndoRequest) -> Result<UndoOutcome, E>
+    where
+        E: From<SubmitError> + From<StorageError> + From<KeyspaceError> + Send + 'static,
+    {
+        let weight = keys.iter().map(SavedKey::weight).sum();
+        let _claim = self.account().claim_for_write(weight, weight).await;
+        let names = keys.iter().map(|saved| saved.key.clone()).collect();
+        let node = self.clone();
+        // Other writes wait only for the search through the last few ops.
+        let searching = spawn_blocking(move || UnchangedKeys::since(node, checked, names));
+        let unchanged = searching.await.map_err(|_| SubmitError::Stopping)??;
+        let decide = move |reader: &KeyReader<'_>| -> Result<_, E> {
+            let unchanged = unchanged.until(reader)?;
+            Ok(write_saved(reader, keys, &unchanged)?)
+        };
+        let (outcome, op) = self.transact(weight, Some(undo::TRACE), decide).await?;
+        Ok(UndoOutcome { dot: op.map(|op| op.dot), ..outcome })
+    }
+}
+
+fn write_saved(
+    reader: &KeyReader<'_>,
+    keys: Vec<SavedKey>,
+    unchanged: &BTreeSet<Key>,
+) -> Result<(UndoOutcome, Write), KeyspaceError> {
+    reader.with_records(|records| {
+        let mut keyspace =
+            Keyspace::new(records, KeyspaceLimits::NONE, reader.now).for_op(reader.op().unwrap_or_default());
+        let mut outcome = UndoOutcome::default();
+        for saved in keys {
+            let key = saved.key.clone();
+            if saved.begins_key() && !unchanged.contains(&key) {
+                outcome.unchecked.push(key);
+            } else if !keyspace.put_back(saved)? {
+                outcome.present.push(key);
+            }
+        }
+        Ok((outcome, Write::new(keyspace.into_changes()?)))
+    })
+}
+
+/// Passes the next ops of `through` that `vector` lacks to `take`, and adds them to `vector`.
+fn read_lacking(
+    disk: &DiskStorage,
+    view: &View,
+    through: &VersionVector,
+    vector: &mut VersionVector,
+    mut take: impl FnMut(&StoredOp),
+) -> Result<OpSupply, StorageError> {
+    if !view.ancestry.includes(through, vector) {
+        return Ok(OpSupply::Behind);
+    }
+    if !view.ancestry.includes(vector, &view.floor) {
+        return Ok(OpSupply::Trimmed);
+    }
+    let ranges = view.lacks_of(&LinkView { vector: Some(vector.clone()), ..LinkView::default() }, through);
+    let ops = disk.ops(&ranges, BATCH)?;
+    // The store leaves out what it has trimmed since the view.
+    if !disk.has_ops(&ranges) {
+        return Ok(OpSupply::Trimmed);
+    }
+    for stored in &ops {
+        view.ancestry.advance(vector, stored.dot);
+        take(stored);
+    }
+    let lacking: u64 = ranges.iter().map(OpRange::count).sum();
+    Ok(if ops.len() as u64 == lacking { OpSupply::All } else { OpSupply::Part })
+}
+
+/// Keys that no op has changed between a version vector and a position of the log. If the log lacks such an op, there are none.
+struct UnchangedKeys {
+    node: NodeHandle,
+    keys: BTreeSet<Key>,
+    position: u64,
+}
+
+impl UnchangedKeys {
+    fn since(node: NodeHandle, mut checked: VersionVector, keys: BTreeSet<Key>) -> Result<Self, StorageError> {
+        let view = node.view();
+        let mut unchanged = Self { node: node.clone(), keys, position: view.position };
+        let mut supply = OpSupply::Part;
+        while supply == OpSupply::Part {
+            supply = read_lacking(node.disk(), &view, &view.vector, &mut checked, |stored| unchanged.note(stored))?;
+        }
+        if !supply.continues() {
+            unchanged.keys.clear();
+        }
+        Ok(unchanged)
+    }
+
+    /// Continues the search up to a transaction.
+    fn until(mut self, reader: &KeyReader<'_>) -> Result<BTreeSet<Key>, StorageError> {
+        while self.position < reader.snapshot.position() {
+            let ops = self.node.disk().ops_after(self.position, BATCH)?;
+            if ops.first().is_none_or(|first| first.position != self.position + 1) {
+                return Ok(BTreeSet::new());
+            }
+            self.position += ops.len() as u64;
+            ops.iter().for_each(|stored| self.note(stored));
+        }
+        reader.staged_keys(Bound::Unbounded).for_each(|key| _ = self.keys.remove(key));
+        Ok(self.keys)
+    }
+
+    fn note(&mut self, stored: &StoredOp) {
+        match op::outline(&stored.bytes) {
+            Ok(outline) => outline.keys().for_each(|key| _ = self.keys.remove(key)),
+            Err(_) => self.keys.clear(),
+        }
+    }
+}

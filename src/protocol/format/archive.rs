@@ -1,0 +1,158 @@
+//! The op files of a continuous backup.
+//!
+//! A file consists of parts: a head, batches, and an end once the next file exists. Each part is a frame. Before it stand its
+//! length and the complement of that length, each in 4 bytes, little endian. So a damaged length does not look like a torn write.
+
+use minicbor::{Decode, Encode};
+
+use super::{FormatError, dto};
+use crate::causality::{Dot, VersionVector, WallMs};
+use crate::replica::Op;
+use crate::types::key_name::database_of;
+use crate::types::{Entry, KeyCause};
+
+pub const PREFIX_BYTES: usize = 8;
+
+const WHAT: &str = "part of an op file";
+const VERSION: u8 = 1;
+
+/// Ops that are further apart belong to two flushes.
+const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum OpFilePart {
+    #[n(0)]
+    Head(#[n(0)] OpFileHead),
+    #[n(1)]
+    Batch(#[n(0)] ArchivedBatch),
+    #[n(2)]
+    End,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct OpFileHead {
+    #[n(0)]
+    pub cluster: String,
+    /// The moment before the first batch.
+    #[n(1)]
+    pub start: ArchivedMoment,
+    /// Whether the file continues the ops of the previous file. If not, the archive has a gap here.
+    #[n(2)]
+    pub follows: bool,
+    /// The length of the previous file without its end; 0 if that is unknown.
+    #[n(3)]
+    pub previous_bytes: u64,
+    /// The number of the newest finished backup since the last gap.
+    #[n(4)]
+    pub backup: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct ArchivedMoment {
+    #[n(0)]
+    pub vector: VersionVector,
+    /// The cluster time at which a node sent the last of these ops, or had no further one.
+    #[n(1)]
+    pub time: WallMs,
+    /// The vector has all ops that a majority of the members had at this time; 0 if no such time is known.
+    #[n(2)]
+    pub horizon: WallMs,
+}
+
+/// The ops of one answer. A search needs only the fields that are not compressed.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ArchivedBatch {
+    /// The moment after these ops.
+    #[n(0)]
+    pub end: ArchivedMoment,
+    /// For each origin, the first op and the counter of the last.
+    #[n(1)]
+    pub ranges: Vec<(Dot, u64)>,
+    /// One for each op that flushes.
+    #[n(2)]
+    pub flushes: Vec<KeyDeletes>,
+    /// [`EncodedOps`](super::fetched_ops::EncodedOps), as one frame of Zstandard.
+    #[cbor(n(3), with = "minicbor::bytes")]
+    pub compressed: Vec<u8>,
+}
+
+impl ArchivedBatch {
+    pub fn has(&self, dot: Dot) -> bool {
+        self.ranges
+            .iter()
+            .any(|(first, last)| first.origin == dot.origin && (first.counter..=*last).contains(&dot.counter))
+    }
+}
+
+/// Describes the keys that an op has deleted, or the ops of one flush.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct KeyDeletes {
+    /// The first op.
+    #[n(0)]
+    pub dot: Dot,
+    /// The times of the first and the last op, by their writer's clock.
+    #[n(1)]
+    pub times: (WallMs, WallMs),
+    /// A bit for each database.
+    #[n(2)]
+    pub databases: u16,
+    #[n(3)]
+    pub keys: u64,
+    /// The least and the greatest key.
+    #[n(4)]
+    pub bounds: (String, String),
+}
+
+impl KeyDeletes {
+    /// Describes those of an op's deletes that the filter accepts, if there are any.
+    pub fn of(op: &Op, filter: impl Fn(&Entry) -> bool) -> Option<Self> {
+        let keys = op.entries.iter().filter(|entry| filter(entry) && entry.deletes_key()).map(|entry| &*entry.key);
+        Some(Self {
+            bounds: (keys.clone().min()?.to_owned(), keys.clone().max()?.to_owned()),
+            dot: op.dot,
+            times: (op.hlc.wall(), op.hlc.wall()),
+            databases: keys.clone().fold(0, |bits, key| bits | 1 << database_of(key)),
+            keys: keys.count() as u64,
+        })
+    }
+
+    pub fn of_flush(op: &Op) -> Option<Self> {
+        Self::of(op, |entry| entry.cause == Some(KeyCause::Flush))
+    }
+
+    /// Adds the next op of this flush, and returns whether it is one. A flush deletes keys in ascending order.
+    pub fn extend(&mut self, next: &Self) -> bool {
+        let continues = next.dot.origin == self.dot.origin
+            && next.bounds.0 > self.bounds.1
+            && next.times.0 <= self.times.1.plus(MAX_FLUSH_PAUSE_MS);
+        if continues {
+            self.times.1 = next.times.1;
+            self.databases |= next.databases;
+            self.keys += next.keys;
+            self.bounds.1.clone_from(&next.bounds.1);
+        }
+        continues
+    }
+}
+
+impl OpFilePart {
+    /// Returns the frame with its prefix.
+    pub fn encode(&self) -> Vec<u8> {
+        let frame = dto::seal(VERSION, self);
+        let length = u32::try_from(frame.len()).expect("an op is far smaller than 4 GiB");
+        [&length.to_le_bytes()[..], &(!length).to_le_bytes(), &frame].concat()
+    }
+
+    /// Returns the length of the frame that follows a prefix.
+    pub fn length(prefix: [u8; PREFIX_BYTES]) -> Result<u64, FormatError> {
+        let both = u64::from_le_bytes(prefix);
+        let length = both as u32;
+        if !length == (both >> 32) as u32 { Ok(length.into()) } else { Err(FormatError::Checksum { what: WHAT }) }
+    }
+
+    pub fn decode(frame: &[u8]) -> Result<Self, FormatError> {
+        dto::open(WHAT, VERSION, frame)
+    }
+}

@@ -1,0 +1,113 @@
+//! An *archive* is the folder of a continuous backup. It has numbered op files, and a backup for some of the numbers.
+//!
+//! ```text
+//! 7.backup.zst   7.ops   8.ops   9.backup.zst   9.ops   10.ops   |   11.backup.zst   11.ops
+//! \----------- chain 7 ------------------------------------/   gap  \------ chain 11 -----
+//!                                \--------- chain 9 --------/
+//! ```
+//!
+//! A *chain* is a backup with the op files from its number up to the next gap. The backup is taken after its op file has begun, so
+//! it has all earlier ops, and may have the first ones of that file. The ops are in causal order. So the backup with any prefix of
+//! them is a state that a node could have shown.
+//!
+//! Only the last op file grows. Each batch is synced before the next is written, so a crash can tear only the last one. A new file
+//! gets its name after its head is on the disk, and a backup after the op files have all of its ops.
+
+mod op_file;
+mod replay;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod walk;
+mod writer;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use causeway_protocol::format::archive::OpFileHead;
+use causeway_protocol::format::backup::BackupHead;
+pub use replay::{ArchiveChain, RestorePoint};
+pub use survey::{ArchiveSurvey, SurveyDepth};
+pub use walk::{ArchivePlace, ArchiveStep, ArchiveWalk};
+pub use writer::{ArchiveWriter, BegunChain};
+
+use self::op_file::OpFileReader;
+use super::{BackupError, read_head};
+
+const OPS: &str = ".ops";
+const BACKUP: &str = ".backup.zst";
+const DIGITS: usize = 10;
+
+/// The files that an archive had when it was opened. A follower may add to it meanwhile.
+pub struct Archive {
+    directory: PathBuf,
+    op_files: BTreeSet<u64>,
+    backups: BTreeSet<u64>,
+}
+
+impl Archive {
+    pub fn open(directory: &Path) -> Result<Self, BackupError> {
+        let mut archive = Self { directory: directory.to_owned(), op_files: BTreeSet::new(), backups: BTreeSet::new() };
+        for entry in fs::read_dir(directory).map_err(BackupError::file(directory))? {
+            let name = entry.map_err(BackupError::file(directory))?.file_name();
+            archive.op_files.extend(number_in(&name.to_string_lossy(), OPS));
+            archive.backups.extend(number_in(&name.to_string_lossy(), BACKUP));
+        }
+        Ok(archive)
+    }
+
+    /// Whether the directory has no file of an archive.
+    pub fn is_empty(&self) -> bool {
+        self.first_number().is_none()
+    }
+
+    /// Returns the head that a next file would get. Reads only the last op file.
+    pub fn end(&self) -> Result<OpFileHead, BackupError> {
+        let last = self.op_files.last().ok_or_else(|| self.no_chain())?;
+        let mut end = OpFileReader::open(self.path(*last, OPS))?.read_to_end()?;
+        end.backup = end.backup.filter(|number| self.path(*number, BACKUP).exists());
+        Ok(end)
+    }
+
+    fn first_number(&self) -> Option<u64> {
+        self.op_files.union(&self.backups).next().copied()
+    }
+
+    fn last_number(&self) -> u64 {
+        self.op_files.last().max(self.backups.last()).copied().unwrap_or(0)
+    }
+
+    fn path(&self, number: u64, suffix: &str) -> PathBuf {
+        self.directory.join(format!("{number:0DIGITS$}{suffix}"))
+    }
+
+    fn head(&self, number: u64) -> Option<OpFileHead> {
+        Some(OpFileReader::open(self.path(number, OPS)).ok()?.head)
+    }
+
+    fn backup_head(&self, number: u64) -> Result<BackupHead, BackupError> {
+        read_head(&existing(self.path(number, BACKUP))?)
+    }
+
+    /// Returns the numbers of the chains, also of those whose backup is missing.
+    fn chains(&self) -> BTreeSet<u64> {
+        let named = self.op_files.iter().filter_map(|number| self.head(*number)?.backup);
+        named.filter(|number| Some(*number) >= self.first_number()).chain(self.backups.iter().copied()).collect()
+    }
+
+    fn no_chain(&self) -> BackupError {
+        BackupError::incomplete(&self.directory, "has no whole backup of 'causeway backup --follow'")
+    }
+}
+
+fn number_in(name: &str, suffix: &str) -> Option<u64> {
+    name.strip_suffix(suffix).filter(|digits| digits.len() == DIGITS)?.parse().ok()
+}
+
+fn existing(path: PathBuf) -> Result<PathBuf, BackupError> {
+    match path.try_exists().map_err(BackupError::file(&path))? {
+        true => Ok(path),
+        false => Err(BackupError::incomplete(&path, "is missing")),
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads one op file.
+
+use std::fs::File;
+use std::io::{BufReader, Read, Take};
+use std::path::PathBuf;
+
+use causeway_protocol::format::FormatError;
+use causeway_protocol::format::archive::{ArchivedBatch, OpFileHead, OpFilePart, PREFIX_BYTES};
+
+use super::existing;
+use crate::backup::BackupError;
+
+pub(super) struct OpFileReader {
+    pub(super) parts: OpFileParts,
+    /// The file's head. Its `start` moves on with each batch.
+    pub(super) head: OpFileHead,
+    /// The length of the head and of the batches so far.
+    pub(super) bytes: u64,
+    /// Whether the file has said that another one follows.
+    pub(super) has_ended: bool,
+}
+
+impl OpFileReader {
+    pub(super) fn open(path: PathBuf) -> Result<Self, BackupError> {
+        let mut parts = OpFileParts::open(existing(path)?)?;
+        match parts.next()? {
+            Some(OpFilePart::Head(head)) => Ok(Self { bytes: parts.position, parts, head, has_ended: false }),
+            _ => Err(BackupError::incomplete(&parts.path, "is damaged or cut short: it lacks its head")),
+        }
+    }
+
+    /// Returns `None` after the last whole batch.
+    pub(super) fn next(&mut self) -> Result<Option<ArchivedBatch>, BackupError> {
+        match self.parts.next()? {
+            Some(OpFilePart::Batch(batch)) => {
+                self.head.start = batch.end.clone();
+                self.bytes = self.parts.position;
+                Ok(Some(batch))
+            }
+            Some(OpFilePart::Head(_)) => Err(BackupError::incomplete(&self.parts.path, "has a second head")),
+            end => {
+                self.has_ended = end.is_some();
+                Ok(None)
+            }
+        }
+    }
+
+    /// Returns the head, with the moment after the last batch.
+    pub(super) fn read_to_end(&mut self) -> Result<OpFileHead, BackupError> {
+        while self.next()?.is_some() {}
+        Ok(self.head.clone())
+    }
+}
+
+pub(super) struct OpFileParts {
+    pub(super) path: PathBuf,
+    /// Ends where the file ended when it was opened.
+    from: Take<BufReader<File>>,
+    position: u64,
+}
+
+impl OpFileParts {
+    fn open(path: PathBuf) -> Result<Self, BackupError> {
+        let file = File::open(&path).map_err(BackupError::file(&path))?;
+        let length = file.metadata().map_err(BackupError::file(&path))?.len();
+        Ok(Self { path, from: BufReader::new(file).take(length), position: 0 })
+    }
+
+    /// Returns `None` at the end, also if the last part is torn: cut short, or with blocks that a power cut has left unwritten.
+    fn next(&mut self) -> Result<Option<OpFilePart>, BackupError> {
+        let Ok(prefix) = <[u8; PREFIX_BYTES]>::try_from(self.read(PREFIX_BYTES as u64)?) else { return Ok(None) };
+        let decoded = match OpFilePart::length(prefix) {
+            Ok(length) => OpFilePart::decode(&self.read(length)?).map(|part| (part, length)),
+            Err(problem) => Err(problem),
+        };
+        match decoded {
+            Ok((part, length)) => {
+                self.position += PREFIX_BYTES as u64 + length;
+                Ok(Some(part))
+            }
+            Err(FormatError::Checksum { .. } | FormatError::Short { .. }) if !self.has_later_part()? => Ok(None),
+            Err(problem) => Err(BackupError::Damaged { path: self.path.clone(), problem, at: self.position }),
+        }
+    }
+
+    /// Searches the rest of the file for a whole part. The unreadable one was synced before that was written.
+    fn has_later_part(&mut self) -> Result<bool, BackupError> {
+        let rest = self.read(u64::MAX)?;
+        let part_at = |start: usize| {
+            let (prefix, behind) = rest[start..].split_first_chunk()?;
+            OpFilePart::decode(behind.get(..OpFilePart::length(*prefix).ok()? as usize)?).ok()
+        };
+        Ok((0..rest.len()).find_map(part_at).is_some())
+    }
+
+    fn read(&mut self, most: u64) -> Result<Vec<u8>, BackupError> {
+        let mut bytes = Vec::with_capacity(most.min(self.from.limit()) as usize);
+        self.from.by_ref().take(most).read_to_end(&mut bytes).map_err(BackupError::file(&self.path))?;
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,297 @@
+//! Adds to an archive, and drops its old files.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::Path;
+
+use causeway_protocol::causality::{Ancestry, VersionVector, WallMs};
+use causeway_protocol::format::archive::{ArchivedBatch, ArchivedMoment, KeyDeletes, OpFileHead, OpFilePart};
+use causeway_protocol::format::backup::BackupHead;
+use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
+
+use super::op_file::OpFileReader;
+use super::{Archive, ArchivePlace, BACKUP, OPS, number_in};
+use crate::backup::{BackupError, BackupFile, BackupSummary, COMPRESSION_LEVEL};
+use crate::files;
+
+const PRIVATE: u32 = 0o600;
+const LOCK: &str = "follower.lock";
+const UNFINISHED_OPS: &str = "ops.unfinished";
+
+/// An op file ends at this size or age. A tool that ships the archive sends the last file again and again.
+const FILE_BYTES: u64 = 16 << 20;
+const FILE_MS: u64 = 60 * 60 * 1_000;
+
+/// An answer without ops is stored this often, so that the archive of an idle cluster does not age.
+const IDLE_MS: u64 = 2_000;
+
+/// Fewer bytes of ops are quickly restored, however small their backup is.
+pub(super) const MIN_CHAIN_BYTES: u64 = 4 << 20;
+
+pub struct ArchiveWriter {
+    archive: Archive,
+    /// `None` if the archive has no file that can be continued.
+    last: Option<GrowingFile>,
+    /// The size of the op files of the newest chain, without the last one.
+    chain_bytes: u64,
+    /// The parents of the incarnations that have begun since the last chain began.
+    ancestry: Ancestry,
+    _lock: File,
+}
+
+struct GrowingFile {
+    number: u64,
+    file: File,
+    bytes: u64,
+    began: WallMs,
+    /// The file's head, with the moment after its last batch.
+    end: OpFileHead,
+}
+
+/// A chain that waits for its backup.
+pub struct BegunChain {
+    pub backup: BackupFile,
+    number: u64,
+    start: VersionVector,
+}
+
+impl BegunChain {
+    /// Checks and syncs the backup, after its last byte.
+    pub fn sync(&mut self) -> Result<BackupHead, String> {
+        let head = self.backup.sync().map_err(|error| error.to_string())?;
+        match head.state.ancestry.includes(&head.state.vector, &self.start) {
+            true => Ok(head),
+            false => Err(format!(
+                "the backup of node {} lacks writes that the archive has; each address must lead to one node",
+                head.node
+            )),
+        }
+    }
+}
+
+impl ArchiveWriter {
+    /// Locks an archive, and creates it if it is missing.
+    pub fn open(directory: &Path) -> Result<Self, BackupError> {
+        let lock = open_lock(directory).map_err(BackupError::file(directory))?;
+        match lock.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(BackupError::InUse { path: directory.to_owned() }),
+            Err(TryLockError::Error(error)) => return Err(BackupError::file(directory)(error)),
+        }
+        for entry in files::all_entries(directory).map_err(BackupError::file(directory))? {
+            if entry
+                .file_name()
+                .to_string_lossy()
+                .strip_suffix(".unfinished")
+                .is_some_and(|name| number_in(name, BACKUP).is_some())
+            {
+                remove(&entry.path())?;
+            }
+        }
+        Ok(Self {
+            archive: Archive::open(directory)?,
+            last: None,
+            chain_bytes: 0,
+            ancestry: Ancestry::new(),
+            _lock: lock,
+        })
+    }
+
+    /// Prepares to continue the last file. After an error, the writer works, but needs a new chain.
+    pub fn resume(&mut self) -> Result<(), BackupError> {
+        if self.archive.is_empty() {
+            return Ok(());
+        }
+        let number = self.archive.last_number();
+        let path = self.archive.path(number, OPS);
+        let mut reader = OpFileReader::open(path.clone())?;
+        let began = reader.head.start.time;
+        let mut end = reader.read_to_end()?;
+        if reader.has_ended {
+            return Err(BackupError::incomplete(&self.archive.path(number + 1, OPS), "is missing"));
+        }
+        let file = File::options().write(true).open(&path).map_err(BackupError::file(&path))?;
+        file.set_len(reader.bytes).and_then(|()| file.sync_all()).map_err(BackupError::file(&path))?;
+        let checked = end.backup.map_or(Ok(()), |backup| self.check_chain(backup));
+        end.backup = end.backup.filter(|_| checked.is_ok());
+        self.set_last(GrowingFile { number, file, bytes: reader.bytes, began, end });
+        checked
+    }
+
+    fn check_chain(&self, number: u64) -> Result<(), BackupError> {
+        self.archive.backup_head(number)?;
+        let mut walk = self.archive.walk(ArchivePlace::start_of(number));
+        while walk.step()?.is_some() {}
+        Ok(())
+    }
+
+    /// Returns the cluster that the archive belongs to.
+    pub fn cluster(&self) -> Option<String> {
+        let of_files = || self.archive.op_files.iter().rev().find_map(|number| self.archive.head(*number));
+        self.end().cloned().or_else(of_files).map(|head| head.cluster)
+    }
+
+    /// Returns the head that the next file would get, if the archive can be continued.
+    pub fn end(&self) -> Option<&OpFileHead> {
+        self.last.as_ref().map(|last| &last.end)
+    }
+
+    /// Goes on after a gap, from the state of the node that gave this answer.
+    pub fn restart_at(&mut self, answer: &FetchedOps) -> Result<(), BackupError> {
+        let start = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon: WallMs(0) };
+        self.begin_file(OpFileHead {
+            cluster: answer.cluster.clone(),
+            start,
+            follows: false,
+            previous_bytes: 0,
+            backup: None,
+        })
+    }
+
+    /// Stores an answer that continues the [end](Self::end), durably. After an error, nothing of it is stored.
+    pub fn append(&mut self, answer: &FetchedOps) -> Result<(), BackupError> {
+        let last = self.last.as_ref().expect("an answer continues an end");
+        let horizon = if answer.supply == OpSupply::All { answer.horizon } else { WallMs(0) };
+        let before = &last.end.start;
+        if answer.ops.0.is_empty()
+            && answer.time.0.abs_diff(before.time.0) < IDLE_MS
+            && horizon < before.horizon.plus(IDLE_MS)
+        {
+            return Ok(());
+        }
+        let end = ArchivedMoment {
+            vector: answer.vector.clone(),
+            time: answer.time,
+            horizon: horizon.max(before.horizon).min(answer.time),
+        };
+        if last.bytes >= FILE_BYTES || answer.time >= last.began.plus(FILE_MS) {
+            self.continue_in_new_file(None)?;
+        }
+        let batch = OpFilePart::Batch(self.batch_of(answer, end.clone())?);
+        let last = self.last.as_mut().expect("an answer continues an end");
+        let path = self.archive.path(last.number, OPS);
+        if files::check_same_file(&path, &last.file).is_err() {
+            self.last = None;
+            return Err(BackupError::incomplete(&path, "was deleted, moved or replaced"));
+        }
+        last.append(&batch).map_err(BackupError::file(&path))?;
+        last.end.start = end;
+        Ok(())
+    }
+
+    fn batch_of(&mut self, answer: &FetchedOps, end: ArchivedMoment) -> Result<ArchivedBatch, BackupError> {
+        let directory = &self.archive.directory;
+        let mut ranges = BTreeMap::new();
+        let mut flushes = Vec::new();
+        for op in answer.ops.decoded() {
+            let op = op.map_err(|error| {
+                BackupError::incomplete(directory, format!("needs a follower of the nodes' release: {error}"))
+            })?;
+            ranges.entry(op.dot.origin).or_insert((op.dot, 0)).1 = op.dot.counter;
+            flushes.extend(KeyDeletes::of_flush(&op));
+            self.ancestry.insert(op.dot.origin, &op.parents);
+        }
+        let compressed =
+            zstd::bulk::compress(&answer.ops.0, COMPRESSION_LEVEL).map_err(BackupError::file(directory))?;
+        Ok(ArchivedBatch { end, ranges: ranges.into_values().collect(), flushes, compressed })
+    }
+
+    /// Whether the newest ops have no backup, or have outgrown it.
+    pub fn needs_chain(&self) -> bool {
+        let Some(last) = &self.last else { return false };
+        let backup = last.end.backup.and_then(|number| self.archive.path(number, BACKUP).metadata().ok());
+        backup.is_none_or(|backup| self.chain_bytes + last.bytes > backup.len().max(MIN_CHAIN_BYTES))
+    }
+
+    /// Begins a chain at the [end](Self::end). Its backup must be taken afterwards, from a node that has continued the archive.
+    pub fn begin_chain(&mut self) -> Result<BegunChain, BackupError> {
+        let start = self.end().expect("a chain begins at an end").start.vector.clone();
+        self.continue_in_new_file(None)?;
+        self.ancestry = Ancestry::new();
+        let number = self.archive.last_number();
+        Ok(BegunChain { backup: BackupFile::create_compressed(&self.archive.path(number, BACKUP))?, number, start })
+    }
+
+    /// Whether the op files have all ops of the begun chain's backup. Until then, these ops may get lost with their node.
+    pub fn has_reached(&self, backup: &BackupHead) -> bool {
+        let mut ancestry = backup.state.ancestry.clone();
+        self.ancestry.iter().for_each(|(origin, parents)| ancestry.insert(origin, parents));
+        self.end().is_some_and(|end| ancestry.includes(&end.start.vector, &backup.state.vector))
+    }
+
+    /// Gives the backup its name. Call this before the next gap.
+    pub fn finish_chain(&mut self, chain: BegunChain) -> Result<BackupSummary, BackupError> {
+        let summary = chain.backup.finish()?;
+        self.archive.backups.insert(chain.number);
+        self.continue_in_new_file(Some(chain.number))?;
+        Ok(summary)
+    }
+
+    /// Drops the files that no moment from `time` on needs.
+    pub fn drop_before(&mut self, time: WallMs) -> Result<(), BackupError> {
+        let heads =
+            self.archive.backups.iter().filter_map(|number| Some((*number, self.archive.backup_head(*number).ok()?)));
+        let Some((needed, _)) = heads.take_while(|(_, head)| head.taken <= time).last() else { return Ok(()) };
+        while let Some(number) = self.archive.first_number().filter(|number| *number < needed) {
+            remove(&self.archive.path(number, BACKUP))?;
+            remove(&self.archive.path(number, OPS))?;
+            self.archive.backups.remove(&number);
+            self.archive.op_files.remove(&number);
+        }
+        Ok(())
+    }
+
+    fn continue_in_new_file(&mut self, new_backup: Option<u64>) -> Result<(), BackupError> {
+        let Some(end) = self.end().cloned() else { return Ok(()) };
+        self.begin_file(OpFileHead { follows: true, backup: new_backup.or(end.backup), ..end })
+    }
+
+    fn begin_file(&mut self, head: OpFileHead) -> Result<(), BackupError> {
+        let head = OpFileHead { previous_bytes: self.last.as_ref().map_or(0, |last| last.bytes), ..head };
+        let number = self.archive.last_number() + 1;
+        let path = self.archive.path(number, OPS);
+        let bytes = OpFilePart::Head(head.clone()).encode();
+        let file = files::create_with_mode(&self.archive.directory, UNFINISHED_OPS, &path, &bytes, PRIVATE)
+            // The file may have its name, and would not fit further batches of the last one.
+            .inspect_err(|_| _ = fs::remove_file(&path))
+            .map_err(BackupError::file(&self.archive.directory))?;
+        if let Some(last) = &mut self.last {
+            // The end only reveals the loss of the new file, so the archive is whole without it.
+            let _ = last.append(&OpFilePart::End);
+        }
+        self.archive.op_files.insert(number);
+        self.set_last(GrowingFile { number, file, bytes: bytes.len() as u64, began: head.start.time, end: head });
+        Ok(())
+    }
+
+    fn set_last(&mut self, last: GrowingFile) {
+        let chain = last.end.backup.unwrap_or(last.number)..last.number;
+        self.chain_bytes = chain.filter_map(|number| Some(self.archive.path(number, OPS).metadata().ok()?.len())).sum();
+        self.last = Some(last);
+    }
+}
+
+impl GrowingFile {
+    fn append(&mut self, part: &OpFilePart) -> io::Result<()> {
+        let bytes = part.encode();
+        let written = self.file.write_all_at(&bytes, self.bytes).and_then(|()| self.file.sync_data());
+        // If the bytes stay, they are a torn part, which the next one overwrites.
+        written.inspect_err(|_| _ = self.file.set_len(self.bytes))?;
+        self.bytes += bytes.len() as u64;
+        Ok(())
+    }
+}
+
+fn open_lock(directory: &Path) -> io::Result<File> {
+    if !directory.exists() {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        files::sync_dir(&directory.join(".."))?;
+    }
+    File::options().create(true).truncate(false).write(true).mode(PRIVATE).open(directory.join(LOCK))
+}
+
+fn remove(path: &Path) -> Result<(), BackupError> {
+    files::remove_file(path).map_err(BackupError::file(path))
+}

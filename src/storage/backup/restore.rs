@@ -1,0 +1,118 @@
+//! Makes a store from a backup, and from the ops that have followed it.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use causeway_protocol::causality::{NodeId, WallMs};
+use causeway_protocol::format::backup::BackupPart;
+use causeway_protocol::replica::Op;
+
+use super::{BackupCheck, BackupError, BackupSummary, by_origin, check, each_block, system_time};
+use crate::{DirectoryBuilder, DiskStorage, PeerState, Snapshot, Storage, StorageError, StoreIdentity};
+
+/// The data directory that a restore makes. It must be empty or missing, and stays so after an error.
+#[derive(Clone, Copy)]
+pub struct RestoreTarget<'a> {
+    pub directory: &'a Path,
+    pub node: u32,
+    /// Replaces the cluster of the backup.
+    pub cluster: Option<&'a str>,
+}
+
+pub struct RestoredState {
+    /// The summary of the backup, with the time, the version vector and the live keys of the restored state.
+    pub summary: BackupSummary,
+    /// How many keys have expired since that time.
+    pub expired_keys: u64,
+    /// How many ops have followed the backup.
+    pub ops: u64,
+}
+
+/// Makes a data directory from a backup file.
+pub fn restore(file: &Path, target: RestoreTarget<'_>, now: WallMs) -> Result<RestoredState, BackupError> {
+    // A pipe can be read only once, so its damage shows during the restore.
+    if file.metadata().map_err(BackupError::file(file))?.is_file() {
+        check(file)?;
+    }
+    Restoration::begin(file, target, |_| true)?.finish(now)
+}
+
+pub(super) struct Restoration {
+    builder: DirectoryBuilder,
+    summary: BackupSummary,
+    /// The ops that the store has so far, and their time.
+    state: PeerState,
+    pub(super) time: WallMs,
+    ops: u64,
+}
+
+impl Restoration {
+    /// Adds those keys of a backup that the filter accepts.
+    pub(super) fn begin(
+        file: &Path,
+        target: RestoreTarget<'_>,
+        filter: impl Fn(&str) -> bool,
+    ) -> Result<Self, BackupError> {
+        let mut begun = None;
+        let mut checked = BackupCheck::new(file);
+        let mut add = |part| {
+            match (part, &mut begun) {
+                (BackupPart::Head(head), _) => {
+                    let cluster = target.cluster.unwrap_or(&head.cluster).to_owned();
+                    let identity = StoreIdentity { cluster, node: NodeId(target.node) };
+                    let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
+                    begun = Some((DirectoryBuilder::begin(target.directory, &identity, state.clone())?, state));
+                }
+                (BackupPart::Keys(mut keys), Some((builder, _))) => {
+                    keys.retain(|(address, _)| filter(&address.key));
+                    builder.put(keys)?;
+                }
+                (BackupPart::Keys(_), None) | (BackupPart::End(_), _) => {}
+            }
+            Ok(())
+        };
+        each_block(file, |block| checked.add(block, &mut add))?;
+        let time = checked.whole_head()?.taken;
+        let (builder, state) = begun.expect("a whole backup has a head");
+        Ok(Self { builder, summary: checked.summary()?, state, time, ops: 0 })
+    }
+
+    /// Applies those of the next ops that the backup lacks.
+    pub(super) fn apply(&mut self, mut ops: Vec<Op>) -> Result<(), BackupError> {
+        let PeerState { vector, ancestry } = &mut self.state;
+        ops.retain(|op| !ancestry.covers(vector, op.dot));
+        for op in &ops {
+            ancestry.insert(op.dot.origin, &op.parents);
+            ancestry.advance(vector, op.dot);
+        }
+        self.ops += ops.len() as u64;
+        Ok(self.builder.apply(ops)?)
+    }
+
+    pub(super) fn finish(self, now: WallMs) -> Result<RestoredState, BackupError> {
+        let [then, keys] = self.builder.finish([self.time, self.time.max(now)])?;
+        let summary = BackupSummary {
+            taken: system_time(self.time),
+            vector: by_origin(&self.state.vector),
+            keys,
+            ..self.summary
+        };
+        Ok(RestoredState { summary, expired_keys: then.saturating_sub(keys), ops: self.ops })
+    }
+
+    pub(super) fn into_temporary(mut self) -> Result<TemporaryState, BackupError> {
+        Ok(TemporaryState { store: self.builder.open()?, _builder: self.builder })
+    }
+}
+
+/// A restored store that deletes its files when it is dropped.
+pub struct TemporaryState {
+    store: DiskStorage,
+    _builder: DirectoryBuilder,
+}
+
+impl TemporaryState {
+    pub fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
+        self.store.snapshot()
+    }
+}

@@ -1,0 +1,77 @@
+//! Examples of the formats of continuous backups.
+
+use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
+use causeway_protocol::format::archive::{
+    ArchivedBatch, ArchivedMoment, KeyDeletes, OpFileHead, OpFilePart, PREFIX_BYTES,
+};
+use causeway_protocol::format::fetched_ops::{EncodedOps, FetchedOps, OpSupply};
+use causeway_protocol::format::undo::UndoRequest;
+use causeway_protocol::format::{FormatError, op};
+use causeway_protocol::types::{CollectionType, Expiry, SavedKey, SavedValue, Ttl};
+
+use super::examples::plain_op;
+
+fn vector() -> VersionVector {
+    [plain_op().dot].into_iter().collect()
+}
+
+pub(super) fn op_file() -> Vec<OpFilePart> {
+    let dot = plain_op().dot;
+    let moment = ArchivedMoment { vector: vector(), time: WallMs(9), horizon: WallMs(8) };
+    let head =
+        OpFileHead { cluster: "c".into(), start: moment.clone(), follows: true, previous_bytes: 70, backup: Some(2) };
+    let flush =
+        KeyDeletes { dot, times: (WallMs(5), WallMs(6)), databases: 3, keys: 2, bounds: ("a".into(), "db1/b".into()) };
+    let batch = ArchivedBatch { end: moment, ranges: vec![(dot, 99)], flushes: vec![flush], compressed: vec![1, 2] };
+    vec![OpFilePart::Head(head), OpFilePart::Batch(batch), OpFilePart::End]
+}
+
+pub(super) fn write_parts(parts: &[OpFilePart]) -> Vec<u8> {
+    parts.iter().flat_map(OpFilePart::encode).collect()
+}
+
+pub(super) fn read_parts(mut bytes: &[u8]) -> Result<Vec<OpFilePart>, FormatError> {
+    let mut parts = Vec::new();
+    while let Some((prefix, behind)) = bytes.split_first_chunk::<PREFIX_BYTES>() {
+        let (frame, rest) = behind.split_at(OpFilePart::length(*prefix)? as usize);
+        parts.push(OpFilePart::decode(frame)?);
+        bytes = rest;
+    }
+    Ok(parts)
+}
+
+pub(super) fn fetched_ops() -> FetchedOps {
+    let mut ops = EncodedOps::default();
+    ops.push(&op::encode(&plain_op()));
+    FetchedOps {
+        cluster: "c".into(),
+        node: NodeId(1),
+        time: WallMs(9),
+        supply: OpSupply::Part,
+        vector: vector(),
+        ops,
+        horizon: WallMs(8),
+        horizon_of_all: WallMs(7),
+        away: vec!["node2:7000".into()],
+        cache_databases: vec![1],
+        ordered_databases: vec![2],
+    }
+}
+
+pub(super) fn undo_request() -> UndoRequest {
+    let page = SavedValue::Page {
+        kind: CollectionType::Hash,
+        is_first: true,
+        elements: vec![(b"f"[..].into(), b"v"[..].into())],
+    };
+    let keys = vec![
+        SavedKey {
+            key: "a".into(),
+            expiry: Expiry::new(plain_op().hlc, WallMs(9), Ttl::Millis(5)),
+            value: SavedValue::String(vec![255]),
+        },
+        SavedKey { key: "b".into(), expiry: Expiry::UNSET, value: SavedValue::Counter(-7) },
+        SavedKey { key: "c".into(), expiry: Expiry::UNSET, value: page },
+    ];
+    UndoRequest { checked: vector(), keys }
+}

@@ -1,0 +1,267 @@
+//! `causeway undo`, and the node's part of it.
+
+use causeway_protocol::causality::{Dot, VersionVector};
+use causeway_protocol::format::undo::UndoRequest;
+use causeway_protocol::types::{CollectionType, Expiry, SavedKey, SavedValue};
+use causeway_testkit::redis::copy::add_entries;
+use causeway_testkit::redis::ordered::until_primary_among;
+use causeway_testkit::redis::{
+    BINARY, Client, EMPTY, LAYOUT, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, assert_same_contents, cluster, contents_of,
+    expect_everywhere, fill, write_unseen,
+};
+use causeway_testkit::{Api, BackupFollower, Cluster, ask, send, send_ok};
+use reqwest::{Method, RequestBuilder};
+use serde_json::json;
+
+/// In the year 2100.
+const END: u64 = 4_102_444_800_123;
+/// A collection of so many elements has two pages.
+const LARGE: usize = 4_500;
+
+async fn followed(settings: &[(&str, &str)]) -> (RedisNode, BackupFollower) {
+    let node = RedisNode::start(settings).await;
+    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    (node, follower)
+}
+
+async fn follower_of(cluster: &Cluster) -> BackupFollower {
+    BackupFollower::start(&Vec::from_iter(cluster.launches.iter().map(|launch| launch.port)), &[]).await
+}
+
+fn write_all_types(client: &mut Client) {
+    let long = "n".repeat(300);
+    client.call(&format!(
+        "SET text {BINARY} PXAT {END}; INCRBY n 7; PEXPIREAT n {END}; INCRBYFLOAT float 1.5; PFADD hll a b; HSET hash z 1 {long} v a {EMPTY}; \
+         HINCRBY hash n 3; PEXPIREAT hash {END}; SADD set 2 1; ZADD zset 1 {long} -inf b; ZINCRBY zset 2 c; RPUSH list a a b; LPUSH list c; \
+         XGROUP CREATE empty g $ MKSTREAM; SET large {}",
+        "v".repeat(1 << 20)
+    ));
+    for (command, item) in
+        [("HSET fields", "f# #"), ("SADD members", "m#"), ("ZADD scores", "# m#"), ("LPUSH queue", "#")]
+    {
+        fill(client, command, item, LARGE);
+    }
+    add_entries(client, "stream", LARGE);
+    client.call(&format!(
+        "PEXPIREAT queue {END}; XGROUP CREATE stream g 0; XREADGROUP GROUP g ann COUNT 9 STREAMS stream >; XACK stream g 2-1; XDEL stream 3-1"
+    ));
+}
+
+#[tokio::test]
+async fn all_types_come_back_as_they_were() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    write_all_types(&mut client);
+    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    client.call(&format!("SELECT 5; SET {BINARY} 1; SET {EMPTY} 2; SELECT 4"));
+    write_all_types(&mut client);
+    let before = [0, 4].map(|database| contents_of(node.port, database));
+    let fields = client.call("HKEYS hash");
+    client.call("FLUSHALL");
+    let flush = follower.last_flush().await;
+
+    assert_eq!(
+        follower.undo(&[&flush, "--dry-run"]).printed(),
+        "would bring back 32 keys; 0 changed since, 0 expired\n"
+    );
+    assert_eq!(client.call("DBSIZE"), 0);
+    assert_eq!(follower.undo(&[&flush]).printed(), "brought back 32 keys; 0 changed since, 0 expired\n");
+    assert_eq!(
+        follower.undo(&[&flush]).printed(),
+        "brought back 0 keys; 0 changed since, 0 expired, 32 back already\n"
+    );
+    assert_same_contents(&contents_of(node.port, 0), &before[0]);
+    assert_same_contents(&contents_of(node.port, 4), &before[1]);
+    client
+        .expect("HKEYS hash; HINCRBY hash n 1; ZINCRBY zset 1 c; INCRBYFLOAT float 1", json!([fields, 4, "3", "2.5"]));
+    let unread = client.call("XADD stream * f v; XREADGROUP GROUP g bob STREAMS stream >");
+    assert_eq!(unread[0][1].as_array().unwrap().len(), LARGE - 9 + 1);
+    assert_eq!(client.call(&format!("SELECT 5; MGET {BINARY} {EMPTY}")), json!(["1", "2"]));
+    assert_eq!(ask(node.launch.port, &["add", "n", "1"]).printed(), "8\n");
+}
+
+#[tokio::test]
+async fn keys_that_clients_have_changed_stay_and_are_named() {
+    let (node, follower) = followed(&[]).await;
+    let mut client = node.client();
+    client.call("MSET back old written old deleted old; INCRBY n 5; HSET cart tea 1; SET brief v PX 1");
+    for command in
+        "FLUSHALL; SET written new; SET deleted new; DEL deleted; INCR n; HSET cart jam 1; EXPIRE back 9".split("; ")
+    {
+        client.call(command);
+    }
+    let expected = "\
+        kept 'cart' in database 0: a client has written it since\n\
+        kept 'deleted' in database 0: another write has deleted it, too\n\
+        kept 'n' in database 0: a client has written it since\n\
+        kept 'written' in database 0: a client has written it since\n\
+        brought back 1 key; 4 changed since, 1 expired\n";
+    assert_eq!(follower.undo(&[&follower.last_flush().await]).printed(), expected);
+    client.expect("MGET back written deleted n brief; HKEYS cart", json!([["old", "new", null, "1", null], ["jam"]]));
+}
+
+#[tokio::test]
+async fn delete_of_a_prefix_is_found_and_undone() {
+    let (node, follower) = followed(&[("CAUSEWAY_MAX_ENTRIES", "2")]).await;
+    let mut write = String::new();
+    for key in ["cart/1", "cart/2", "cart/3", "other"] {
+        write = node.process.api.set(key, "v").await.dot();
+    }
+    ask(node.launch.port, &["delete", "--prefix", "cart/"]).printed();
+    node.process.api.delete("other").await;
+    follower.until_current().await;
+    assert!(follower.undo(&[&write]).failed(2).contains("has deleted no key"));
+    let deletes = follower.listed("deletes", &["--deleted", "cart/"]);
+    assert_eq!(deletes.len(), 2);
+    follower.undo(&Vec::from_iter(deletes.iter().map(|delete| delete["dot"].as_str().unwrap()))).printed();
+    assert_eq!(node.client().call("KEYS *"), json!(["cart/1", "cart/2", "cart/3"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn caches_are_left_out_and_ordered_databases_unless_named() {
+    let (cluster, ports) = cluster(&LAYOUT).await;
+    until_primary_among(&cluster, &[0, 1, 2]).await;
+    let follower = follower_of(&cluster).await;
+    let mut client = Client::connect(ports[1]);
+    client.call("SET k local; SELECT 1; SET k cached; SELECT 2; INCRBY k 41");
+    client.call("SELECT 0; FLUSHALL");
+    cluster.until_equal(1).await;
+    let flush = follower.last_flush().await;
+    let expected = "\
+        left out database 1 with 1 key: it is a cache\n\
+        left out database 2 with 1 key: it is ordered; stop its clients, and add --database 2\n\
+        brought back 1 key; 0 changed since, 0 expired\n";
+    assert_eq!(follower.undo(&[&flush]).printed(), expected);
+    let read = "GET k; SELECT 1; GET k; SELECT 2; GET k";
+    expect_everywhere(&cluster, ports, read, json!(["local", "+OK", null, "+OK", null])).await;
+    follower.undo(&[&flush, "--database", "1,2"]).printed();
+    assert_eq!(client.call("SELECT 2; INCR k"), 42);
+    expect_everywhere(&cluster, ports, read, json!(["local", "+OK", null, "+OK", "42"])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undo_needs_all_peers_and_keeps_their_writes() {
+    let (cluster, ports) = cluster(&[]).await;
+    let follower = follower_of(&cluster).await;
+    let [mut here, _, mut there] = ports.map(Client::connect);
+    here.call("MSET back old written old deleted old");
+    write_unseen(&cluster, ports, "SET twice older").await;
+    here.call("SET twice newer");
+    expect_everywhere(&cluster, ports, "GET twice", json!(["newer"])).await;
+    cluster.cut_off(2);
+    here.call("FLUSHALL; WAIT 1 0");
+    there.call("SET written new; DEL deleted");
+    let flush = follower.last_flush().await;
+    assert!(follower.undo(&[&flush]).failed(3).contains("does not reach its peer"));
+
+    cluster.heal();
+    cluster.until_acknowledged().await;
+    cluster.api(0).until_peer(2, |peer| peer["away_since"].is_null()).await;
+    let printed = follower.undo(&[&flush]).printed();
+    assert!(
+        printed.contains("check 'twice' in database 0: it had concurrent values")
+            && printed.contains("2 changed since"),
+        "{printed}"
+    );
+    expect_everywhere(&cluster, ports, "MGET back written deleted twice", json!([["old", "new", null, "newer"]])).await;
+}
+
+#[tokio::test]
+async fn archive_that_is_behind_or_has_a_gap_is_refused() {
+    let (node, mut follower) = followed(&[SHORT_LOG]).await;
+    let mut client = node.client();
+    client.call("MSET back old written old");
+    client.call("FLUSHALL");
+    let flush = follower.last_flush().await;
+    follower.command.kill();
+    for _ in 0..10 {
+        client.call(&format!("SET written {}", "v".repeat(1 << 20)));
+    }
+    assert!(follower.undo(&[&flush]).failed(3).contains("is behind the cluster"));
+    node.process.api.until_trimmed(SHORT_LOG_BYTES).await;
+    follower.restart();
+    follower.until_current().await;
+    assert!(follower.undo(&[&flush]).failed(1).contains("--allow-gaps"));
+    assert!(follower.undo(&[&flush, "--allow-gaps"]).printed().starts_with("kept 'written'"));
+    client.expect("GET back; STRLEN written", json!(["old", 1 << 20]));
+}
+
+#[tokio::test]
+async fn second_run_completes_a_queue_that_workers_have_emptied() {
+    let (mut node, follower) = followed(&[]).await;
+    let job = "v".repeat(2 << 20);
+    fill(&mut node.client(), "RPUSH queue", "#", LARGE);
+    node.client().call(&format!("RPUSH queue {job} last"));
+    node.client().call("FLUSHALL");
+    let flush = follower.last_flush().await;
+    node.process.crash();
+    let limited =
+        node.launch.clone().with("CAUSEWAY_MAX_REQUEST_BYTES", "500000").with("CAUSEWAY_MAX_VALUE_BYTES", "1000");
+    node.process = limited.start_ready().await;
+    let first = follower.undo(&[&flush]);
+    assert!(first.code == Some(1) && first.out.starts_with("left out 'queue'"), "{first:?}");
+
+    node.process.crash();
+    node.process = node.launch.start_ready().await;
+    let mut client = node.client();
+    let done = client.call(&format!("LPOP queue {LARGE}")).as_array().unwrap().len();
+    assert!(follower.undo(&[&flush]).printed().starts_with("check 'queue'"));
+    client.expect(
+        "LLEN queue; LINDEX queue 0; LINDEX queue -1",
+        json!([LARGE + 2 - done, format!("{done:012}"), "last"]),
+    );
+}
+
+fn returning(api: &Api, checked: VersionVector, keys: &[&str], value: &SavedValue) -> RequestBuilder {
+    let keys =
+        keys.iter().map(|key| SavedKey { key: (*key).into(), expiry: Expiry::UNSET, value: value.clone() }).collect();
+    api.request(Method::POST, "/backup/keys").body(UndoRequest { checked, keys }.encode())
+}
+
+#[tokio::test]
+async fn node_takes_no_key_that_an_unchecked_op_has_changed() {
+    let node = RedisNode::start(&[]).await;
+    let api = &node.process.api;
+    let checked: VersionVector = [api.set("present", "new").await.dot().parse::<Dot>().unwrap()].into_iter().collect();
+    api.set("deleted", "new").await;
+    api.delete("deleted").await;
+    let old = SavedValue::String("old".into());
+    let answer = send_ok(returning(api, checked.clone(), &["back", "present", "deleted"], &old)).await;
+    assert_eq!(answer.json(), json!({"present": ["present"], "unchecked": ["deleted"], "everywhere": true}));
+    assert_eq!(node.client().call("MGET back present deleted"), json!(["old", "new", null]));
+
+    let page = |kind, count| SavedValue::Page {
+        kind,
+        is_first: true,
+        elements: vec![(b"a"[..].into(), b"v"[..].into()); count],
+    };
+    let pages = [page(CollectionType::SortedSet, 1), page(CollectionType::Hash, 2), page(CollectionType::Hash, 0)];
+    for (keys, value) in pages.iter().map(|page| (&["k"][..], page)).chain([(&["k", "k"][..], &old), (&[""], &old)]) {
+        send(returning(api, checked.clone(), keys, value)).await.unwrap().assert_problem(400, "bad-body");
+    }
+}
+
+#[tokio::test]
+async fn follower_needs_admin_and_undo_also_write() {
+    let scopes = [
+        "app --scope read,write",
+        "part --scope write,admin --prefix k",
+        "backup --scope admin",
+        "undo --scope write,admin",
+    ];
+    let (node, tokens) = RedisNode::with_tokens(scopes).await;
+    let api = &node.process.api;
+    for (issued, expected) in tokens.iter().zip([[403, 403], [403, 403], [200, 403], [200, 200]]) {
+        let requests = [
+            api.request(Method::GET, "/backup/ops"),
+            returning(api, VersionVector::new(), &["k"], &SavedValue::Counter(1)),
+        ];
+        for (request, status) in requests.into_iter().zip(expected) {
+            assert_eq!(request.bearer_auth(&issued.token).send().await.unwrap().status(), status, "{}", issued.line);
+        }
+    }
+    let archive = node.launch.directory.join("archive");
+    assert!(
+        ask(node.launch.port, &["backup", "--follow", archive.to_str().unwrap()]).failed(3).contains("CAUSEWAY_TOKEN")
+    );
+}

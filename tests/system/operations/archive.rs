@@ -1,0 +1,100 @@
+//! Continuous backups under load and faults.
+
+mod moments;
+mod story;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::Duration;
+
+use causeway_testkit::namespace::{SmallDisk, enter_mounts};
+use causeway_testkit::redis::{RedisNode, cluster};
+use causeway_testkit::{BackupFollower, Random, tree, until};
+
+fn random_text(bytes: usize) -> String {
+    std::iter::repeat_with(fastrand::alphanumeric).take(bytes).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes 20 s"]
+async fn node_that_is_cut_off_ages_the_archive_unless_the_follower_can_move() {
+    let (cluster, _) = cluster(&[]).await;
+    let [first, second] = [0, 1].map(|node| cluster.launches[node].port);
+    let staying = BackupFollower::start(&[first], &[]).await;
+    let moving = BackupFollower::start(&[first, second], &[]).await;
+    cluster.cut_off(0);
+    cluster.api(1).set("k", "v").await;
+    cluster.api(2).until_reads("k", "v").await;
+    moving.until_current().await;
+    assert_eq!(moving.restored(&[]).await.client().call("GET k"), "v");
+    assert_eq!(moving.listed("covered", &[]).len(), 1);
+
+    staying.command.until_noted("may lack the writes of most nodes").await;
+    assert!(staying.run("backup", &["--max-age", "9s"]).failed(1).contains("is too old"));
+    cluster.heal();
+    staying.until_current().await;
+}
+
+#[tokio::test]
+#[ignore = "takes a minute"]
+async fn kills_leave_no_gap_and_change_no_finished_file() {
+    let node = RedisNode::start(&[]).await;
+    let mut follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    let mut random = Random::new(Random::seed("kills of a follower"));
+    let mut finished = BTreeMap::new();
+    for round in 0..100 {
+        node.client().call(&format!("SET k{} {}; INCR rounds", round % 8, random_text(400_000)));
+        follower.restart();
+        tokio::time::sleep(Duration::from_millis(random.below(700))).await;
+        follower.command.kill();
+        let mut files = tree(&follower.archive);
+        files.retain(|path| path.extension().is_some_and(|end| end == "ops" || end == "zst"));
+        files.sort();
+        files.pop();
+        for path in files {
+            let hash = xxhash_rust::xxh3::xxh3_64(&fs::read(&path).unwrap());
+            assert_eq!(*finished.entry(path).or_insert(hash), hash);
+        }
+    }
+    follower.restart();
+    follower.until_current().await;
+    assert_eq!(follower.run("backup", &["--check"]).printed().lines().count(), 2);
+    follower.command.kill();
+
+    let backups =
+        || tree(&follower.archive).iter().filter(|path| path.extension().is_some_and(|end| end == "zst")).count();
+    assert!(backups() > 1);
+    let dropping = BackupFollower::spawn(&follower.archive, &[node.launch.port], &["--keep", "1s"]);
+    until(async || (backups() == 1).then_some(()), async || dropping.command.notes()).await;
+    assert_eq!(dropping.restored(&[]).await.client().call("GET rounds"), "100");
+}
+
+#[tokio::test]
+#[ignore = "needs a mount namespace"]
+async fn follower_goes_on_after_a_full_disk() {
+    if !enter_mounts() {
+        return;
+    }
+    let node = RedisNode::start(&[]).await;
+    let root = node.launch.directory.join("small");
+    let disk = SmallDisk::mount(&root, 16 << 20);
+    let ballast = root.join("ballast");
+    node.process.api.set("first", &random_text(1 << 20)).await;
+    disk.leave(&ballast, 100_000);
+    let mut follower = BackupFollower::spawn(&root.join("archive"), &[node.launch.port], &[]);
+    follower.command.until_noted("a backup has failed").await;
+    fs::remove_file(&ballast).unwrap();
+    follower.until_current().await;
+
+    disk.leave(&ballast, 100_000);
+    node.process.api.set("second", &random_text(1 << 20)).await;
+    follower.command.until_noted("the archive stands still").await;
+    follower.run("backup", &["--check"]).printed();
+    disk.leave(&ballast, 0);
+    follower.restart();
+    follower.command.until_noted("No space left").await;
+    fs::remove_file(&ballast).unwrap();
+    follower.until_current().await;
+    assert_eq!(follower.listed("covered", &[]).len(), 1);
+    assert_eq!(follower.restored(&[]).await.client().call("DBSIZE"), 2);
+}
