@@ -28,7 +28,7 @@ pub(super) struct NodeAddresses {
     /// The node: http://HOST:PORT (or https), HOST:PORT, or PORT on this machine; for several, use commas or repeat the
     /// option
     ///
-    /// If there are several, verify compares all of them, and other commands ask the first one that accepts a
+    /// If there are several, verify and backup --follow use all of them. Other commands ask the first one that accepts a
     /// connection. Without this option, the command asks the node that this environment configures (CAUSEWAY_LISTEN, or
     /// else 127.0.0.1:8000).
     #[arg(long = "node", env = "CAUSEWAY_NODE", hide_env_values = true, value_name = "URL", value_delimiter = ',')]

@@ -16,7 +16,7 @@ use crate::output::{self, counted};
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
-/// If the archive has all that most nodes had so long after a backup, the rest of the backup's writes is lost or cut off.
+/// A backup is dropped if most nodes still lack some of its ops so long after it was taken.
 const LOST_AFTER_MS: u64 = 60_000;
 
 type ChainDownload = Box<(BegunChain, BackupHead)>;
@@ -99,8 +99,8 @@ impl ChainMaker {
         }
     }
 
-    /// Returns whether a chain could begin at once. A backup that waits for its ops will never get them, and is kept as it is.
-    pub(super) fn allows_gap(&mut self, archive: &mut ArchiveWriter) -> bool {
+    /// Finishes a backup that waits for its ops, because these will never come. Returns whether a new chain may begin.
+    pub(super) fn prepare_gap(&mut self, archive: &mut ArchiveWriter) -> bool {
         match std::mem::take(&mut self.stage) {
             ChainStage::Downloaded(download) => self.finish(archive, download.0),
             stage => self.stage = stage,

@@ -1,13 +1,17 @@
 //! `causeway backup --follow`: fetches ops into an archive. This file chooses the node; [`chains`](super::chains) takes the backups.
 //!
-//! The follower stays at a node that continues the archive and is not cut off. Otherwise it asks the others. If only a node that
-//! can't continue the archive would do, it waits for `--patience`, and then leaves a gap.
+//! The follower stays at a node that continues the archive and is not cut off. Otherwise it asks the others. If the best node
+//! can't continue the archive, the follower waits for `--patience`, and then goes on there after a gap.
 
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
-use causeway_storage::backup::archive::ArchiveWriter;
+use causeway_storage::backup::archive::{Archive, ArchiveWriter};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use itertools::Itertools;
@@ -35,12 +39,11 @@ struct Follower<'a> {
     archive: ArchiveWriter,
     chains: ChainMaker,
     node: String,
-    /// The cluster time of the last answer; `None` before the first.
-    time: Option<WallMs>,
+    /// The cluster time of the last answer; 0 before the first.
+    time: Arc<AtomicU64>,
     /// Since when only a gap would help.
     stuck_since: Option<Instant>,
     next_search: Instant,
-    next_drop: Instant,
 }
 
 /// The answer of a node.
@@ -74,27 +77,21 @@ pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
     if let Err(fault) = archive.resume() {
         output::note(format_args!("the archive needs a new backup: {fault}"));
     }
+    let time = Arc::<AtomicU64>::default();
+    if let Some(keep) = arguments.keep {
+        keep_dropping(arguments.file.clone(), keep, time.clone());
+    }
     let now = Instant::now();
     let node = client.nodes[0].clone();
     let chains = ChainMaker::new(arguments.allow_behind);
-    let mut follower = Follower {
-        arguments,
-        client,
-        archive,
-        chains,
-        node,
-        time: None,
-        stuck_since: None,
-        next_search: now,
-        next_drop: now,
-    };
+    let mut follower = Follower { arguments, client, archive, chains, node, time, stuck_since: None, next_search: now };
     let mut reported = String::new();
     let mut reported_at = now;
     loop {
         let (state, pause) = match follower.step().await {
             Ok(offer) if offer.answer.supply == OpSupply::Part => (offer.describe(), Duration::ZERO),
             Ok(offer) => (offer.describe(), FETCH_PAUSE),
-            Err(error) if follower.time.is_none() && is_refusal(&error) => return Err(error),
+            Err(error) if follower.time.load(Relaxed) == 0 && is_refusal(&error) => return Err(error),
             Err(error) => (format!("the archive stands still: {error}"), RETRY_PAUSE),
         };
         if state != reported || (pause == RETRY_PAUSE && reported_at.elapsed() > REPORT_INTERVAL) {
@@ -102,7 +99,6 @@ pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
             reported = state;
             reported_at = Instant::now();
         }
-        follower.drop_old_files();
         sleep(pause).await;
     }
 }
@@ -119,7 +115,6 @@ impl Follower<'_> {
             Ok(offer) if offer.is_good() || (offer.continues && Instant::now() < self.next_search) => offer,
             first => self.search(first).await?,
         };
-        self.time = Some(offer.answer.time);
         self.node.clone_from(&offer.node);
         if offer.is_good() {
             self.stuck_since = None;
@@ -133,7 +128,25 @@ impl Follower<'_> {
         let after = self.archive.end().map(|end| &end.start.vector);
         let (answer, node) = fetch_ops(&self.client.only(node), self.archive.cluster().as_deref(), after).await?;
         let continues = after.is_some() && answer.supply.continues();
+        if (after.is_none() || answer.supply == OpSupply::Behind) && !self.shares_history(&node).await? {
+            let why = "shares no write with the archive, so it is empty or of another cluster: restore it, or choose another directory";
+            return Err(CliError::Usage(format!("{node} {why}")));
+        }
+        self.time.store(answer.time.0, Relaxed);
         Ok(NodeOffer { node, continues, is_cut_off: answer.horizon.plus(CUT_OFF_MS) < answer.time, answer })
+    }
+
+    /// Most clusters have the default name, so only their ops tell them apart.
+    async fn shares_history(&self, node: &str) -> Result<bool, CliError> {
+        // Damage must not keep the follower from beginning a new chain.
+        let first_ops = Archive::open(&self.arguments.file)?.first_ops().unwrap_or_default();
+        for dot in &first_ops {
+            let (answer, _) = fetch_ops(&self.client.only(node), None, Some(&[*dot].into_iter().collect())).await?;
+            if answer.supply != OpSupply::Behind {
+                return Ok(true);
+            }
+        }
+        Ok(first_ops.is_empty())
     }
 
     /// Returns the answers of the other nodes, up to the first good one.
@@ -163,7 +176,7 @@ impl Follower<'_> {
         if offers.first().is_some_and(|best| !best.continues) {
             let has_waited = self.stuck_since.get_or_insert_with(Instant::now).elapsed() >= self.arguments.patience;
             let is_hopeless = errors.is_empty() && offers.iter().all(|offer| offer.answer.supply == OpSupply::Trimmed);
-            if (has_waited || is_hopeless || self.archive.end().is_none()) && self.chains.allows_gap(&mut self.archive)
+            if (has_waited || is_hopeless || self.archive.end().is_none()) && self.chains.prepare_gap(&mut self.archive)
             {
                 return self.restart_at(offers.swap_remove(0), &why);
             }
@@ -183,15 +196,21 @@ impl Follower<'_> {
         offer.answer.supply = OpSupply::All;
         Ok(NodeOffer { continues: true, ..offer })
     }
+}
 
-    fn drop_old_files(&mut self) {
-        let Some((keep, time)) = self.arguments.keep.zip(self.time).filter(|_| self.next_drop <= Instant::now()) else {
-            return;
-        };
-        self.next_drop = Instant::now() + DROP_INTERVAL;
-        // One clock that is far ahead must not empty the archive.
-        if let Err(error) = self.archive.drop_before(times::earlier(time.min(times::now()), keep)) {
-            output::note(format_args!("can't drop an old file: {error}"));
+/// Starts a thread that drops old files. `time` has the cluster time of the last answer, or 0.
+fn keep_dropping(directory: PathBuf, keep: Duration, time: Arc<AtomicU64>) {
+    thread::spawn(move || {
+        loop {
+            thread::sleep(DROP_INTERVAL);
+            // One clock that is far ahead must not empty the archive.
+            let now = WallMs(time.load(Relaxed)).min(times::now());
+            if let Err(error) =
+                Archive::open(&directory).and_then(|archive| archive.drop_before(times::earlier(now, keep)))
+            {
+                output::note(format_args!("old files stay: {error}"));
+                thread::sleep(REPORT_INTERVAL);
+            }
         }
-    }
+    });
 }

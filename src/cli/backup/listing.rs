@@ -50,14 +50,17 @@ fn as_text(survey: &ArchiveSurvey, depth: SurveyDepth<'_>) -> String {
         times.row(vec![shown(*covered.start()).into(), shown(*covered.end()).into(), "covered".into()]);
     }
     let mut deletes = match depth {
+        SurveyDepth::AllBytes if survey.faults.is_empty() => return format!("{times}\n\nall files are intact"),
         SurveyDepth::AllBytes => return times.to_string(),
-        SurveyDepth::Flushes if survey.deletes.is_empty() => return format!("{times}\n\nno flushes"),
-        SurveyDepth::Deletes(_) if survey.deletes.is_empty() => return format!("{times}\n\nno such deletes"),
+        SurveyDepth::Flushes if survey.deletes.is_empty() => return format!("{times}\n\nno flushes in these times"),
+        SurveyDepth::Deletes(_) if survey.deletes.is_empty() => {
+            return format!("{times}\n\nno such deletes in these times");
+        }
         SurveyDepth::Flushes => Table::new(&["FLUSHED AT", "DATABASES", "KEYS", "NODE", "FIRST DOT"]),
         SurveyDepth::Deletes(_) => Table::new(&["DELETED AT", "DATABASES", "KEYS", "NODE", "DOT"]),
     };
     for delete in &survey.deletes {
-        let node = node_of(delete).map_or("?".to_owned(), |node| node.to_string());
+        let node = node_of(delete).map_or("unknown".to_owned(), |node| node.to_string());
         let cells = [
             shown(delete.times.0),
             databases_of(delete).join(","),

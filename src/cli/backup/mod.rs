@@ -88,6 +88,9 @@ pub(super) async fn run(backup: &BackupArgs) -> Result<(), CliError> {
                 listing::print(&archive, deleted.as_deref().map_or(SurveyDepth::Flushes, SurveyDepth::Deletes), *json)
             }
         },
+        _ if file.is_dir() => {
+            Err(CliError::Usage(format!("{} is a directory: name a file, or add --follow", file.display())))
+        }
         _ => take(backup).await,
     }
 }

@@ -34,7 +34,14 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 pub(super) fn moment(text: &str) -> Result<WallMs, String> {
-    moment_at(text, &Local::now())
+    /// The cluster's time may be ahead of this machine's.
+    const CLOCK_TOLERANCE_MS: u64 = 60_000;
+    match moment_at(text, &Local::now())? {
+        time if time > now().plus(CLOCK_TOLERANCE_MS) => {
+            Err(format!("{} is in the future: add the date, or the zone", shown(time)))
+        }
+        time => Ok(time),
+    }
 }
 
 /// A time without a zone has that of `now`. If the clocks show it twice, the earlier one counts.

@@ -41,6 +41,8 @@ pub(super) struct KeyFates {
     pub(super) harmless: Vec<Dot>,
     /// The named flushes that may go on.
     flushes: BTreeMap<Origin, KeyDeletes>,
+    /// The first op of the next flush of a database that is not left out. It may be the rest of a flush that has paused.
+    pub(super) later_flush: Option<Dot>,
     /// The ops of the mistake so far.
     pub(super) deletes: BTreeSet<Dot>,
     /// For each database that is left out, how many keys it has lost.
@@ -68,6 +70,13 @@ impl KeyFates {
         let flush = KeyDeletes::of_flush(op);
         let is_flush = flush.is_some();
         let is_mistake = self.is_mistake(op, flush);
+        if is_flush
+            && !is_mistake
+            && !self.deletes.is_empty()
+            && op.entries.iter().any(|entry| !self.left_out.contains_key(&database_of(&entry.key)))
+        {
+            self.later_flush.get_or_insert(op.dot);
+        }
         let seen = self.seen.entry(op.dot.origin).or_default();
         op.deps.iter().chain(&op.parents).chain([&op.dot]).for_each(|dot| seen.raise(*dot));
         for entry in &op.entries {

@@ -40,6 +40,9 @@ impl UndoReport {
                 exclusion(*database).unwrap_or_default()
             ))?;
         }
+        if let Some(dot) = fates.later_flush {
+            line(&format!("left out the later flush {dot}: if that was a mistake, too, undo it"))?;
+        }
         line(&self.summary(fates))?;
         match self.refused.len() {
             0 => Ok(()),
@@ -70,6 +73,7 @@ impl UndoReport {
             match (fate, self.saved.contains_key(key)) {
                 (KeyFate::Written | KeyFate::Deleted, _) => changed += 1,
                 (KeyFate::Returned(_), true) => returned += 1,
+                (KeyFate::Returned(earlier), false) if earlier.progress.is_none() => changed += 1,
                 (KeyFate::Returned(_), false) => earlier += 1,
                 (KeyFate::Lost(_), true) if self.is_dry_run => returned += 1,
                 (KeyFate::Lost(_), _) => expired += 1,

@@ -18,6 +18,8 @@ const VERSION: u8 = 1;
 
 /// Ops that are further apart belong to two flushes.
 const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
+/// The same limit for ops without a common database. An op of a flush rarely ends with the last key of one.
+const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum OpFilePart {
@@ -124,9 +126,11 @@ impl KeyDeletes {
 
     /// Adds the next op of this flush, and returns whether it is one. A flush deletes keys in ascending order.
     pub fn extend(&mut self, next: &Self) -> bool {
+        let max_pause_ms =
+            if self.databases & next.databases == 0 { MAX_PAUSE_BETWEEN_DATABASES_MS } else { MAX_FLUSH_PAUSE_MS };
         let continues = next.dot.origin == self.dot.origin
             && next.bounds.0 > self.bounds.1
-            && next.times.0 <= self.times.1.plus(MAX_FLUSH_PAUSE_MS);
+            && next.times.0 <= self.times.1.plus(max_pause_ms);
         if continues {
             self.times.1 = next.times.1;
             self.databases |= next.databases;

@@ -1,6 +1,6 @@
 //! Makes a store from a backup, and from the ops that have followed it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use causeway_protocol::causality::{NodeId, WallMs};
@@ -100,8 +100,12 @@ impl Restoration {
         Ok(RestoredState { summary, expired_keys: then.saturating_sub(keys), ops: self.ops })
     }
 
-    pub(super) fn into_temporary(mut self) -> Result<TemporaryState, BackupError> {
-        Ok(TemporaryState { store: self.builder.open()?, _builder: self.builder })
+    pub(super) fn into_temporary(mut self, directory: &Path) -> Result<TemporaryState, BackupError> {
+        Ok(TemporaryState {
+            store: self.builder.open()?,
+            _builder: self.builder,
+            _directory: RemovedOnDrop(directory.to_owned()),
+        })
     }
 }
 
@@ -109,6 +113,16 @@ impl Restoration {
 pub struct TemporaryState {
     store: DiskStorage,
     _builder: DirectoryBuilder,
+    _directory: RemovedOnDrop,
+}
+
+struct RemovedOnDrop(PathBuf);
+
+impl Drop for RemovedOnDrop {
+    fn drop(&mut self) {
+        // The next temporary state removes what stays.
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
 }
 
 impl TemporaryState {

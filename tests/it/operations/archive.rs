@@ -43,7 +43,8 @@ async fn moments_are_restored_by_dot_and_by_time() {
     for options in [["--until", "1d"], ["--before", "0.00c0ffee00c0ffee.7"]] {
         assert!(follower.restore_to(&data, &options).failed(1).contains("does not cover") && !data.exists());
     }
-    assert!(follower.run("backup", &["--check"]).printed().ends_with("covered\n"));
+    assert!(follower.run("backup", &["--check"]).printed().ends_with("all files are intact\n"));
+    assert!(follower.restore_to(&data, &["--until", "2999-01-01 10:00"]).err.contains("is in the future"));
     assert!(tree(&follower.archive).iter().all(|path| path.metadata().unwrap().permissions().mode() & 0o077 == 0));
     assert_eq!(follower.command.stop().await.code, Some(0));
     assert!(follower.run("backup", &["--max-age", "0s"]).failed(1).contains("is too old"));
@@ -85,9 +86,13 @@ async fn archive_belongs_to_one_cluster_and_one_follower() {
     let node = RedisNode::start(&[]).await;
     let other = RedisNode::start(&[("CAUSEWAY_CLUSTER", "other")]).await;
     let mut follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    node.process.api.set("k", "v").await;
+    follower.until_current().await;
     let archive = follower.archive.to_str().unwrap();
     assert!(ask(node.launch.port, &["backup", "--follow", archive]).failed(2).contains("another follower"));
     follower.command.kill();
+    let namesake = RedisNode::start(&[]).await;
+    assert!(ask(namesake.launch.port, &["backup", "--follow", archive]).failed(2).contains("shares no write"));
     for arguments in [["backup", "--follow", archive], ["undo", archive, "0.00c0ffee00c0ffee.7"]] {
         assert!(ask(other.launch.port, &arguments).failed(2).contains("belongs to the cluster 'other'"));
     }

@@ -96,8 +96,16 @@ async fn keys_that_clients_have_changed_stay_and_are_named() {
         kept 'n' in database 0: a client has written it since\n\
         kept 'written' in database 0: a client has written it since\n\
         brought back 1 key; 4 changed since, 1 expired\n";
-    assert_eq!(follower.undo(&[&follower.last_flush().await]).printed(), expected);
+    let flush = follower.last_flush().await;
+    assert_eq!(follower.undo(&[&flush]).printed(), expected);
     client.expect("MGET back written deleted n brief; HKEYS cart", json!([["old", "new", null, "1", null], ["jam"]]));
+    client.call("FLUSHALL");
+    let printed = follower.undo(&[&flush]).printed();
+    assert!(
+        printed.contains("left out the later flush") && printed.ends_with("0 keys; 5 changed since, 1 expired\n"),
+        "{printed}"
+    );
+    assert!(!follower.archive.join("undo.tmp").exists());
 }
 
 #[tokio::test]
@@ -109,7 +117,10 @@ async fn delete_of_a_prefix_is_found_and_undone() {
     }
     ask(node.launch.port, &["delete", "--prefix", "cart/"]).printed();
     node.process.api.delete("other").await;
+    node.process.api.set("db3/user", "v").await;
+    node.process.api.delete("db3/user").await;
     follower.until_current().await;
+    assert_eq!(follower.listed("deletes", &["--deleted", "user"]).len(), 1);
     assert!(follower.undo(&[&write]).failed(2).contains("has deleted no key"));
     let deletes = follower.listed("deletes", &["--deleted", "cart/"]);
     assert_eq!(deletes.len(), 2);

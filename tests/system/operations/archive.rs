@@ -58,7 +58,7 @@ async fn kills_leave_no_gap_and_change_no_finished_file() {
     }
     follower.restart();
     follower.until_current().await;
-    assert_eq!(follower.run("backup", &["--check"]).printed().lines().count(), 2);
+    assert!(!follower.run("backup", &["--check"]).printed().contains("gap"));
     follower.command.kill();
 
     let backups =

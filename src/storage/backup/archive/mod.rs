@@ -25,15 +25,18 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::format::archive::OpFileHead;
 use causeway_protocol::format::backup::BackupHead;
+use causeway_protocol::format::state_transfer::StateHead;
 pub use replay::{ArchiveChain, RestorePoint};
 pub use survey::{ArchiveSurvey, SurveyDepth};
 pub use walk::{ArchivePlace, ArchiveStep, ArchiveWalk};
 pub use writer::{ArchiveWriter, BegunChain};
 
 use self::op_file::OpFileReader;
-use super::{BackupError, read_head};
+use super::{BackupError, check, read_head};
+use crate::files;
 
 const OPS: &str = ".ops";
 const BACKUP: &str = ".backup.zst";
@@ -68,6 +71,38 @@ impl Archive {
         let mut end = OpFileReader::open(self.path(*last, OPS))?.read_to_end()?;
         end.backup = end.backup.filter(|number| self.path(*number, BACKUP).exists());
         Ok(end)
+    }
+
+    /// Drops the files that no moment from `time` on needs. Before it drops any, it reads the whole backup that replaces them.
+    pub fn drop_before(self, time: WallMs) -> Result<(), BackupError> {
+        let heads = self.backups.iter().filter_map(|number| Some((*number, self.backup_head(*number).ok()?)));
+        let needed = heads.take_while(|(_, head)| head.taken <= time).last().map(|(number, _)| number);
+        let Some(needed) = needed.filter(|needed| self.first_number() < Some(*needed)) else { return Ok(()) };
+        check(&self.path(needed, BACKUP))?;
+        for number in self.op_files.union(&self.backups).take_while(|number| **number < needed) {
+            remove(&self.path(*number, BACKUP))?;
+            remove(&self.path(*number, OPS))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the first ops in the history of the newest chain. Each state of that cluster has one of them, unless it is empty.
+    pub fn first_ops(&self) -> Result<BTreeSet<Dot>, BackupError> {
+        let Some(newest) = self.backups.last() else { return Ok(BTreeSet::new()) };
+        let StateHead { vector, ancestry, .. } = self.backup_head(*newest)?.state;
+        let named = ancestry.iter().flat_map(|(_, parents)| parents).copied().chain(vector.entries());
+        let mut first = BTreeSet::from_iter(
+            named.filter(|dot| ancestry.parents(dot.origin).is_empty()).map(|dot| dot.origin.dot(1)),
+        );
+        let mut walk = self.walk(ArchivePlace::start_of(*newest));
+        while first.is_empty()
+            && let Some(step) = walk.step()?
+        {
+            if let ArchiveStep::Batch(batch) = step {
+                first.extend(batch.ranges.iter().map(|(dot, _)| *dot));
+            }
+        }
+        Ok(first)
     }
 
     fn first_number(&self) -> Option<u64> {
@@ -110,4 +145,8 @@ fn existing(path: PathBuf) -> Result<PathBuf, BackupError> {
         true => Ok(path),
         false => Err(BackupError::incomplete(&path, "is missing")),
     }
+}
+
+fn remove(path: &Path) -> Result<(), BackupError> {
+    files::remove_file(path).map_err(BackupError::file(path))
 }

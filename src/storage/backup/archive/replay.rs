@@ -33,8 +33,9 @@ impl Archive {
     /// Finds the newest chain that leads to a point. An older chain can replace a damaged backup, unless a gap lies between them.
     pub fn chain_to(&self, point: RestorePoint) -> Result<ArchiveChain, BackupError> {
         let mut faults = Vec::new();
-        // The chain must reach the first of these files, and need not be searched from the second on.
+        // The number of the newest damaged backup. Its replacement must reach that file.
         let mut needed_file = 0;
+        // The files from this one on lack the dot.
         let mut searched_from = u64::MAX;
         for number in self.chains().into_iter().rev().filter(|number| self.begins_before(*number, point)) {
             let place = match (self.find(number, point, searched_from), point) {
@@ -159,7 +160,7 @@ impl Archive {
             }
             state.apply(ops)?;
         }
-        state.into_temporary()
+        state.into_temporary(target.directory)
     }
 }
 

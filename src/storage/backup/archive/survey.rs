@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::archive::{ArchivedBatch, KeyDeletes};
+use causeway_protocol::types::key_name::name_of;
 
 use super::{Archive, ArchivePlace, ArchiveStep, ArchiveWalk, BACKUP};
 use crate::backup::{BackupError, check};
@@ -12,7 +13,7 @@ use crate::backup::{BackupError, check};
 pub enum SurveyDepth<'a> {
     /// Finds the flushes. It unpacks no ops, and reads only the heads of backups.
     Flushes,
-    /// Finds all ops that have deleted a key with this prefix.
+    /// Finds all ops that have deleted a key with this prefix, in any database.
     Deletes(&'a str),
     /// Reads and checks everything.
     AllBytes,
@@ -59,6 +60,10 @@ impl Archive {
 
 impl ArchiveSurvey {
     fn note_backup(&mut self, archive: &Archive, number: u64, depth: SurveyDepth<'_>) -> Result<(), BackupError> {
+        // No moment needs a deleted backup that lies within an older chain.
+        if self.is_in_chain && !archive.backups.contains(&number) && archive.backups.last() > Some(&number) {
+            return Ok(());
+        }
         let taken = archive.backup_head(number)?.taken;
         if depth == SurveyDepth::AllBytes {
             check(&archive.path(number, BACKUP))?;
@@ -77,7 +82,10 @@ impl ArchiveSurvey {
     ) -> Result<(), BackupError> {
         let ops = if depth == SurveyDepth::Flushes { Vec::new() } else { walk.ops(&batch)? };
         if let SurveyDepth::Deletes(prefix) = depth {
-            self.deletes.extend(ops.iter().filter_map(|op| KeyDeletes::of(op, |entry| entry.key.starts_with(prefix))));
+            let matches = |key: &str| key.starts_with(prefix) || name_of(key).starts_with(prefix.as_bytes());
+            let found =
+                ops.iter().filter(|op| op.entries.iter().any(|entry| entry.deletes_key() && matches(&entry.key)));
+            self.deletes.extend(found.filter_map(|op| KeyDeletes::of(op, |_| true)));
         } else {
             batch.flushes.into_iter().for_each(|part| self.note_flush(part));
         }

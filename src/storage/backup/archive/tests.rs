@@ -178,6 +178,16 @@ fn writer_replaces_a_chain_that_lacks_a_file() {
 }
 
 #[test]
+fn deleted_backup_is_no_fault_once_it_is_replaced() {
+    let (directory, mut writer) = two_chains();
+    fs::remove_file(open(&directory).path(4, BACKUP)).unwrap();
+    assert!(writer.needs_chain());
+    let chain = begin_chain(&mut writer, 7);
+    writer.finish_chain(chain).unwrap();
+    assert_eq!(faults(&directory), "");
+}
+
+#[test]
 fn backup_must_fit_the_ops() {
     let (_directory, mut writer) = two_chains();
     assert!(begin_chain(&mut writer, 6).sync().unwrap_err().contains("lacks writes"));
@@ -201,9 +211,14 @@ fn chain_is_needed_when_the_ops_outgrow_their_backup() {
 
 #[test]
 fn only_files_that_no_kept_moment_needs_are_dropped() {
-    let (directory, mut writer) = two_chains();
+    let (directory, _) = two_chains();
+    let newest = open(&directory).path(4, BACKUP);
+    let whole = fs::read(&newest).unwrap();
+    fs::write(&newest, [&whole[..], b"damage"].concat()).unwrap();
+    assert!(open(&directory).drop_before(WallMs(99)).is_err());
+    fs::write(&newest, whole).unwrap();
     for (time, first) in [(0, 1), (3, 1), (4, 4), (99, 4)] {
-        writer.drop_before(WallMs(time)).unwrap();
+        open(&directory).drop_before(WallMs(time)).unwrap();
         assert_eq!(open(&directory).survey(SurveyDepth::AllBytes).covered, [WallMs(first)..=WallMs(7)]);
         assert_eq!(faults(&directory), "");
     }

@@ -1,4 +1,4 @@
-//! Adds to an archive, and drops its old files.
+//! Adds to an archive.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -12,7 +12,7 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
 
 use super::op_file::OpFileReader;
-use super::{Archive, ArchivePlace, BACKUP, OPS, number_in};
+use super::{Archive, ArchivePlace, BACKUP, OPS, number_in, remove};
 use crate::backup::{BackupError, BackupFile, BackupSummary, COMPRESSION_LEVEL};
 use crate::files;
 
@@ -229,20 +229,6 @@ impl ArchiveWriter {
         Ok(summary)
     }
 
-    /// Drops the files that no moment from `time` on needs.
-    pub fn drop_before(&mut self, time: WallMs) -> Result<(), BackupError> {
-        let heads =
-            self.archive.backups.iter().filter_map(|number| Some((*number, self.archive.backup_head(*number).ok()?)));
-        let Some((needed, _)) = heads.take_while(|(_, head)| head.taken <= time).last() else { return Ok(()) };
-        while let Some(number) = self.archive.first_number().filter(|number| *number < needed) {
-            remove(&self.archive.path(number, BACKUP))?;
-            remove(&self.archive.path(number, OPS))?;
-            self.archive.backups.remove(&number);
-            self.archive.op_files.remove(&number);
-        }
-        Ok(())
-    }
-
     fn continue_in_new_file(&mut self, new_backup: Option<u64>) -> Result<(), BackupError> {
         let Some(end) = self.end().cloned() else { return Ok(()) };
         self.begin_file(OpFileHead { follows: true, backup: new_backup.or(end.backup), ..end })
@@ -254,7 +240,7 @@ impl ArchiveWriter {
         let path = self.archive.path(number, OPS);
         let bytes = OpFilePart::Head(head.clone()).encode();
         let file = files::create_with_mode(&self.archive.directory, UNFINISHED_OPS, &path, &bytes, PRIVATE)
-            // The file may have its name, and would not fit further batches of the last one.
+            // The last file goes on, so no file may follow it.
             .inspect_err(|_| _ = fs::remove_file(&path))
             .map_err(BackupError::file(&self.archive.directory))?;
         if let Some(last) = &mut self.last {
@@ -290,8 +276,4 @@ fn open_lock(directory: &Path) -> io::Result<File> {
         files::sync_dir(&directory.join(".."))?;
     }
     File::options().create(true).truncate(false).write(true).mode(PRIVATE).open(directory.join(LOCK))
-}
-
-fn remove(path: &Path) -> Result<(), BackupError> {
-    files::remove_file(path).map_err(BackupError::file(path))
 }

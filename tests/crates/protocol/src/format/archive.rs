@@ -75,3 +75,17 @@ pub(super) fn undo_request() -> UndoRequest {
     ];
     UndoRequest { checked: vector(), keys }
 }
+
+#[test]
+fn flush_goes_on_only_with_greater_keys_and_after_a_short_pause() {
+    let part = |time, databases, key: &str| KeyDeletes {
+        dot: plain_op().dot,
+        times: (WallMs(time), WallMs(time)),
+        databases,
+        keys: 1,
+        bounds: (key.into(), key.into()),
+    };
+    let next =
+        [part(10_000, 1, "c"), part(10_001, 1, "c"), part(0, 1, "b"), part(1_000, 2, "db1/a"), part(1_001, 2, "db1/a")];
+    assert_eq!(next.map(|next| part(0, 1, "b").extend(&next)), [true, false, false, true, false]);
+}
