@@ -98,6 +98,8 @@ impl MemberSettings {
             redis_ordered_majority: u8::from(init.ordered_majority),
             redis_cache: Value::from(init.cache.as_str()),
             redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
+            // This counts as an added setting, so a later host gets it only if the others have it.
+            added: BTreeMap::from([("flush_needs_admin".to_owned(), "1".to_owned())]),
             ..Self::default()
         }
     }
@@ -298,7 +300,7 @@ impl HostFolder {
     pub(super) fn create(&self, plan: &mut FilePlan, shared: &SharedFiles, issued: IssuedCertificate) {
         plan.create(self.file(CONFIG), self.new_config());
         plan.create(self.file(COMPOSE), include_str!("compose.yml").replace("VERSION", env!("CARGO_PKG_VERSION")));
-        plan.create(self.file(UNIT), include_str!("causeway.service"));
+        plan.create(self.file(UNIT), concat!(include_str!("causeway.service"), include_str!("sandbox.service")));
         plan.create(self.file(SECRET), &shared.secret);
         plan.create(self.file(TOKENS), &shared.tokens);
         plan.create(self.file(CA), &shared.ca);

@@ -7,7 +7,9 @@ use super::authority::ClusterAuthority;
 use super::folder::{CA, CONFIG, HostFolder, SECRET, SharedFiles, TOKENS};
 use super::host::SiteHost;
 use super::plan::FilePlan;
-use super::{CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, own_settings, read_text, shell_word};
+use super::{
+    CA_KEY, CLIENT_ENV, InitArgs, MIN_MAJORITY_HOSTS, client_env, follower, own_settings, read_text, shell_word,
+};
 use crate::failure::CliError;
 use crate::output;
 
@@ -50,7 +52,15 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     }
     old.iter().for_each(|folder| plan.remove(&folder.name));
     plan.replace(CLIENT_ENV, client_env::changed(&read_text(&dir.join(CLIENT_ENV))?, leaving, &staying, &new));
-    let steps = MemberChange { leaving, old: &old, staying: &staying, new: &new }.steps(dir)?;
+    let mut steps = MemberChange { leaving, old: &old, staying: &staying, new: &new }.steps(dir)?;
+    let variables = follower::file(follower::VARIABLES);
+    if dir.join(&variables).exists() {
+        plan.replace(&variables, client_env::changed(&read_text(&dir.join(&variables))?, leaving, &staying, &new));
+        steps.push(format!(
+            "If the continuous backup runs, copy the folder {} again, and restart it.",
+            follower::FOLDER
+        ));
+    }
     plan.write()?;
     for setting in left_out.iter().filter(|_| !new.is_empty()) {
         output::note(format_args!(

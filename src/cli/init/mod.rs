@@ -6,6 +6,7 @@
 mod authority;
 mod client_env;
 mod folder;
+mod follower;
 mod host;
 mod membership;
 mod own_settings;
@@ -33,6 +34,7 @@ use super::{credentials, output};
 // The files beside the hosts' folders.
 const CA_KEY: &str = "ca-key.pem";
 const ADMIN_TOKEN: &str = "admin.token";
+const APP_TOKEN: &str = "app.token";
 const CLIENT_ENV: &str = "client.env";
 
 /// With fewer members, a majority needs every node.
@@ -47,7 +49,7 @@ const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to th
 #[derive(Clone, Debug, Args)]
 pub struct InitArgs {
     /// The names or IP addresses by which nodes and clients reach the hosts, without ports
-    #[arg(value_name = "HOST", required_unless_present_any = ["renew", "install"])]
+    #[arg(value_name = "HOST", required_unless_present_any = ["renew", "install", "add_backup"])]
     hosts: Vec<String>,
     /// The directory with the folders
     #[arg(long, default_value = "causeway-cluster")]
@@ -64,6 +66,9 @@ pub struct InitArgs {
     /// Makes new certificates and keys for the hosts [default: all]
     #[arg(long, group = "action")]
     renew: bool,
+    /// Adds the folder for a continuous backup to a cluster that lacks it
+    #[arg(long, group = "action", conflicts_with = "hosts")]
+    add_backup: bool,
     /// How long the hosts' certificates are valid
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
@@ -81,7 +86,7 @@ pub struct InitArgs {
     /// The limit for the keys and values of these databases together
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = cache_size, conflicts_with = "action")]
     cache_max_bytes: u64,
-    /// For systemd and Compose: copies the node's files from a host's FOLDER to DIR, where the group may read them
+    /// For systemd and Compose: copies a service's files from its FOLDER to DIR, where the group may read them
     #[arg(long, group = "action", value_name = "FOLDER", conflicts_with = "hosts")]
     install: Option<PathBuf>,
 }
@@ -117,6 +122,8 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
     }
     if init.renew {
         renew(init, &hosts)
+    } else if init.add_backup {
+        follower::add(&init.dir)
     } else if hosts.is_empty() {
         Err(CliError::Usage("name the hosts, as in: causeway init a.example.com b.example.com".to_owned()))
     } else if init.add {
@@ -153,32 +160,44 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
         return Err(CliError::Usage(format!("--ordered-majority needs at least {MIN_MAJORITY_HOSTS} hosts")));
     }
     let (authority, ca) = ClusterAuthority::generate()?;
-    let scopes = ["read", "write", "status", "admin"].map(String::from);
-    let (admin, line) = credentials::issue_token("admin", &scopes, &[])?;
     let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
     let mut plan = FilePlan::new(dir);
     plan.create(".gitignore", "*\n");
     plan.create(CA, &ca);
     plan.create(CA_KEY, authority.key_pem());
-    plan.create(ADMIN_TOKEN, admin + "\n");
     let folders = MemberSettings::new_cluster(init).join(hosts, own_settings::defaults)?;
     plan.create(CLIENT_ENV, client_env::new(dir, &folders)?);
-    let shared = SharedFiles { ca, secret, tokens: line + "\n" };
+    let tokens = [
+        create_token(&mut plan, ADMIN_TOKEN.into(), "admin", &["read", "write", "status", "admin"])?,
+        create_token(&mut plan, APP_TOKEN.into(), "app", &["read", "write"])?,
+        follower::create(&mut plan, &ca, &folders)?,
+    ];
+    let shared = SharedFiles { ca, secret, tokens: tokens.concat() };
     for folder in &folders {
         folder.create(&mut plan, &shared, authority.issue(folder, &shared.ca, init.days)?);
     }
     plan.write()?;
     let advice = if init.ordered != "none" && !init.ordered_majority { MAJORITY_ADVICE } else { "" };
     output::line(format!(
-        "Copy each folder to its host, as /etc/causeway, and start the node there with one of:\n  \
+        "Copy each host's folder to it, as /etc/causeway, and start the node there with one of:\n  \
          systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d\nThen, on this machine:\n  . {}\n  causeway status\n\
-         Give a program the URLs of its site's host, with a token and a copy of {CA}. The options are those of Django, Celery and redis-py:\n{}\
+         Give a program the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and redis-py:\n  \
+         token=$(cat {APP_TOKEN})\n{}{}\n\
          Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{advice}",
         shell_word(&dir.join(CLIENT_ENV))?,
         redis_urls(init, &hosts[0]),
+        follower::HOW_TO_START,
         dir.display(),
         init.days
     ))
+}
+
+/// Plans the file of a new token for all keys, and returns the line by which the nodes know it.
+fn create_token(plan: &mut FilePlan, file: PathBuf, name: &str, scopes: &[&str]) -> Result<String, CliError> {
+    let scopes = Vec::from_iter(scopes.iter().copied().map(String::from));
+    let (token, line) = credentials::issue_token(name, &scopes, &[])?;
+    plan.create(file, token + "\n");
+    Ok(line + "\n")
 }
 
 /// Whether the value of `--ordered` or `--cache` has a database.
@@ -225,17 +244,22 @@ fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     )
 }
 
-/// Copies the node's files into a volume, because the node's user can't read the private files of the folder's owner.
+/// Copies a service's files into a volume, because its user can't read the private files of the folder's owner.
 fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
     if [CLIENT_ENV, COMPOSE].iter().any(|name| volume.join(name).exists()) {
         return Err(CliError::Usage(format!("{} has original files: --dir must name a volume", volume.display())));
     }
-    let texts = NODE_FILES.iter().map(|name| read_text(&folder.join(name))).collect::<Result<Vec<_>, _>>()?;
-    for (name, text) in NODE_FILES.iter().zip(texts) {
+    let (service, names) = if folder.join(follower::UNIT).exists() {
+        ("follower", &follower::FILES[..])
+    } else {
+        ("node", &NODE_FILES[..])
+    };
+    let texts = names.iter().map(|name| read_text(&folder.join(name))).collect::<Result<Vec<_>, _>>()?;
+    for (name, text) in names.iter().zip(texts) {
         let path = volume.join(name);
         secrets::write_atomically(&path, &text, 0o640, |new| fs::rename(new, &path)).map_err(CliError::file(&path))?;
     }
-    output::line(format!("{} has the node's files", volume.display()))
+    output::line(format!("{} has the {service}'s files", volume.display()))
 }
 
 fn shell_word(path: &Path) -> Result<String, CliError> {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use causeway_net::security::secrets::write_atomically;
 
 use super::folder::{CA, CERTIFICATE, COMPOSE, CONFIG, UNIT};
+use super::follower;
 use crate::failure::CliError;
 use crate::output;
 
@@ -15,7 +16,7 @@ use crate::output;
 const REPLACED: &str = ".replaced";
 
 /// Only the owner may read other files than these.
-const PUBLIC: [&str; 5] = [CA, CERTIFICATE, COMPOSE, CONFIG, UNIT];
+const PUBLIC: [&str; 6] = [CA, CERTIFICATE, COMPOSE, CONFIG, UNIT, follower::UNIT];
 
 /// The content of files, by their paths from the cluster's directory.
 pub(super) struct FilePlan {

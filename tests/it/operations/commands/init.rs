@@ -1,5 +1,7 @@
 //! `causeway init`: its files, and what it refuses. `deploy::sites` runs a whole cluster from them.
 
+mod follower;
+
 use std::fs;
 
 use causeway_net::security::tls::{self, CertifiedIdentity};
@@ -11,10 +13,18 @@ use super::mode;
 #[test]
 fn secrets_are_private_and_hosts_get_only_their_own() {
     let place = InitDirectory::with(&["a", "b"]);
-    for file in ["ca-key.pem", "admin.token", "a/secret", "a/tokens", "a/node-key.pem"] {
+    for file in [
+        "ca-key.pem",
+        "admin.token",
+        "app.token",
+        "causeway-backup/backup.token",
+        "a/secret",
+        "a/tokens",
+        "a/node-key.pem",
+    ] {
         assert_eq!(mode(&place.path(file)), 0o600, "{file}");
     }
-    for file in ["ca-key.pem", "admin.token", "a/node-key.pem"] {
+    for file in ["ca-key.pem", "admin.token", "app.token", "causeway-backup/backup.token", "a/node-key.pem"] {
         let secret = place.read(file);
         assert_eq!(place.files().values().filter(|text| text.contains(secret.trim())).count(), 1, "{file}");
     }
@@ -58,6 +68,8 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     refuses(&["--dir", "new", "--ordered-majority", "a", "b", "c"], "add --ordered 2");
     refuses(&["--dir", "new", "--ordered", "all", "--ordered-majority", "a", "b"], "at least 3 hosts");
     refuses(&["--dir", "new", "--ordered", "2", "--ordered-majority", "True", "a", "b", "c"], "take no value");
+    refuses(&["--dir", "new", "causeway-backup"], "use the host's full name");
+    refuses(&["--add-backup"], "move it away");
     assert!(!place.path("../new").exists());
     fs::rename(place.path("b/causeway.toml"), place.path("b/saved")).unwrap();
     refuses(&["--add", "c"], "b is a member, but causeway-cluster/b/causeway.toml is missing");
@@ -85,7 +97,7 @@ fn added_host_gets_an_unused_id_and_edits_stay() {
     fs::write(place.path("a/causeway.toml"), format!("{edited}]")).unwrap();
     let before = place.files();
     place.init_succeeds(&["--add", "b"]);
-    assert_eq!(place.replaced(before, 1), ["a/causeway.toml", "client.env"]);
+    assert_eq!(place.replaced(before, 1), ["a/causeway.toml", "causeway-backup/backup.env", "client.env"]);
     let kept = edited.replace(['\u{feff}', '\r'], "");
     assert_eq!(place.read("a/causeway.toml"), format!("{kept},\n    \"5=https://b:7000\"]\n"));
     for line in ["node_id = 5", "cluster = \"x\"", "removed = [4]", "0=https://a:1"] {
@@ -339,6 +351,30 @@ async fn mistakes_with_tokens_name_their_setting() {
     let saved = format!("\u{feff}\"{}\"\r\n{}", token.trim(), place.read("127.0.0.1/tokens"));
     fs::write(place.path("admin.token"), saved).unwrap();
     place.client("causeway keys").printed();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_for_programs_writes_but_does_not_flush() {
+    let place = InitDirectory::with(&["127.0.0.1"]);
+    let ports = free_ports();
+    place.use_ports(ports);
+    let _node = place.start("127.0.0.1", ports[0]).await;
+    let as_app = |line| place.client(&format!("CAUSEWAY_TOKEN_FILE=causeway-cluster/app.token causeway {line}"));
+    as_app("set db1/k=v").printed();
+    assert!(as_app("delete --prefix db1/").failed(3).contains("lacks the scope 'admin'"));
+    assert_eq!(place.client("causeway delete --prefix db1/").printed(), "deleted 1 key\n");
+}
+
+#[test]
+fn added_host_guards_flushes_only_if_the_others_do() {
+    for line in ["\nflush_needs_admin = \"1\"", ""] {
+        let place = InitDirectory::with(&["a"]);
+        place.edit("a/causeway.toml", "\nflush_needs_admin = \"1\"", line);
+        place.init_succeeds(&["--add", "b"]);
+        for config in ["a/causeway.toml", "b/causeway.toml"].map(|file| place.read(file)) {
+            assert_eq!(config.contains("\nflush_needs_admin"), !line.is_empty(), "{config}");
+        }
+    }
 }
 
 #[test]

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use causeway_testkit::Run;
 use causeway_testkit::init::InitDirectory;
 use causeway_testkit::pages::lines_to_type;
 use causeway_testkit::{free_ports, setting, succeed, until};
+use serde_json::Value;
 
 use super::cluster::compose;
 use crate::deploy::sites::{BACKUP, SITES};
@@ -15,7 +17,7 @@ struct FolderProject(PathBuf);
 
 impl FolderProject {
     fn compose(&self, arguments: &[&str]) {
-        let name = project_name();
+        let name = self.name();
         let file = self.0.join("docker-compose.yml");
         compose(arguments, &[("COMPOSE_PROJECT_NAME", &name), ("COMPOSE_FILE", file.to_str().unwrap())]);
     }
@@ -26,25 +28,50 @@ impl FolderProject {
             succeed(Command::new("chown").args(["-R", "1000:1000"]).arg(&self.0));
         }
         for line in lines_to_type(page, heading) {
-            let line = line.replace("docker compose", &setting("CAUSEWAY_TEST_COMPOSE_COMMAND"));
-            let mut shell = Command::new("sh");
-            succeed(shell.args(["-c", &line]).env("COMPOSE_PROJECT_NAME", project_name()).current_dir(&self.0));
+            succeed(&mut self.shell(line));
         }
+    }
+
+    fn shell(&self, line: &str) -> Command {
+        let line = line.replace("docker compose", &setting("CAUSEWAY_TEST_COMPOSE_COMMAND"));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &line]).env("COMPOSE_PROJECT_NAME", self.name()).current_dir(&self.0);
+        shell
     }
 
     fn up(&self) {
         self.type_section(SITES, "## With Compose");
     }
-}
 
-fn project_name() -> String {
-    format!("{}-site", setting("COMPOSE_PROJECT_NAME"))
+    fn name(&self) -> String {
+        format!("{}-{}", setting("COMPOSE_PROJECT_NAME"), self.0.file_name().unwrap().display()).replace('.', "-")
+    }
 }
 
 impl Drop for FolderProject {
     fn drop(&mut self) {
         self.compose(&["down", "--volumes"]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
+async fn generated_follower_starts_with_compose_and_undoes_a_delete() {
+    let place = InitDirectory::with(&["127.0.0.1"]);
+    let ports = free_ports();
+    place.use_ports(ports);
+    let _node = place.start("127.0.0.1", ports[0]).await;
+    place.client("causeway set cart/ann=tea").printed();
+    let project = FolderProject(place.path("causeway-backup"));
+    project.up();
+    let until_succeeds = async |command: &str| {
+        let run = || Run::of(project.shell(&format!("docker compose exec -T follower /causeway {command}")), b"");
+        until(async || (run().code == Some(0)).then_some(()), async || run().err).await;
+    };
+    until_succeeds("backup --max-age 5m /data/archive").await;
+    let deleted: Value = place.client("causeway delete --prefix cart/ --json").printed().parse().unwrap();
+    until_succeeds(&format!("undo /data/archive {}", deleted["dot"])).await;
+    assert_eq!(place.client("causeway get cart/ann").out, "tea");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,60 @@
+//! The folder that runs `causeway backup --follow` as a service.
+//!
+//! It is no part of a host's folder. So its machine needs no secret of the nodes, and `docker compose down --volumes` for
+//! a node can't delete the archive.
+
+use std::path::{Path, PathBuf};
+
+use super::folder::{CA, COMPOSE, HostFolder, TOKENS};
+use super::plan::FilePlan;
+use super::{client_env, create_token, read_text};
+use crate::failure::CliError;
+use crate::output;
+
+pub(super) const FOLDER: &str = "causeway-backup";
+pub(super) const UNIT: &str = "causeway-backup.service";
+pub(super) const VARIABLES: &str = "backup.env";
+const TOKEN: &str = "backup.token";
+
+/// The files that the service reads.
+pub(super) const FILES: [&str; 3] = [VARIABLES, TOKEN, CA];
+
+pub(super) const HOW_TO_START: &str = "For a continuous backup, copy the folder causeway-backup into /etc of any machine, and start it with one of:\n  \
+     systemctl enable --now /etc/causeway-backup/causeway-backup.service\n  docker compose up -d";
+
+/// Returns the path of a file in this folder, relative to the cluster's directory.
+pub(super) fn file(name: &str) -> PathBuf {
+    Path::new(FOLDER).join(name)
+}
+
+/// Plans the folder, and returns the line by which the nodes know its token.
+pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder]) -> Result<String, CliError> {
+    if members.iter().any(|member| member.name == Path::new(FOLDER)) {
+        return Err(CliError::Usage(format!(
+            "{FOLDER} names the backup's folder: use the host's full name or its address"
+        )));
+    }
+    let paths =
+        format!("export CAUSEWAY_TLS_CA_FILE=/etc/{FOLDER}/{CA}\nexport CAUSEWAY_TOKEN_FILE=/etc/{FOLDER}/{TOKEN}\n");
+    plan.create(file(VARIABLES), client_env::changed(&paths, &[], &[], members));
+    plan.create(file(CA), ca);
+    plan.create(file(UNIT), concat!(include_str!("follower.service"), include_str!("sandbox.service")));
+    plan.create(file(COMPOSE), include_str!("follower.yml").replace("VERSION", env!("CARGO_PKG_VERSION")));
+    // `causeway undo` runs beside the archive, and needs `write`.
+    create_token(plan, file(TOKEN), "backup", &["write", "admin"])
+}
+
+/// Adds the folder to a cluster that lacks it.
+pub(super) fn add(dir: &Path) -> Result<(), CliError> {
+    let members = HostFolder::read_all(dir)?;
+    members[0].settings.check_folders(dir, &members)?;
+    let mut plan = FilePlan::new(dir);
+    let line = create(&mut plan, &read_text(&dir.join(members[0].file(CA)))?, &members)?;
+    for tokens in members.iter().map(|member| member.file(TOKENS)) {
+        plan.replace(&tokens, format!("{}\n{line}", read_text(&dir.join(&tokens))?.trim_end()));
+    }
+    plan.write()?;
+    output::line(format!(
+        "Copy each host's folder to it, and run 'systemctl reload causeway' or 'docker compose up -d' there.\n{HOW_TO_START}"
+    ))
+}
