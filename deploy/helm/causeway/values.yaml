@@ -91,12 +91,26 @@ tokens:
 backup:
   enabled: false
   schedule: "17 3 * * *"
+  # After each backup, the job deletes those that are older than this, such as 30d. Empty: it keeps all.
+  keep: ""
   storage:
     size: 10Gi
     className: ""
 
-# Only deploy/kubernetes/restore-backup sets this, to render the job that restores a file.
+# A continuous backup, with which you can undo a flush.
+follower:
+  enabled: false
+  # How far back the archive reaches. Empty: the follower drops nothing.
+  keep: 7d
+  # The pod is not ready while the archive is older than this.
+  maxAge: 5m
+  storage:
+    size: 10Gi
+    className: ""
+
+# Only deploy/kubernetes/restore-backup sets these, to render the job that restores a file or the follower's archive.
 restoreFile: ""
+restoreArchive: {}
 
 monitoring:
   # These two need the Prometheus operator.

@@ -187,16 +187,20 @@ def use_sentinel_port(clients: Clients) -> None:
     assert sentinels.master_for("nearest").set("greeting", "hello")
 
 
-def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
-    shell = new_shell("secure")
-    shell.install("--set redis.sentinel.enabled=true")
+def add_tls_and_tokens(shell: Shell) -> None:
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     shell.run(f"""
         {request} -subj /CN=authority -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign
         {request} -subj /CN=nodes -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key \
           -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
-          -addext 'subjectAltName=DNS:*.secure.svc'""")
+          -addext 'subjectAltName=DNS:*.{shell.namespace}.svc'""")
     shell.follow("TLS and tokens")
+
+
+def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
+    shell = new_shell("secure")
+    shell.install("--set redis.sentinel.enabled=true")
+    add_tls_and_tokens(shell)
     for token, status in [(None, 401), ((shell.directory / "metrics").read_text().strip(), 200)]:
         prometheus = Clients(shell)
         prometheus.token = token
@@ -217,6 +221,37 @@ def backups_with_tls_and_tokens(new_shell: NewShell) -> None:
     assert shell.get("statefulset/causeway")["spec"]["replicas"] == 4
     shell.run("helm uninstall causeway")
     assert volumes.keys() <= shell.volumes().keys()
+
+
+def undo(new_shell: NewShell) -> None:
+    shell = new_shell("undo")
+    shell.install("--set replicas=2,backup.keep=1s")
+    add_tls_and_tokens(shell)
+    shell.follow("Undo", 0)
+    causeway = "kubectl exec causeway-1 -- /causeway"
+    shell.run(f"{causeway} set greeting hello --acks all --wait 30")
+    assert Clients(shell).sentinels(6379).master_for("nearest").flushall()
+    listing = readme.BLOCKS["Undo", 1].splitlines()[0]
+    until("the archive has the flush", lambda: "FIRST DOT" in shell.run(listing))
+    shell.environment["DOT"] = re.findall(r"\d+\.[0-9a-f]{16}\.\d+", shell.run(listing).partition("FIRST DOT")[2])[0]
+    shell.follow("Undo", 1)
+    until("the key is back", lambda: shell.attempt(f"{causeway} get greeting").stdout == "hello")
+
+    shell.run(f"""
+        {causeway} set greeting later
+        kubectl create job old --from cronjob/causeway-backup
+        kubectl wait job/old --for condition=Complete --timeout 5m""")
+    volumes = shell.volumes()
+    shell.refused("deploy/kubernetes/restore-backup --until 10m", "needs a date")
+    shell.refused("deploy/kubernetes/restore-backup --until '2001-01-31 14:05Z'", "volumes are unchanged")
+    assert volumes.items() <= shell.volumes().items()
+    assert shell.get("deployment/causeway-follower")["spec"]["replicas"] == 1
+    shell.follow("Undo", 2)
+    assert shell.run(f"{causeway} get greeting") == "hello"
+    shell.run("kubectl wait deployment/causeway-follower --for jsonpath={.status.readyReplicas}=1 --timeout 5m")
+
+    files = shell.follow("Backups", 0)
+    assert "first.backup" in files and "old.backup" not in files
 
 
 def restore_without_release(new_shell: NewShell) -> None:
@@ -329,6 +364,7 @@ def main(image: str, scratch: str, *names: str) -> None:
         kustomize,
         scaling,
         backups_with_tls_and_tokens,
+        undo,
         evictions,
         released_chart,
         sites,

@@ -33,7 +33,8 @@ EVERYTHING = {
     "redis": {"advertise": "n{id}.example.org:6379", "sentinel": {"enabled": True, "advertise": "example.org:263{id}"}},
     "tls": {"secretName": "tls"},
     "tokens": {"secretName": "tokens"},
-    "backup": {"enabled": True},
+    "backup": {"enabled": True, "keep": "30d"},
+    "follower": {"enabled": True},
     "restoreFile": "first.backup",
     "monitoring": {part: {"enabled": True} for part in ["serviceMonitor", "prometheusRule", "dashboard"]},
     "site": {
@@ -199,6 +200,36 @@ def test_only_nodes_and_sites_reach_the_peer_port(everything: Documents) -> None
     assert {"to": OTHER_SITE, "ports": [{"port": 7000}, {"port": 7100}]} in egress
 
 
+def test_job_deletes_backups_only_on_request(everything: Documents) -> None:
+    job = ("CronJob", "shop-causeway-backup")
+    assert "'--keep', '30d'" in str(everything[job])
+    assert "--keep" not in str(documents(template({"backup": {"enabled": True}}))[job])
+
+
+def test_follower_reaches_all_nodes_of_its_site(everything: Documents) -> None:
+    pod = everything["Deployment", "shop-causeway-follower"]["spec"]["template"]
+    nodes = ",".join(f"https://shop-causeway-{node}.west.svc:8000" for node in range(10, 14))
+    assert {"name": "CAUSEWAY_NODE", "value": nodes} in pod["spec"]["containers"][0]["env"]
+    rule = {"from": [{"podSelector": {"matchLabels": pod["metadata"]["labels"]}}], "ports": [{"port": "clients"}]}
+    assert rule in everything["NetworkPolicy", "shop-causeway"]["spec"]["ingress"]
+
+
+def test_follower_is_optional_and_has_its_defaults_with_reused_values() -> None:
+    for values in [{}, {"follower": None, "restoreArchive": None}]:
+        assert "follower" not in str(documents(template(values)))
+    reused = {"enabled": True, "keep": None, "maxAge": None, "storage": None}
+    assert documents(template({"follower": reused})) == documents(template({"follower": {"enabled": True}}))
+    assert "--keep" not in str(documents(template({"follower": {"enabled": True, "keep": ""}})))
+
+
+@pytest.mark.parametrize("trial", [True, False])
+def test_trial_of_a_restore_uses_no_volume_of_a_node(trial: bool) -> None:
+    rendered = documents(template({"restoreArchive": {"moment": "", "trial": trial}}))
+    assert_valid(rendered)
+    assert "shop-causeway-archive" in str(rendered["Job", "shop-causeway-restore"])
+    assert ("data-shop-causeway-0" in str(rendered)) != trial
+
+
 def test_prometheus_scrapes_each_node_once(everything: Documents) -> None:
     monitor = everything["ServiceMonitor", "shop-causeway"]["spec"]
     wanted = monitor["selector"]["matchLabels"].items()
@@ -224,6 +255,9 @@ def test_alerts_and_dashboard_arrive_unchanged(everything: Documents) -> None:
         ({"replicas": 0}, "has no node"),
         ({"storage": {"size": "10 gigs"}}, "size"),
         ({"backup": {"enable": True}}, "enable"),
+        ({"backup": {"keep": 7}}, "keep"),
+        ({"follower": {"keep": "0d"}}, "keep"),
+        ({"follower": {"maxAge": ""}}, "maxAge"),
         ({"redis": {"advertise": "the-same-for-all:6379"}}, "advertise"),
         ({"redis": {"enabled": False, "sentinel": {"enabled": True}}}, "needs the Redis port"),
         ({"redis": {"advertise": "host:639{id}", "sentinel": {"enabled": True}}}, "redis.sentinel.advertise"),

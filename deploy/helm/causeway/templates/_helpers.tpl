@@ -206,3 +206,37 @@ resources:
         path: {{ . }}
       {{- end }}
 {{- end }}
+
+{{/* These three give a command the authority and the token `admin`. Each is empty, or begins with a line break. */}}
+{{- define "causeway.adminVariables" }}
+{{- if .Values.tls.secretName }}
+- name: CAUSEWAY_TLS_CA_FILE
+  value: /etc/causeway-tls/ca.crt
+{{- end }}
+{{- if .Values.tokens.secretName }}
+- name: CAUSEWAY_TOKEN_FILE
+  value: /etc/causeway-tokens/admin
+{{- end }}
+{{- end }}
+
+{{- define "causeway.adminMounts" }}
+{{- if .Values.tls.secretName }}
+- name: tls
+  mountPath: /etc/causeway-tls
+  readOnly: true
+{{- end }}
+{{- if .Values.tokens.secretName }}
+- name: tokens
+  mountPath: /etc/causeway-tokens
+  readOnly: true
+{{- end }}
+{{- end }}
+
+{{- define "causeway.adminVolumes" }}
+{{- with .Values.tls.secretName }}
+{{- include "causeway.secretVolume" (list "tls" . "ca.crt") | nindent 0 }}
+{{- end }}
+{{- with .Values.tokens.secretName }}
+{{- include "causeway.secretVolume" (list "tokens" . "admin") | nindent 0 }}
+{{- end }}
+{{- end }}

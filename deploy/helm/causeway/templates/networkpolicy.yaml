@@ -30,13 +30,15 @@ spec:
         - port: sentinel
         {{- end }}
     {{- end }}
-    {{- if .Values.backup.enabled }}
+    {{- range $part := list "backup" "follower" }}
+    {{- if (index $.Values $part | default dict).enabled }}
     - from:
         - podSelector:
             matchLabels:
-              app.kubernetes.io/name: {{ include "causeway.name" . }}-backup
+              app.kubernetes.io/name: {{ include "causeway.name" $ }}-{{ $part }}
       ports:
         - port: clients
+    {{- end }}
     {{- end }}
     {{- if .Values.site.peers }}
     - from: {{ toJson .Values.networkPolicy.sites }}

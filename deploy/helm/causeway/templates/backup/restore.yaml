@@ -1,6 +1,8 @@
-{{- if .Values.restoreFile }}
+{{- $archive := .Values.restoreArchive | default dict }}
+{{- if or .Values.restoreFile $archive }}
 {{- $name := include "causeway.name" . }}
-{{- $id := int .Values.site.firstId -}}
+{{- $id := int .Values.site.firstId }}
+{{- if not $archive.trial -}}
 # This claim must have the same size and class as the claims of the StatefulSet.
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -11,6 +13,7 @@ metadata:
 spec:
   {{- include "causeway.claim" .Values.storage | nindent 2 }}
 ---
+{{ end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -32,7 +35,10 @@ spec:
           {{- include "causeway.container" . | nindent 10 }}
           args:
             - restore
-            - /backups/{{ .Values.restoreFile }}
+            - /backups/{{ .Values.restoreFile | default "archive" }}
+            {{- with $archive.moment }}
+            - {{ quote . }}
+            {{- end }}
             - --node-id
             - "{{ $id }}"
             - {{ printf "--cluster=%s" .Values.cluster | quote }}
@@ -50,10 +56,17 @@ spec:
               readOnly: true
       volumes:
         - name: data
+          {{- if $archive.trial }}
+          ephemeral:
+            volumeClaimTemplate:
+              spec:
+                {{- include "causeway.claim" .Values.storage | nindent 16 }}
+          {{- else }}
           persistentVolumeClaim:
             claimName: data-{{ $name }}-{{ $id }}
+          {{- end }}
         - name: backups
           persistentVolumeClaim:
-            claimName: {{ $name }}-backups
+            claimName: {{ $name }}-{{ empty $archive | ternary "backups" "archive" }}
             readOnly: true
 {{- end }}
