@@ -147,7 +147,9 @@ pub(super) fn empty_token_file() -> Option<String> {
 /// Returns a token without the quotes, the byte order mark or the line for the nodes that were saved with it.
 fn bare_token(saved: &[u8]) -> String {
     let text = text::decode(saved).unwrap_or_default();
-    auth::token_in(&text).unwrap_or(&text).to_owned()
+    // A line of the nodes' file is no token, but the node explains that mistake.
+    let line_for_nodes = || text.lines().find(|line| auth::ends_with_hash(line));
+    auth::token_in(&text).or_else(line_for_nodes).unwrap_or(&text).to_owned()
 }
 
 /// Checks the media type of an answer.

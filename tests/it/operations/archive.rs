@@ -11,7 +11,7 @@ use std::thread;
 
 use causeway_storage::backup::archive::Archive;
 use causeway_testkit::redis::{RedisNode, SHORT_LOG, SHORT_LOG_BYTES, fill};
-use causeway_testkit::{BackupFollower, ask, back_up, restore, tree, until};
+use causeway_testkit::{BackupFollower, Launch, ask, back_up, restore, tree, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -48,6 +48,19 @@ async fn moments_are_restored_by_dot_and_by_time() {
     assert!(tree(&follower.archive).iter().all(|path| path.metadata().unwrap().permissions().mode() & 0o077 == 0));
     assert_eq!(follower.command.stop().await.code, Some(0));
     assert!(follower.run("backup", &["--max-age", "0s"]).failed(1).contains("is too old"));
+}
+
+#[tokio::test]
+async fn restored_node_gives_the_replayed_writes_to_its_peers() {
+    let node = RedisNode::start(&[]).await;
+    let follower = BackupFollower::start(&[node.launch.port], &[]).await;
+    node.process.api.set("k", "replayed").await;
+    follower.until_current().await;
+    let [restored, empty] = Launch::pair();
+    let data = restored.directory.join("restored");
+    follower.restore_to(&data, &[]).printed();
+    let _restored = restored.with_path("CAUSEWAY_DATA_DIR", &data).start_ready().await;
+    empty.start_ready().await.api.until_reads("k", "replayed").await;
 }
 
 #[tokio::test]

@@ -222,7 +222,7 @@ impl IncomingState {
         if !self.ancestry.includes(&self.vector, &own.vector) {
             return Err(InvalidState::MissingOps);
         }
-        let missed = self.theirs.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect();
+        let missed = self.vector.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect();
         let mut floor = floor.clone();
         self.ancestry.join(&mut floor, &missed);
         let checkpoint = Checkpoint {
