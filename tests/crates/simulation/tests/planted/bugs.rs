@@ -191,7 +191,7 @@ pub(crate) const BUGS: &[Bug] = &[
         .replace("!has(own, sibling) && «!self.own.covers(sibling.dot)»", "true"),
     bug("state-arrives-before-what-came-meanwhile", STATE_MERGE).replace("arrival: «position + LEAP»", "position"),
     bug("floor-not-raised-by-a-state", INCOMING_STATE).replace(
-        "«self.theirs.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect()»;",
+        "«self.vector.entries().filter(|dot| !self.ancestry.covers(&own.vector, *dot)).collect()»;",
         "VersionVector::new()",
     ),
     bug("replay-takes-again-what-the-state-has", INCOMING_STATE)
