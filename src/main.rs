@@ -216,6 +216,7 @@ async fn start_and_stop(
 fn sender_options(config: &Config, roles: Option<&ExpressThread>) -> SenderOptions {
     SenderOptions {
         state_bytes_per_second: NonZero::new(config.replication.state_bytes_per_second),
+        compresses: config.replication.compresses,
         idle_timeout: Duration::from_millis(config.keep_alive_ms / 2),
         role_runtime: roles.and_then(|express| express.workers.runtimes().next()),
         ..SenderOptions::default()

@@ -1,10 +1,12 @@
-//! The last contact with each peer: which process answered, and why an attempt failed.
+//! The last contact with each peer: which process answered, and why an attempt failed. Also the bytes of all contacts.
 //!
 //! A *boot* is a random number that a process chooses at its start. Unlike names, node ids and origins, no other cluster has it,
 //! not even one restored from a backup.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::NodeId;
@@ -30,6 +32,7 @@ impl fmt::Display for BootId {
 pub struct Contacts {
     own_boot: BootId,
     peers: Vec<Mutex<LastContact>>,
+    traffic: Vec<Arc<PeerTraffic>>,
     /// When each removed node last pushed to this one.
     removed_senders: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -43,11 +46,34 @@ struct LastContact {
     is_incompatible: bool,
 }
 
+/// The bytes that this node and one peer have exchanged since the start.
+#[derive(Default)]
+pub struct PeerTraffic {
+    sent: AtomicU64,
+    received: AtomicU64,
+}
+
+impl PeerTraffic {
+    pub fn add(&self, sent: usize, received: usize) {
+        self.sent.fetch_add(sent as u64, Relaxed);
+        self.received.fetch_add(received as u64, Relaxed);
+    }
+
+    pub fn sent(&self) -> u64 {
+        self.sent.load(Relaxed)
+    }
+
+    pub fn received(&self) -> u64 {
+        self.received.load(Relaxed)
+    }
+}
+
 impl Contacts {
     pub(super) fn new(own_boot: u64, peers: usize) -> Self {
         Self {
             own_boot: BootId(own_boot),
             peers: (0..peers).map(|_| Mutex::default()).collect(),
+            traffic: (0..peers).map(|_| Arc::default()).collect(),
             removed_senders: Mutex::default(),
         }
     }
@@ -93,6 +119,10 @@ impl Contacts {
 
     pub(super) fn failure(&self, link: LinkId) -> Option<String> {
         self.peers[link.0].lock().failure.clone()
+    }
+
+    pub fn traffic(&self, link: LinkId) -> &Arc<PeerTraffic> {
+        &self.traffic[link.0]
     }
 
     pub fn own_boot(&self) -> BootId {

@@ -65,7 +65,7 @@ pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};
 use causeway_protocol::causality::WallMs;
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use causeway_protocol::roles::{Directory, ListedPeer};
-pub use contacts::{BootId, Contacts};
+pub use contacts::{BootId, Contacts, PeerTraffic};
 pub use disk_reserve::{DiskReserveReached, Growth};
 pub use draining::{DrainProgress, Draining, PeerBehind};
 pub use expiry::keep_removing_expired;

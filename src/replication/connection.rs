@@ -8,13 +8,16 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use bytes::Bytes;
 use causeway_net::security::auth;
+use causeway_node::PeerTraffic;
 use causeway_protocol::format::message;
 use futures_util::stream;
 use reqwest::{Body, Client, Response};
 use tokio::time::{Instant, timeout_at};
 
 use super::GROUP_CALL;
+use super::compression::OFFER;
 use super::failure::PushFailure;
+use super::traffic::{ADDED_HEADER_BYTES, REQUEST_LINE_BYTES, STATUS_LINE_BYTES, header_bytes};
 
 /// How long connecting may take, with the name look-up.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
@@ -55,6 +58,7 @@ pub(super) struct PeerConnection<'a> {
     pub(super) client: &'a Client,
     pub(super) url: &'a str,
     pub(super) progress: Arc<LastProgress>,
+    pub(super) traffic: &'a PeerTraffic,
 }
 
 pub(super) struct PeerReply {
@@ -65,6 +69,8 @@ pub(super) struct PeerReply {
     /// Why the peer refused the request's signature.
     pub(super) wanted: Option<String>,
     pub(super) body: Vec<u8>,
+    /// The time of the exchange without the peer's work, if the peer [offers](super::compression) compression.
+    pub(super) network_time: Option<Duration>,
 }
 
 impl PeerConnection<'_> {
@@ -73,15 +79,23 @@ impl PeerConnection<'_> {
         let failed = |error| PushFailure::of_request(error, connect_timeout(self.url));
         let request = self.client.post(format!("{}{path}", self.url)).header(auth::HEADER, proof);
         let request = request.header(CONTENT_TYPE, message::CONTENT_TYPE).header(CONTENT_LENGTH, body.len());
-        let response = request.body(in_chunks(body, self.progress.clone())).send().await.map_err(failed)?;
+        let length = body.len();
+        let request = request.body(in_chunks(body, self.progress.clone())).build().map_err(failed)?;
+        let sent = REQUEST_LINE_BYTES + ADDED_HEADER_BYTES + header_bytes(request.headers()) + length;
+        let began = Instant::now();
+        let response = self.client.execute(request).await.map_err(failed)?;
         self.progress.note();
         let status = response.status();
         let headers = response.headers();
         let content_type = headers.get(CONTENT_TYPE).map_or_else(Vec::new, |found| found.as_bytes().to_vec());
         let proof = text(headers, &HeaderName::from_static(auth::HEADER));
         let wanted = text(headers, &WWW_AUTHENTICATE);
+        let work = text(headers, &HeaderName::from_static(OFFER)).and_then(|micros| micros.parse().ok());
+        let network_time = work.map(|micros| began.elapsed().saturating_sub(Duration::from_micros(micros)));
+        let head = STATUS_LINE_BYTES + header_bytes(headers);
         let body = self.read(response, if path == GROUP_CALL { MAX_REPLIES_BYTES } else { MAX_ANSWER_BYTES }).await?;
-        Ok(PeerReply { status, content_type, proof, wanted, body })
+        self.traffic.add(sent, head + body.len());
+        Ok(PeerReply { status, content_type, proof, wanted, body, network_time })
     }
 
     async fn read(&self, mut response: Response, most_bytes: usize) -> Result<Vec<u8>, PushFailure> {

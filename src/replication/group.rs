@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use causeway_consensus::{CallFailure, GroupNetwork};
-use causeway_protocol::causality::NodeId;
+use causeway_node::NodeHandle;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use super::{ROLE_MARK, SenderOptions};
 const MAX_TRANSPORTS: usize = 200;
 
 pub(super) struct GroupCalls {
-    own: NodeId,
+    node: NodeHandle,
     options: SenderOptions,
     runtime: Handle,
     /// By URL. A member may be one that this node does not list.
@@ -28,8 +28,8 @@ pub(super) struct GroupCalls {
 }
 
 impl GroupCalls {
-    pub(super) fn new(own: NodeId, options: SenderOptions, runtime: Handle) -> Self {
-        Self { own, options, runtime, transports: Mutex::default() }
+    pub(super) fn new(node: NodeHandle, options: SenderOptions, runtime: Handle) -> Self {
+        Self { node, options, runtime, transports: Mutex::default() }
     }
 
     fn transport(&self, url: &str) -> Arc<Transport> {
@@ -40,7 +40,7 @@ impl GroupCalls {
         if transports.len() >= MAX_TRANSPORTS {
             transports.clear();
         }
-        let transport = Arc::new(Transport::new(url, self.own, &self.options).marking(ROLE_MARK));
+        let transport = Arc::new(Transport::of(&self.node, url, &self.options).marking(ROLE_MARK));
         transports.entry(url.to_owned()).or_insert(transport).clone()
     }
 }

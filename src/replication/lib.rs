@@ -15,6 +15,7 @@
 //! send or when to retry: the replica does.
 
 mod calls;
+mod compression;
 mod connection;
 mod failure;
 mod freeze;
@@ -27,6 +28,7 @@ mod sender;
 mod state_transfer;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod transport;
 
 use std::num::NonZeroU64;
@@ -81,6 +83,8 @@ pub struct SenderOptions {
     pub batch: BatchLimit,
     /// The most bytes per second of a state transfer to one peer; `None`: no limit.
     pub state_bytes_per_second: Option<NonZeroU64>,
+    /// Whether large pushes and chunks may be compressed.
+    pub compresses: bool,
     /// The secrets that sign requests.
     pub keys: SharedKeyring,
     /// The certificates for `https://`: those to trust, and the one to show.
@@ -97,6 +101,7 @@ impl Default for SenderOptions {
             idle_timeout: Duration::from_secs(30),
             batch: BatchLimit { ops: 4096, bytes: 1 << 20 },
             state_bytes_per_second: NonZeroU64::new(64 << 20),
+            compresses: true,
             keys: SharedKeyring::default(),
             tls: ActiveTls::default(),
             role_runtime: None,
@@ -114,7 +119,7 @@ pub fn spawn(
     options: SenderOptions,
 ) -> JoinSet<()> {
     let handle = &node.handle;
-    let transport = |url: &str| Transport::new(url, handle.members().own, &options);
+    let transport = |url: &str| Transport::of(handle, url, &options);
     let mut senders = JoinSet::new();
     senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(handle.clone())));
     for (url, report_requests) in urls.iter().zip(node.report_requests.drain(..)) {
@@ -124,7 +129,7 @@ pub fn spawn(
     let role_runtime = options.role_runtime.clone().unwrap_or_else(Handle::current);
     if handle.ordering().settings().is_some() {
         let node = handle.clone();
-        let calls = GroupCalls::new(handle.members().own, options.clone(), role_runtime.clone());
+        let calls = GroupCalls::new(handle.clone(), options.clone(), role_runtime.clone());
         let ordering = async move { node.ordering().keep_ordering(Arc::new(calls)).await };
         senders.spawn_on(watched("the group of the ordered databases", ordering), &role_runtime);
     }

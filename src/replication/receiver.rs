@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::Body;
@@ -24,7 +24,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::reports::{self, ReportEndpoint};
-use super::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, roles};
+use super::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, compression, roles, traffic};
 
 /// What a push may have besides its largest op.
 const ENVELOPE_BYTES: usize = 1 << 20;
@@ -69,17 +69,21 @@ pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
     let calls = Router::new().route(CALL, post(push)).route(TRANSFER_CALL, post(chunk));
+    let counting = from_fn_with_state(node.clone(), traffic::count_call);
     let endpoint = Endpoint { node, max_push_bytes, max_body_bytes, room, logged: Arc::default() };
     let group_endpoint = Endpoint { room: room_of_group, ..endpoint.clone() };
     let group = Router::new().route(GROUP_CALL, post(group_call)).with_state(group_endpoint);
     let calls = calls.with_state(endpoint).merge(report).merge(role).merge(group);
     // The guard covers every call.
-    calls.route(HELLO_CALL, post(guard::hello)).route_layer(from_fn_with_state(guard, guard::guard))
+    calls
+        .route(HELLO_CALL, post(guard::hello))
+        .route_layer(from_fn_with_state(guard, guard::guard))
+        .route_layer(counting)
 }
 
 async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let length = check(request.headers(), endpoint.max_push_bytes)?;
-    let (body, room) = endpoint.receive(request.into_body(), length).await?;
+    let ReceivedCall { body, room, arrived } = endpoint.receive(request, endpoint.max_push_bytes).await?;
+    let length = body.len();
     to_its_end(length, async move {
         let account = endpoint.node.account();
         // The node stages only one large op at a time, so the push waits for its turn before it is decoded.
@@ -91,19 +95,22 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
             return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
         }
         let _claim = account.claim_for_write(weight, room.charged()).await;
-        Ok(respond(message::encode_answer(&endpoint.node.push(push).await?)))
+        Ok(respond_with_offer(arrived, message::encode_answer(&endpoint.node.push(push).await?)))
     })
     .await
 }
 
 async fn chunk(State(endpoint): State<Endpoint>, request: Request) -> Result<Response, CallRefusal> {
-    let length = check(request.headers(), endpoint.max_body_bytes)?;
-    let (body, room) = endpoint.receive(request.into_body(), length).await?;
+    let ReceivedCall { body, room, arrived } = endpoint.receive(request, endpoint.max_body_bytes).await?;
+    let length = body.len();
     to_its_end(length, async move {
         let _room = room;
         let chunk =
             decode(body, state_transfer::decode_chunk).await?.inspect_err(|error| endpoint.log_refusal(error))?;
-        Ok(respond(state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?)))
+        Ok(respond_with_offer(
+            arrived,
+            state_transfer::encode_answer(&endpoint.node.receive_chunk(chunk, length).await?),
+        ))
     })
     .await
 }
@@ -132,6 +139,13 @@ async fn skip(body: Body) {
     while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
 }
 
+/// A push or a chunk, unpacked.
+struct ReceivedCall {
+    body: Vec<u8>,
+    room: Lease,
+    arrived: Instant,
+}
+
 impl Endpoint {
     fn take_room(&self, length: usize) -> Option<Lease> {
         let mut lease = self.room.lease(SHORT_BYTES);
@@ -139,13 +153,25 @@ impl Endpoint {
     }
 
     /// Reads a body, and then waits for the memory to decode it. In the other order, the sender would take the wait for a network cut.
-    async fn receive(&self, body: Body, length: usize) -> Result<(Vec<u8>, Lease), CallRefusal> {
-        let mut lease = self.room.lease(COPIES * SHORT_BYTES);
+    async fn receive(&self, request: Request, most_bytes: usize) -> Result<ReceivedCall, CallRefusal> {
+        let length = check(request.headers(), most_bytes)?;
+        let mut room = self.room.lease(COPIES * SHORT_BYTES);
         let busy = |_| CallRefusal::Busy("other pushes use all the memory for pushes".to_owned());
-        timeout(PUSH_TIMEOUT, lease.take(length)).await.map_err(busy)?;
-        let body = read(body, length).await?;
-        lease.take(COPIES * length).await;
-        Ok((body, lease))
+        timeout(PUSH_TIMEOUT, room.take(length)).await.map_err(busy)?;
+        // The read fails unless the body matches its signature.
+        let body = read(request.into_body(), length).await?;
+        let arrived = Instant::now();
+        let Some(size) = compression::unpacked_size(&body) else {
+            room.take(COPIES * length).await;
+            return Ok(ReceivedCall { body, room, arrived });
+        };
+        check_length(size, most_bytes.min(compression::MAX_BYTES))?;
+        room.take(COPIES * size.max(length)).await;
+        // The thread keeps the room, even if the sender gives up.
+        let unpack = move || compression::unpack(&body, size).map(|body| ReceivedCall { body, room, arrived });
+        let unpacked = tokio::task::spawn_blocking(unpack).await.map_err(CallRefusal::internal)?;
+        unpacked
+            .map_err(|error| CallRefusal::Bad(StatusCode::BAD_REQUEST, format!("the body can't be unpacked: {error}")))
     }
 
     /// Logs why a message was refused, if its version is the cause and this was not logged yet.
@@ -230,6 +256,10 @@ pub(super) fn respond(body: Vec<u8>) -> Response {
     ([(CONTENT_TYPE, message::CONTENT_TYPE)], body).into_response()
 }
 
+fn respond_with_offer(arrived: Instant, body: Vec<u8>) -> Response {
+    ([(compression::OFFER, arrived.elapsed().as_micros() as u64)], respond(body)).into_response()
+}
+
 pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), CallRefusal> {
     if headers.get(CONTENT_TYPE).is_none_or(|found| found != message::CONTENT_TYPE) {
         let expected = format!("expected content of type {}", message::CONTENT_TYPE);
@@ -244,12 +274,18 @@ fn check(headers: &HeaderMap, most_bytes: usize) -> Result<usize, CallRefusal> {
     let length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     match length {
         None => Err(CallRefusal::Bad(StatusCode::LENGTH_REQUIRED, "expected a Content-Length".to_owned())),
-        Some(length) if length > most_bytes => {
-            let limit = format!("the body may have at most {most_bytes} bytes");
-            Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit))
-        }
-        Some(length) => Ok(length),
+        Some(length) => check_length(length, most_bytes),
     }
+}
+
+fn check_length(length: usize, most_bytes: usize) -> Result<usize, CallRefusal> {
+    if length > most_bytes {
+        return Err(CallRefusal::Bad(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("the body may have at most {most_bytes} bytes"),
+        ));
+    }
+    Ok(length)
 }
 
 /// Reads a body of a known length. Gives up if no more of it arrives: the network may have been cut.

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use causeway_node::{NodeHandle, PeerTraffic};
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::{self, NodeReport, ReportRequest};
 use causeway_protocol::format::role::{self, RoleReport};
 use causeway_protocol::format::state_transfer::{self, ChunkAnswer};
 use causeway_protocol::format::{FormatError, message};
-use causeway_protocol::replica::PushAnswer;
+use causeway_protocol::replica::{LinkId, PushAnswer};
 use parking_lot::Mutex;
 use reqwest::{Client, ClientBuilder};
 use rustls::ClientConfig;
 
 use super::calls::PeerCalls;
+use super::compression::{CompressionChoice, compress};
 use super::connection::{CallBody, LastProgress, PeerConnection, PeerReply, connect_timeout};
 use super::failure::PushFailure;
 use super::freeze::repeat_after_freeze;
@@ -43,6 +45,8 @@ pub(super) struct Transport {
     /// A text for the first packet of each connection: as the user agent, or as a protocol that the TLS handshake offers.
     mark: Option<&'static str>,
     calls: PeerCalls,
+    compression: Mutex<CompressionChoice>,
+    traffic: Arc<PeerTraffic>,
     /// The connections, and the TLS settings they were made with. Dropped after every failure: a cut network sends no
     /// reset, and another node may have the address by now.
     client: Mutex<Option<(Client, Arc<ClientConfig>)>>,
@@ -51,7 +55,22 @@ pub(super) struct Transport {
 impl Transport {
     pub(super) fn new(url: &str, own: NodeId, options: &SenderOptions) -> Self {
         let calls = PeerCalls::new(options.keys.clone(), own);
-        Self { url: url.into(), options: options.clone(), mark: None, calls, client: Mutex::default() }
+        Self {
+            url: url.into(),
+            options: options.clone(),
+            mark: None,
+            calls,
+            compression: Mutex::default(),
+            traffic: Arc::default(),
+            client: Mutex::default(),
+        }
+    }
+
+    /// Like [`new`](Self::new). The node counts the traffic, if it lists the URL.
+    pub(super) fn of(node: &NodeHandle, url: &str, options: &SenderOptions) -> Self {
+        let link = node.members().addresses.iter().position(|address| address == url);
+        let traffic = link.map(|link| node.contacts().traffic(LinkId(link)).clone()).unwrap_or_default();
+        Self { traffic, ..Self::new(url, node.members().own, options) }
     }
 
     pub(super) fn marking(self, mark: &'static str) -> Self {
@@ -83,7 +102,8 @@ impl Transport {
     /// Each request uses a new connection, because another node may have the address by then.
     pub(super) async fn report(&self, request: &ReportRequest, timeout: Duration) -> Option<NodeReport> {
         let client = self.builder(&self.options.tls.calls()).timeout(timeout).build().ok()?;
-        let wire = PeerConnection { client: &client, url: &self.url, progress: LastProgress::new() };
+        let wire =
+            PeerConnection { client: &client, url: &self.url, progress: LastProgress::new(), traffic: &self.traffic };
         let reply = self.calls.call(&wire, REPORT_CALL, report::encode_request(request).into()).await.ok()?;
         let report = report::decode_report(&reply.accepted().ok()?).ok()?;
         request.to.is_none_or(|to| to == report.node).then_some(report)
@@ -108,9 +128,23 @@ impl Transport {
         stall_timeout: Duration,
     ) -> Result<Vec<u8>, PushFailure> {
         let client = self.client()?;
-        let wire = PeerConnection { client: &client, url: &self.url, progress: LastProgress::new() };
+        let bytes = body.len();
+        let body = self.compressed(body).await;
+        let sent_bytes = body.len();
+        let wire =
+            PeerConnection { client: &client, url: &self.url, progress: LastProgress::new(), traffic: &self.traffic };
         let reply = wire.progress.or_stalled(stall_timeout, self.calls.call(&wire, path, body)).await;
+        self.compression.lock().note(bytes, sent_bytes, reply.as_ref().ok().and_then(|reply| reply.network_time));
         reply.and_then(PeerReply::accepted).inspect_err(|_| *self.client.lock() = None)
+    }
+
+    /// Only a successful push or chunk gets an offer, and other calls have transports of their own.
+    async fn compressed(&self, body: CallBody) -> CallBody {
+        if !self.options.compresses || !self.compression.lock().compresses(body.len()) {
+            return body;
+        }
+        let plain = body.clone();
+        tokio::task::spawn_blocking(move || compress(&plain)).await.ok().flatten().unwrap_or(body)
     }
 
     fn client(&self) -> Result<Client, PushFailure> {

@@ -85,12 +85,12 @@ fn costs(bench: &Bench) {
 }
 
 fn restores(bench: &Bench) {
-    let least = bench.size(100_000, 100);
+    let least = bench.size(30_000, 100);
     let archives = [("ten times the writes", 10 * least), ("these writes", least)].map(|(name, writes)| {
         let node = block_on(RedisNode::launched(bench.build().launch()));
         let archive = TempDir::new().unwrap();
         let follower = follow(bench, &node, archive.path());
-        let commands = format!("SET k{KEY} v; INCR total; LPUSH latest {KEY}; LTRIM latest 0 99");
+        let commands = format!("SET k{KEY} v; INCR total; LPUSH latest v; LTRIM latest 0 99");
         redis_target(name, &node).fill(&commands, writes).unwrap();
         until_archived(bench, &follower, archive.path());
         (name, (archive, usage::memory(follower.id()).unwrap().peak))

@@ -9,6 +9,7 @@ mod failover;
 mod forwarding;
 mod instructions;
 mod keys;
+mod links;
 mod reads;
 mod redis;
 mod replicas;
@@ -42,6 +43,8 @@ pub(crate) enum Scenario {
     Replicas,
     /// Three nodes that are 20 or 80 ms apart, with clients at each
     Distance,
+    /// The traffic between nodes, and a backlog on a narrow link
+    Links,
     /// Ordered databases: 20 ms apart beside Valkey, and without delay beside local ones
     Forwarding,
     /// A killed server and a partition, beside Valkey with Sentinel
@@ -64,7 +67,7 @@ impl Scenario {
     /// Returns the programs that must be in `PATH`.
     pub(crate) fn tools(self) -> &'static [&'static str] {
         match self {
-            Self::Reads | Self::Distance | Self::Keys | Self::Restarts | Self::Archive => &[],
+            Self::Reads | Self::Distance | Self::Links | Self::Keys | Self::Restarts | Self::Archive => &[],
             Self::Collections | Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
             Self::Redis => &[VALKEY, GENERATOR],
             Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
@@ -86,6 +89,7 @@ impl Scenario {
             Self::Writes => writes::run(bench),
             Self::Replicas => replicas::run(bench),
             Self::Distance => distance::run(bench),
+            Self::Links => links::run(bench),
             Self::Forwarding => forwarding::run(bench),
             Self::Failover => failover::run(bench),
             Self::Keys => keys::run(bench),

@@ -229,6 +229,7 @@ pub struct Replication {
     pub delivery_buffer_bytes: usize,
     /// How many bytes per second a state transfer may send to one peer; 0: no limit.
     pub state_bytes_per_second: u64,
+    pub compresses: bool,
     /// A peer's message is dropped if it is older than this when it arrives.
     pub max_message_age_ms: u64,
 }
@@ -418,5 +419,6 @@ fn take_replication(values: &mut MergedValues, memory: Memory) -> Replication {
         delivery_buffer_ops: values.limit("max_delivery_buffer_ops", 1..=100_000_000) as usize,
         delivery_buffer_bytes: memory.spare(values, "max_delivery_buffer_bytes", 1 << 20..=1 << 36),
         state_bytes_per_second: values.limit("state_max_bytes_per_second", 0..=1 << 40),
+        compresses: values.switch("peer_compression").unwrap_or_default(),
     }
 }

@@ -161,6 +161,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         "Memory limit for subscriptions and for messages that subscribers have not read",
     ),
     setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
+    setting("peer_compression", Some("1"), "0: this node never compresses what it sends to its peers"),
     setting("max_message_age_ms", Some("60000"), "A message of another node is dropped if it arrives later than this"),
     setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
     setting(

@@ -64,6 +64,7 @@ fn only_id_and_peers_are_required() {
         delivery_buffer_ops: 65_536,
         delivery_buffer_bytes: 64 << 20,
         state_bytes_per_second: 64 << 20,
+        compresses: true,
         max_message_age_ms: 60_000,
     };
     assert_eq!(config.replication, replication);

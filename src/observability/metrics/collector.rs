@@ -11,7 +11,7 @@ use causeway_node::{
 };
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::reports::Standing;
-use causeway_protocol::replica::{LinkView, OpRange, View};
+use causeway_protocol::replica::{LinkId, LinkView, OpRange, View};
 use causeway_storage::Damage;
 
 use super::scrape::Scrape;
@@ -36,10 +36,23 @@ impl NodeCollector {
         self.add_queues(&status, scrape);
         add_counters(&status, scrape);
         add_transfer("causeway_state_transfer_receiving", status.incoming, &[], scrape);
-        for ((link, peer), sending) in status.view.links.iter().zip(&self.metrics.peers).zip(&status.sending) {
+        for (index, (link, peer)) in status.view.links.iter().zip(&self.metrics.peers).enumerate() {
             let labels = [("peer", &*peer.label)];
             self.add_peer(&status.view, link, &labels, scrape);
-            add_transfer("causeway_state_transfer_sending", *sending, &labels, scrape);
+            add_transfer("causeway_state_transfer_sending", status.sending[index], &labels, scrape);
+            let traffic = self.node.contacts().traffic(LinkId(index));
+            scrape.counter(
+                "causeway_peer_sent_bytes_total",
+                "Bytes sent to the peer, after compression.",
+                &labels,
+                traffic.sent(),
+            );
+            scrape.counter(
+                "causeway_peer_received_bytes_total",
+                "Bytes received from the peer.",
+                &labels,
+                traffic.received(),
+            );
         }
     }
 

@@ -103,6 +103,11 @@ impl<'a> PeerHeader<'a> {
     }
 }
 
+/// Returns the node that a header names, without a check of its signature.
+pub fn claimed_sender(header: &str) -> Option<u32> {
+    header.split(' ').nth(1)?.parse().ok()
+}
+
 impl<'a> SignedHeader<'a> {
     fn parse(header: &'a str) -> Option<Self> {
         let (signed, mac) = header.rsplit_once(' ')?;

@@ -4,8 +4,8 @@
 //! all of them continue, and bytes that were sent before the cut arrive, too.
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -28,6 +28,19 @@ struct Traffic {
     bytes: AtomicUsize,
     held: AtomicUsize,
     writes: AtomicUsize,
+    /// When a narrow link has carried all bytes so far.
+    busy_until: Mutex<Option<Instant>>,
+}
+
+impl Traffic {
+    /// Returns how long bytes that need the link for `time` take, with their wait for earlier ones.
+    fn queue(&self, time: Duration) -> Duration {
+        let now = Instant::now();
+        let mut busy_until = self.busy_until.lock().unwrap();
+        let end = now.max(busy_until.unwrap_or(now)) + time;
+        *busy_until = Some(end);
+        end - now
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -40,6 +53,8 @@ struct State {
     breaks: u64,
     /// How long each byte takes.
     byte_time: Duration,
+    /// How long each byte keeps all connections waiting.
+    shared_byte_time: Duration,
 }
 
 impl Link {
@@ -101,6 +116,11 @@ impl Link {
     /// Lets each connection carry at most 10 MB/s.
     pub fn slow_down(&self) {
         self.state.send_modify(|state| state.byte_time = Duration::from_nanos(100));
+    }
+
+    /// Lets all connections together carry at most so many bits a second, each way.
+    pub fn narrow(&self, bits_per_second: u32) {
+        self.state.send_modify(|state| state.shared_byte_time = Duration::from_secs(8) / bits_per_second);
     }
 
     /// Changes the target of new connections. An old connection closes as soon as something is sent on it.
@@ -196,7 +216,8 @@ async fn carry(
             traffic.held.fetch_add(1, Ordering::Relaxed);
             let _ = gate.wait_for(|state| state.held_path.is_none()).await;
         }
-        let delay = gate.borrow().byte_time * bytes.len() as u32;
+        let State { byte_time, shared_byte_time, .. } = *gate.borrow();
+        let delay = byte_time * bytes.len() as u32 + traffic.queue(shared_byte_time * bytes.len() as u32);
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }

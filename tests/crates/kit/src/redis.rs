@@ -27,6 +27,7 @@ pub use self::readiness::*;
 pub use self::server::*;
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -123,10 +124,15 @@ pub async fn cluster(settings: &[(&str, &str)]) -> (Cluster, [u16; 3]) {
 
 /// Does the same, with changes to how each node is started.
 pub async fn cluster_with(change: impl Fn(u32, Launch) -> Launch) -> (Cluster, [u16; 3]) {
+    distant_cluster(Duration::ZERO, change).await
+}
+
+/// Does the same, with links that delay all bytes each way.
+pub async fn distant_cluster(delay: Duration, change: impl Fn(u32, Launch) -> Launch) -> (Cluster, [u16; 3]) {
     let ports = free_ports();
     let change =
         |id, launch| change(id, with_port(launch, ports[id as usize])).with("OTEL_SERVICE_NAME", &format!("node{id}"));
-    let cluster = Cluster::linked_with(change).await;
+    let cluster = Cluster::distant_with(delay, change).await;
     cluster.until_acknowledged().await;
     (cluster, ports)
 }

@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader};
 
+use serde_json::json;
+
 use crate::redis::client::Client;
 
 /// Flushes a prefix, like the object cache of WordPress.
@@ -33,4 +35,21 @@ pub fn read_long_array(client: &mut Client) -> usize {
         assert_eq!(length, format!("${}", lines.next().unwrap().len()));
     }
     count
+}
+
+/// Writes sessions as a web framework does: JSON with a few random fields, under random keys.
+pub fn write_sessions(client: &mut Client, count: usize) {
+    let session = |_| {
+        let user = fastrand::u32(..1_000_000);
+        let value = json!({
+            "cookie": {"originalMaxAge": 86_400_000, "secure": true, "httpOnly": true, "path": "/", "sameSite": "lax"},
+            "user": {"id": user, "email": format!("user{user}@example.com"), "roles": ["customer"], "locale": "en-US"},
+            "csrf": format!("{:032x}", fastrand::u128(..)),
+            "cart": [{"item": fastrand::u16(..), "count": fastrand::u8(1..5)}],
+        });
+        format!("SET session:{:032x} {value} EX 86400", fastrand::u128(..))
+    };
+    for _ in 0..count.div_ceil(100) {
+        client.call(&Vec::from_iter((0..100).map(session)).join("; "));
+    }
 }

@@ -1,0 +1,133 @@
+//! Compresses large pushes and chunks on links that are long or slow.
+//!
+//! A compressed body is one frame of Zstandard that states its unpacked size. No message begins like such a frame, so the signature
+//! of the body also covers that it is compressed.
+//!
+//! A receiver *offers* compression in each answer, with a header that says how long it has worked on the request. The rest of the
+//! exchange was the network's time, from which the sender learns whether compression pays.
+
+use std::io::Write;
+use std::time::Duration;
+
+use super::connection::CallBody;
+
+/// The header of an offer. Its value is in microseconds.
+pub(super) const OFFER: &str = "causeway-zstd";
+
+/// Smaller bodies take a few packets. A larger one would need much memory for its copy.
+const MIN_BYTES: usize = 16 << 10;
+pub(super) const MAX_BYTES: usize = 16 << 20;
+
+/// Higher levels save little of ops, and take much longer.
+const LEVEL: i32 = 1;
+const MAGIC: [u8; 4] = zstd::zstd_safe::MAGICNUMBER.to_le_bytes();
+
+/// A fast network carries a request and its answer within this time, plus the time of the bytes at this rate.
+const FAST_ROUND_TRIP: Duration = Duration::from_millis(5);
+const FAST_BYTES_PER_SECOND: f64 = 50e6;
+
+/// A link is long after so many slow exchanges in a row. Fewer may come from a busy processor.
+const LONG_AFTER: u32 = 4;
+/// A link is slow after so many slow exchanges of large bodies in a row.
+const SLOW_AFTER: u32 = 2;
+
+/// Decides for one peer.
+#[derive(Default)]
+pub(super) struct CompressionChoice {
+    is_offered: bool,
+    slow_exchanges: u32,
+    slow_large_exchanges: u32,
+}
+
+impl CompressionChoice {
+    pub(super) fn compresses(&self, bytes: usize) -> bool {
+        let pays = self.slow_exchanges >= LONG_AFTER || self.slow_large_exchanges >= SLOW_AFTER;
+        self.is_offered && pays && (MIN_BYTES..=MAX_BYTES).contains(&bytes)
+    }
+
+    /// Notes an exchange that has carried a body of `bytes` as `sent_bytes`. `network_time` is `None` after a failure, and without an offer.
+    pub(super) fn note(&mut self, bytes: usize, sent_bytes: usize, network_time: Option<Duration>) {
+        self.is_offered = network_time.is_some();
+        let Some(time) = network_time else { return };
+        let seconds_if_plain = time.as_secs_f64() * bytes as f64 / sent_bytes as f64;
+        let is_slow = seconds_if_plain > FAST_ROUND_TRIP.as_secs_f64() + bytes as f64 / FAST_BYTES_PER_SECOND;
+        let count = |in_a_row: u32| if is_slow { in_a_row.saturating_add(1) } else { 0 };
+        self.slow_exchanges = count(self.slow_exchanges);
+        if bytes >= MIN_BYTES {
+            self.slow_large_exchanges = count(self.slow_large_exchanges);
+        }
+    }
+}
+
+/// Returns `None` unless the body shrinks by an eighth. Zstandard passes over random bytes at gigabytes a second.
+pub(super) fn compress(body: &CallBody) -> Option<CallBody> {
+    let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
+    encoder.set_pledged_src_size(Some(body.len() as u64)).ok()?;
+    body.0.iter().try_for_each(|part| encoder.write_all(part)).ok()?;
+    let compressed = encoder.finish().ok()?;
+    (compressed.len() <= body.len() - body.len() / 8).then(|| compressed.into())
+}
+
+/// Returns the size that a compressed body states, or the greatest size if it states none. Returns `None` for a plain body.
+pub(super) fn unpacked_size(body: &[u8]) -> Option<usize> {
+    let stated = || zstd::zstd_safe::get_frame_content_size(body).ok()??.try_into().ok();
+    body.starts_with(&MAGIC).then(|| stated().unwrap_or(usize::MAX))
+}
+
+/// Fails as soon as the body exceeds `size`.
+pub(super) fn unpack(body: &[u8], size: usize) -> std::io::Result<Vec<u8>> {
+    zstd::bulk::decompress(body, size)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn ms(millis: u64) -> Option<Duration> {
+        Some(Duration::from_millis(millis))
+    }
+
+    #[test]
+    fn long_link_compresses_large_bodies_while_the_peer_offers_it() {
+        let mut choice = CompressionChoice::default();
+        for time in [40, 40, 40, 5, 6, 6, 6, 6] {
+            assert!(!choice.compresses(MIB));
+            choice.note(100, 100, ms(time));
+        }
+        assert_eq!(
+            [MIN_BYTES - 1, MIN_BYTES, MAX_BYTES, MAX_BYTES + 1].map(|bytes| choice.compresses(bytes)),
+            [false, true, true, false]
+        );
+        choice.note(MIB, 100, None);
+        assert!(!choice.compresses(MIB));
+        choice.note(100, 100, ms(40));
+        assert!(choice.compresses(MIB));
+    }
+
+    #[test]
+    fn short_link_compresses_for_as_long_as_it_is_slow() {
+        let mut choice = CompressionChoice::default();
+        for (sent, time, compresses) in
+            [(MIB, 25, false), (MIB, 27, false), (MIB, 27, true), (MIB / 10, 3, true), (MIB / 10, 2, false)]
+        {
+            choice.note(MIB, sent, ms(time));
+            choice.note(100, 100, ms(1));
+            assert_eq!(choice.compresses(MIB), compresses, "{sent} bytes in {time} ms");
+        }
+    }
+
+    #[test]
+    fn only_a_body_that_shrinks_is_compressed() {
+        let random = Vec::from_iter((0..MIB / 8).flat_map(|_| crate::calls::unique_number().to_le_bytes()));
+        let with_zeros = |zeros| CallBody(vec![random.clone().into(), vec![0; zeros].into()]);
+        assert!(compress(&with_zeros(MIB / 10)).is_none());
+        let body = with_zeros(MIB / 5);
+        let compressed = compress(&body).unwrap().0.concat();
+        assert_eq!(unpack(&compressed, unpacked_size(&compressed).unwrap()).unwrap(), body.0.concat());
+        assert!(unpack(&compressed, body.len() - 1).is_err());
+    }
+}
