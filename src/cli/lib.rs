@@ -191,7 +191,7 @@ pub enum CliCommand {
     /// Either side can be Redis, Valkey or a node. Each key replaces the target's key of that name, so the command can be
     /// repeated. It prints a line for each key that it leaves out.
     #[command(
-        after_help = "Exit codes: 0 copied, 1 something was left out or the selection looks mistaken, 2 wrong command line, 3 no answer or a refusal"
+        after_help = "Exit codes: 0 copied, 1 something was left out or still being written, or the selection looks mistaken, 2 wrong command line, 3 no answer or a refusal"
     )]
     Copy(copy::CopyArgs),
     /// Writes a folder for each host of a cluster, with TLS and a first token; adds, removes and replaces hosts

@@ -14,6 +14,7 @@ mod costs;
 mod events;
 mod examples;
 mod faults;
+mod follow;
 mod forwarding;
 mod http;
 mod hyperloglogs;

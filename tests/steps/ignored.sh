@@ -12,6 +12,7 @@ own_steps=$(IFS='|' && echo "${tests_of[*]}")
 long_removals='test(/^redis::removals::.*::long_/)'
 long_caches='test(/^redis::caches::.*::long_/)'
 long_cliffs='test(/^redis::cliffs::.*long_/)'
+long_moves='test(/^redis::copy::.*::long_/)'
 endurance='test(/::endurance_/)'
 checker_speed='(package(causeway-checker) & test(/^speed::/))'
 

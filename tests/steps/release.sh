@@ -7,7 +7,7 @@
 # they compute, so the other steps run beside them. The first series locks the directory of the tests' build, so it starts while the
 # static binary is built, when no other step needs that directory.
 release_steps=(
-  tools build 'docs client planted small_models install&' conformance 'benches upgrade cliffs static removals caches openapi&'
+  tools build 'docs client planted small_models install&' conformance 'benches upgrade cliffs static removals caches moves openapi&'
   readme compose swarm dockerfile licences kubernetes images artefacts metrics generated console redis pods
 )
 
@@ -85,7 +85,7 @@ install_and_check() { # install_and_check OPTION...: options of `cargo install`
 
 # All tests without a step of their own, also the ignored ones: kills, floods, disk faults, wrong clocks, Redis.
 step_static() {
-  local others="$own_steps | $long_removals | $long_caches | $long_cliffs | $endurance | $checker_speed"
+  local others="$own_steps | $long_removals | $long_caches | $long_cliffs | $long_moves | $endurance | $checker_speed"
   need_static_binary
   need_nextest
   need_build
@@ -226,6 +226,12 @@ step_caches() {
   need_static_binary
   PATH=$PATH:$(tests/tools/valkey)
   run_ignored "$long_caches" --success-output final
+}
+
+step_moves() {
+  need_static_binary
+  PATH=$PATH:$(tests/tools/valkey)
+  run_ignored "$long_moves" --test-threads 1 --success-output final
 }
 
 step_cliffs() {

@@ -13,8 +13,10 @@ use crate::failure::CliError;
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 6379;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct ServerAddress {
+    /// `FROM` or `TO`.
+    pub(super) argument: &'static str,
     /// A name or an IP address, without brackets.
     pub(super) host: String,
     pub(super) port: u16,
@@ -29,7 +31,7 @@ pub(super) struct ServerAddress {
 impl ServerAddress {
     /// `argument` is the name of the URL in messages. The files override the URL.
     pub(super) fn parse(
-        argument: &str,
+        argument: &'static str,
         url: &str,
         password_file: Option<&Path>,
         ca_file: Option<&Path>,
@@ -43,6 +45,7 @@ impl ServerAddress {
                  rediss://; in a password, write ? as %3F)"
             )),
         })?;
+        address.argument = argument;
         address.ca_file = ca_file.map(Path::to_owned).or(address.ca_file);
         if address.ca_file.is_some() && !address.is_tls {
             return Err(CliError::Usage(format!("{address} has a file of authorities, but no TLS: use rediss://")));

@@ -1,5 +1,5 @@
 //! A client of RESP2 that sends pipelines. Libraries hold each reply in memory, whatever its size; this one skips what
-//! exceeds a budget.
+//! exceeds a budget. Of RESP3, it reads what `HELLO` and `CLIENT TRACKING` send.
 
 use std::io;
 use std::time::Duration;
@@ -129,6 +129,11 @@ impl RedisClient {
         Ok(replies.into_iter().map(|reply| flatten(reply).or_else(elsewhere)).collect())
     }
 
+    /// Returns a further reply or a push of the server.
+    pub(super) async fn receive(&mut self) -> Result<Reply, CliError> {
+        Ok(self.call(Commands { bytes: Vec::new(), count: 1 }).await?.remove(0))
+    }
+
     /// Returns one reply for each command.
     pub(super) async fn call(&mut self, commands: Commands) -> Result<Vec<Reply>, CliError> {
         self.call_within(commands, REPLY_BYTES).await
@@ -214,8 +219,9 @@ async fn read_reply(reader: &mut (impl AsyncBufReadExt + Unpin), room: usize) ->
         bytes += ITEM_BYTES;
         let item = match kind {
             b'$' | b'*' if text == b"-1" => ReplyItem::Null,
-            b'*' => {
-                let length = length()? as usize;
+            b'_' => ReplyItem::Null,
+            b'*' | b'>' | b'~' | b'%' => {
+                let length = length()? as usize * if *kind == b'%' { 2 } else { 1 };
                 missing = missing.saturating_add(length);
                 ReplyItem::Array(length)
             }

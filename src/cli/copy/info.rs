@@ -32,6 +32,15 @@ impl ServerInfo {
         self.get("evicted_keys").filter(|_| !self.has("maxmemory_policy", "noeviction"))?.parse().ok()
     }
 
+    /// Returns how many peers a node has. Another server has none.
+    pub(super) fn peers(&self) -> usize {
+        pairs(self.get("causeway_peers").unwrap_or_default()).count()
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        self.get(name)?.parse().ok()
+    }
+
     pub(super) fn is_node(&self) -> bool {
         self.has("server_name", "causeway")
     }

@@ -5,6 +5,7 @@
 
 mod address;
 mod connection;
+mod follow;
 mod info;
 mod login;
 mod nested;
@@ -21,6 +22,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytesize::ByteSize;
 use causeway_net::security::tls::CertifiedIdentity;
 use clap::Args;
 
@@ -49,6 +51,15 @@ pub struct CopyArgs {
     /// Copies only the keys that match this pattern of Redis, such as 'cart:*:items'
     #[arg(long)]
     pattern: Option<OsString>,
+    /// Keeps the target current until Ctrl-C or SIGTERM, and then copies what is left
+    #[arg(long, conflicts_with = "pattern")]
+    follow: bool,
+    /// Follows although the target has keys in these databases, or with this prefix. Deletes those that the source lacks
+    #[arg(long, requires = "follow")]
+    take_over: bool,
+    /// The memory for the names of changed keys; with more changes, the command compares all keys again
+    #[arg(long, value_name = "SIZE", default_value = "128MiB", requires = "follow")]
+    max_behind: ByteSize,
     /// A file with the password of the source, which keeps it out of the list of processes [default: CAUSEWAY_TOKEN or
     /// CAUSEWAY_TOKEN_FILE, if the server demands a password]
     #[arg(long, value_name = "FILE")]
@@ -83,28 +94,61 @@ struct CopyPlan {
     target_is_node: bool,
 }
 
-pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
-    let from =
-        ServerAddress::parse("FROM", &copy.from, copy.from_password_file.as_deref(), copy.from_ca_file.as_deref())?;
-    let to = ServerAddress::parse("TO", &copy.to, copy.to_password_file.as_deref(), copy.to_ca_file.as_deref())?;
-    if from.database.is_none() && to.database.is_some() {
-        return Err(CliError::Usage("TO names a database, so FROM must name one, too".to_owned()));
+/// What the command line asks for.
+struct CopyJob {
+    from: ServerAddress,
+    to: ServerAddress,
+    tls: SharedTls,
+    selection: Option<KeySelection>,
+}
+
+/// Both sides, and what they have said of themselves.
+struct CopyServers {
+    source: CopySide,
+    target: CopySide,
+    source_info: ServerInfo,
+    target_info: ServerInfo,
+    relation: ServerRelation,
+}
+
+impl CopyJob {
+    fn of(copy: &CopyArgs) -> Result<Self, CliError> {
+        let from =
+            ServerAddress::parse("FROM", &copy.from, copy.from_password_file.as_deref(), copy.from_ca_file.as_deref())?;
+        let to = ServerAddress::parse("TO", &copy.to, copy.to_password_file.as_deref(), copy.to_ca_file.as_deref())?;
+        if from.database.is_none() && to.database.is_some() {
+            return Err(CliError::Usage("TO names a database, so FROM must name one, too".to_owned()));
+        }
+        let selection = KeySelection::of(copy.prefix.as_ref(), copy.pattern.as_ref())?;
+        let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
+        Ok(Self { from, to, selection, tls: SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) } })
     }
-    let selection = KeySelection::of(copy.prefix.as_ref(), copy.pattern.as_ref())?;
-    let key_pattern = selection.as_ref().map(KeySelection::pattern);
-    let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
-    let tls = SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) };
-    let source_database = from.database;
-    let target_database = to.database;
-    let mut source = CopySide::connect(from, tls.clone()).await?;
-    let mut target = CopySide::connect(to, tls).await?;
-    let source_info = ServerInfo::of(&mut source).await?;
-    let target_info = ServerInfo::of(&mut target).await?;
-    refuse_sentinel("FROM", &source_info)?;
-    refuse_sentinel("TO", &target_info)?;
-    let changes_database = target_database.is_some() && target_database != source_database;
-    let relation =
-        if changes_database { ServerRelation::Unrelated } else { ServerRelation::of(&source_info, &target_info) };
+
+    fn key_pattern(&self) -> Option<Vec<u8>> {
+        self.selection.as_ref().map(KeySelection::pattern)
+    }
+
+    async fn connect(&self) -> Result<CopyServers, CliError> {
+        let mut source = CopySide::connect(self.from.clone(), self.tls.clone()).await?;
+        let mut target = CopySide::connect(self.to.clone(), self.tls.clone()).await?;
+        let source_info = ServerInfo::of(&mut source).await?;
+        let target_info = ServerInfo::of(&mut target).await?;
+        refuse_sentinel("FROM", &source_info)?;
+        refuse_sentinel("TO", &target_info)?;
+        let changes_database = self.to.database.is_some() && self.to.database != self.from.database;
+        let relation =
+            if changes_database { ServerRelation::Unrelated } else { ServerRelation::of(&source_info, &target_info) };
+        Ok(CopyServers { source, target, source_info, target_info, relation })
+    }
+}
+
+pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
+    let job = CopyJob::of(copy)?;
+    if copy.follow {
+        return follow::run(&job, copy).await;
+    }
+    let CopyServers { mut source, mut target, source_info, target_info, relation } = job.connect().await?;
+    let key_pattern = job.key_pattern();
     if source_info.has("cluster_enabled", "1") {
         source::note_other_masters(&mut source).await?;
     }
@@ -112,17 +156,18 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
         source::warn_of_differences(&mut source, &source_info, &mut target).await?;
     }
 
-    let databases = source::databases(&mut source, &source_info, source_database).await?;
+    let databases = source::databases(&mut source, &source_info, job.from.database).await?;
     let expected: Option<u64> = databases.iter().map(|database| database.keys).sum();
     let progress = Progress::new(expected.filter(|_| key_pattern.is_none()));
     let mut transfer = Transfer::new(source, &source_info, target, progress).await?;
-    let plan = CopyPlan { target_database, key_pattern, relation, target_is_node: target_info.is_node() };
+    let plan =
+        CopyPlan { target_database: job.to.database, key_pattern, relation, target_is_node: target_info.is_node() };
     copy_databases(&mut transfer, databases, plan).await?;
     let final_info = ServerInfo::of(&mut transfer.source).await?;
     if let Some(why) = source::staleness(&source_info).or_else(|| source::staleness(&final_info)) {
         transfer.progress.leave_out("any writes that FROM has missed", why)?;
     }
-    let unmatched = selection.filter(|_| !transfer.progress.has_met_keys());
+    let unmatched = job.selection.filter(|_| !transfer.progress.has_met_keys());
     transfer.progress.finish()?;
     unmatched.map_or(Ok(()), |selection| selection.report_no_match())
 }
@@ -152,9 +197,7 @@ async fn copy_databases(transfer: &mut Transfer, databases: Vec<Database>, plan:
             let after = ServerInfo::of(&mut transfer.target).await?.evicted_keys();
             transfer.progress.count_evicted(after.unwrap_or(0).saturating_sub(before));
         }
-        if with_field_expiry > 0 {
-            let what = format!("the expiries of single fields in database {index}");
-            let why = format!("copied {} without them", counted(with_field_expiry, "key"));
+        if let Some((what, why)) = source::field_expiries(index, with_field_expiry) {
             transfer.progress.leave_out(&what, &why)?;
         }
     }

@@ -93,11 +93,32 @@ pub(super) fn take_cursor(words: &mut Vec<Vec<u8>>) -> Result<Option<u64>, Strin
     Ok(Some(cursor.ok_or("the reply of a scan has no cursor")?).filter(|cursor| *cursor != 0))
 }
 
+pub(super) fn hash_words<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    for word in words {
+        hasher.update(&word.len().to_le_bytes()).update(word);
+    }
+    u128::from_le_bytes(*hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
 pub(super) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
     str::from_utf8(word).ok()?.parse().ok()
 }
 
 impl Page {
+    /// Returns a hash that is equal at all servers. `request` is that of this page. The hashes of a key's pages add up, wherever these end.
+    pub(super) fn hash(&self, request: PageRequest) -> u128 {
+        let hash_of = |(index, element): (u64, &[Vec<u8>])| match (self.key_type, element) {
+            // Servers spell scores differently.
+            (KeyType::SortedSet, [score, member]) => {
+                hash_words([&(number::<f64>(score).unwrap_or(f64::NAN) + 0.0).to_le_bytes()[..], member])
+            }
+            (KeyType::List, [item]) => hash_words([&request.position.wrapping_add(index).to_le_bytes()[..], item]),
+            _ => hash_words(element.iter().map(Vec::as_slice)),
+        };
+        (0..).zip(self.words.chunks(self.key_type.writer().1)).map(hash_of).fold(0, u128::wrapping_add)
+    }
+
     /// Splits the elements into parts that fit one transaction each.
     pub(super) fn parts(&self) -> Vec<&[Vec<u8>]> {
         let step = self.key_type.writer().1;

@@ -39,6 +39,13 @@ impl Progress {
         }
     }
 
+    /// Returns a progress that draws no bar.
+    pub(super) fn hidden() -> Self {
+        let mut progress = Self::new(None);
+        progress.is_terminal = false;
+        progress
+    }
+
     pub(super) fn count_key(&mut self, is_copied: bool) {
         self.visited += 1;
         self.copied += u64::from(is_copied);

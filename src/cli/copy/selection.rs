@@ -27,7 +27,7 @@ impl KeySelection {
         Ok(selection)
     }
 
-    fn text(&self) -> &[u8] {
+    pub(super) fn text(&self) -> &[u8] {
         let (Self::Prefix(text) | Self::Pattern(text)) = self;
         text
     }

@@ -130,7 +130,7 @@ pub(super) async fn check(
         ServerRelation::Unrelated => (0, 1_000, 500),
     };
     let probes = if target_is_node { 1 } else { PROXY_PROBES };
-    let keys = Vec::from_iter((0..probes).map(|_| format!("causeway-copy-{:032x}", fastrand::u128(..))));
+    let keys = Vec::from_iter((0..probes).map(|_| probe_key()));
     write_each(target, &keys, b"SET", &[b"", b"EX", b"60"]).await?;
     let wait = target.try_command(&[b"WAIT", replicas.to_string().as_bytes(), wait_ms.to_string().as_bytes()]).await?;
     if wait.is_err() {
@@ -150,6 +150,11 @@ pub(super) async fn check(
         )));
     }
     Ok(())
+}
+
+/// Returns a key that no client has.
+pub(super) fn probe_key() -> String {
+    format!("causeway-copy-{:032x}", fastrand::u128(..))
 }
 
 fn for_each(keys: &[String], command: &[u8], options: &[&[u8]]) -> Commands {

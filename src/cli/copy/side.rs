@@ -1,6 +1,7 @@
 //! One side of a copy: its connection, and the commands that a hosted server or a proxy may lack.
 
 use std::ops::{Deref, DerefMut};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::address::ServerAddress;
 use super::connection::{RedisClient, Reply};
@@ -12,12 +13,35 @@ pub(super) struct CopySide {
     tls: SharedTls,
     client: RedisClient,
     database: u64,
+    /// Whether the server has `PEXPIRETIME`, which came with Redis 7.0.
+    pub(super) tells_expiry_time: bool,
 }
 
 impl CopySide {
     pub(super) async fn connect(address: ServerAddress, tls: SharedTls) -> Result<Self, CliError> {
         let client = login::connect(&address, &tls).await?;
-        Ok(Self { address, tls, client, database: 0 })
+        let mut side = Self { address, tls, client, database: 0, tells_expiry_time: false };
+        side.tells_expiry_time = side.try_command(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
+        Ok(side)
+    }
+
+    /// Opens a further connection to the server.
+    pub(super) async fn another_client(&self) -> Result<RedisClient, CliError> {
+        login::connect(&self.address, &self.tls).await
+    }
+
+    /// Returns `FROM` or `TO`.
+    pub(super) fn name(&self) -> &'static str {
+        self.address.argument
+    }
+
+    pub(super) fn expiry_command(&self) -> &'static [u8] {
+        if self.tells_expiry_time { b"PEXPIRETIME" } else { b"PTTL" }
+    }
+
+    /// Takes the reply of [`Self::expiry_command`], and returns Unix milliseconds.
+    pub(super) fn expiry_time(&self, reply: i64) -> Option<u64> {
+        Some(u64::try_from(reply).ok()? + if self.tells_expiry_time { 0 } else { now_ms() })
     }
 
     pub(super) fn database(&self) -> u64 {
@@ -29,7 +53,7 @@ impl CopySide {
         if let Ok(reply) = self.client.probe(words).await {
             return Ok(reply);
         }
-        self.client = login::connect(&self.address, &self.tls).await?;
+        self.client = self.another_client().await?;
         if self.database != 0 {
             self.client.require(&[b"SELECT", self.database.to_string().as_bytes()]).await?;
         }
@@ -53,6 +77,10 @@ impl CopySide {
         }
         self.client.require(&[b"EXEC"]).await.map(|_| true)
     }
+}
+
+pub(super) fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
 impl Deref for CopySide {

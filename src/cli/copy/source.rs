@@ -7,7 +7,7 @@ use super::info::{ServerInfo, pairs};
 use super::pages::number;
 use super::side::CopySide;
 use crate::failure::CliError;
-use crate::output::{self, shown};
+use crate::output::{self, counted, shown};
 
 /// No Redis has a database with this number.
 const NO_DATABASE: u64 = i32::MAX as u64;
@@ -25,7 +25,7 @@ pub(super) struct Database {
     pub(super) with_field_expiry: u64,
 }
 
-/// Returns the databases that have keys: of all, or of the one that the URL names.
+/// Returns the databases that have keys: of all, or of the one that the URL names. It also works for a target.
 pub(super) async fn databases(
     source: &mut CopySide,
     info: &ServerInfo,
@@ -57,6 +57,12 @@ pub(super) async fn databases(
     Ok(found)
 }
 
+/// Returns what is left out of so many hashes whose fields have expiries, and why.
+pub(super) fn field_expiries(database: u64, hashes: u64) -> Option<(String, String)> {
+    let what = format!("the expiries of single fields in database {database}");
+    (hashes > 0).then(|| (what, format!("copied {} without them", counted(hashes, "key"))))
+}
+
 /// Reads lines such as `db0:keys=7,expires=0,avg_ttl=0`.
 fn listed(info: &ServerInfo) -> Vec<Database> {
     let database = |(name, value): (&str, &str)| {
@@ -71,16 +77,20 @@ fn listed(info: &ServerInfo) -> Vec<Database> {
 
 async fn has_database(source: &mut CopySide, index: u64) -> Result<bool, CliError> {
     match source.select(index).await? {
-        Err(why) if why.starts_with("NOPERM") => {
-            Err(CliError::Failed(format!("can't list the databases of FROM, so name one, such as /0: {why}")))
-        }
+        Err(why) if why.starts_with("NOPERM") => Err(CliError::Failed(format!(
+            "can't list the databases of {}, so name one, such as /0: {why}",
+            source.name()
+        ))),
         reply => Ok(reply.is_ok()),
     }
 }
 
 /// Returns the database unless it is empty. A scan decides that, because some servers only estimate `DBSIZE`.
 async fn inspect(source: &mut CopySide, index: u64) -> Result<Option<Database>, CliError> {
-    source.select(index).await?.map_err(|why| CliError::Failed(format!("FROM refuses database {index}: {why}")))?;
+    source
+        .select(index)
+        .await?
+        .map_err(|why| CliError::Failed(format!("{} refuses database {index}: {why}", source.name())))?;
     let keys = source.try_command(&[b"DBSIZE"]).await?.ok().and_then(|reply| number(&reply.concat()));
     let is_empty = keys.unwrap_or(0) == 0 && first_page(source).await? == [b"0"];
     Ok((!is_empty).then_some(Database { index, keys, with_field_expiry: 0 }))
@@ -89,7 +99,7 @@ async fn inspect(source: &mut CopySide, index: u64) -> Result<Option<Database>, 
 async fn first_page(source: &mut CopySide) -> Result<Vec<Vec<u8>>, CliError> {
     let remedy = "if it is a proxy, copy from each server behind it";
     let reply = source.try_command(&[b"SCAN", b"0"]).await?;
-    reply.map_err(|why| CliError::Failed(format!("can't list the keys of FROM: {why}; {remedy}")))
+    reply.map_err(|why| CliError::Failed(format!("can't list the keys of {}: {why}; {remedy}", source.name())))
 }
 
 /// Returns why the source may lack writes that its master or its peers have, with the remedy.

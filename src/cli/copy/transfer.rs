@@ -4,7 +4,7 @@
 //! transaction. Every other key is copied alone, page by page. Batches and pages grow while their replies are small, and
 //! shrink otherwise, so that the source does not hold much for this client either.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use super::connection::{Commands, REPLY_BYTES, Reply};
 use super::info::ServerInfo;
@@ -14,12 +14,15 @@ use super::side::CopySide;
 use crate::failure::CliError;
 use crate::output::{escaped_bytes, shown_bytes};
 
-const FIRST_BATCH_KEYS: usize = 16;
+pub(super) const FIRST_BATCH_KEYS: usize = 16;
 pub(super) const FIRST_PAGE_ELEMENTS: usize = 256;
 /// The most keys or elements that one scan asks for.
 pub(super) const MAX_SCAN_COUNT: usize = 2_048;
 /// The budget for a single element: a field and a value of the greatest size that Redis allows.
 pub(super) const ELEMENT_REPLY_BYTES: usize = (1 << 30) + REPLY_BYTES;
+
+/// A key is *large* if it has more bytes, or is copied alone.
+const LARGE_BYTES: usize = 64 << 10;
 
 /// Why a key is left out, if it is.
 pub(super) type KeyOutcome<T> = Result<T, String>;
@@ -29,10 +32,77 @@ pub(super) struct Transfer {
     pub(super) target: CopySide,
     pub(super) progress: Progress,
     pub(super) source_is_node: bool,
-    /// Whether the source has `PEXPIRETIME`, which came with Redis 7.0.
-    tells_expiry_time: bool,
     /// Whether the target has `MULTI`, which a proxy may lack.
     has_transactions: bool,
+}
+
+/// What the copy of a key has done.
+pub(super) struct CopiedKey<'a> {
+    pub(super) key: &'a [u8],
+    /// Whether the source has the key.
+    pub(super) outcome: KeyOutcome<bool>,
+    /// How long the key took, if it is large.
+    pub(super) took: Option<Duration>,
+    /// The groups of a stream that will skip entries at the target.
+    pub(super) skipping_groups: Vec<Vec<u8>>,
+}
+
+impl<'a> CopiedKey<'a> {
+    pub(super) fn new(key: &'a [u8], outcome: KeyOutcome<bool>) -> Self {
+        Self { key, outcome, took: None, skipping_groups: Vec::new() }
+    }
+
+    /// Returns what is left out, and why.
+    pub(super) fn omissions(&self, database: u64) -> Vec<(String, String)> {
+        let of_group = |group: &Vec<u8>| {
+            let what =
+                format!("deliveries to the group '{}' of {}", escaped_bytes(group), key_name(self.key, database));
+            (what, "its lag suggests unread entries below its last delivered id".to_owned())
+        };
+        let of_key = self.outcome.clone().err().map(|why| (key_name(self.key, database), why));
+        self.skipping_groups.iter().map(of_group).chain(of_key).collect()
+    }
+}
+
+pub(super) fn key_name(key: &[u8], database: u64) -> String {
+    format!("'{}' in database {database}", escaped_bytes(key))
+}
+
+/// A walk over the keys of a database.
+pub(super) struct KeyScan {
+    cursor: Option<u64>,
+    count: usize,
+}
+
+impl KeyScan {
+    pub(super) const START: Self = Self { cursor: Some(0), count: FIRST_BATCH_KEYS };
+
+    /// Returns the next batch of the selected database, which may be empty.
+    pub(super) async fn next(
+        &mut self,
+        side: &mut CopySide,
+        pattern: Option<&[u8]>,
+    ) -> Result<Option<Vec<Vec<u8>>>, CliError> {
+        while let Some(cursor) = self.cursor {
+            let [cursor, wanted] = [cursor, self.count as u64].map(|number| number.to_string().into_bytes());
+            let mut scan: Vec<&[u8]> = vec![b"SCAN", &cursor, b"COUNT", &wanted];
+            scan.extend(pattern.into_iter().flat_map(|pattern| [b"MATCH", pattern]));
+            match side.ask(&scan).await? {
+                Ok(mut keys) => {
+                    self.cursor = take_cursor(&mut keys).map_err(CliError::Failed)?;
+                    return Ok(Some(keys));
+                }
+                Err(why) if self.count == 1 => return Err(CliError::Failed(format!("SCAN failed: {why}"))),
+                Err(_) => self.count /= 2,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adapts the next batch to the size that the last one has needed.
+    pub(super) fn resize(&mut self, bytes: usize) {
+        self.count = resized(self.count, bytes).min(MAX_SCAN_COUNT);
+    }
 }
 
 /// A page with the key's expiry in Unix milliseconds.
@@ -40,15 +110,14 @@ type TimedPage = (Page, Option<u64>);
 
 impl Transfer {
     pub(super) async fn new(
-        mut source: CopySide,
+        source: CopySide,
         source_info: &ServerInfo,
         mut target: CopySide,
         progress: Progress,
     ) -> Result<Self, CliError> {
-        let tells_expiry_time = source.try_command(&[b"PEXPIRETIME", b"any"]).await?.is_ok();
         let has_transactions = target.has_transactions().await?;
         let source_is_node = source_info.is_node();
-        Ok(Self { source, target, progress, source_is_node, tells_expiry_time, has_transactions })
+        Ok(Self { source, target, progress, source_is_node, has_transactions })
     }
 
     /// Chooses the databases. The inner error is the refusal of either side.
@@ -59,28 +128,27 @@ impl Transfer {
 
     /// Copies the keys that match the pattern, or all.
     pub(super) async fn copy_database(&mut self, pattern: Option<&[u8]>) -> Result<(), CliError> {
-        let mut next = Some(0);
-        let mut count = FIRST_BATCH_KEYS;
-        while let Some(cursor) = next {
-            let [cursor, wanted] = [cursor, count as u64].map(|number| number.to_string().into_bytes());
-            let mut scan: Vec<&[u8]> = vec![b"SCAN", &cursor, b"COUNT", &wanted];
-            scan.extend(pattern.into_iter().flat_map(|pattern| [b"MATCH", pattern]));
-            let mut keys = match self.source.ask(&scan).await? {
-                Ok(keys) => keys,
-                Err(why) if count == 1 => return Err(CliError::Failed(format!("SCAN failed: {why}"))),
-                Err(_) => {
-                    count /= 2;
-                    continue;
-                }
-            };
-            next = take_cursor(&mut keys).map_err(CliError::Failed)?;
-            count = resized(count, self.copy_batch(&keys).await?).min(MAX_SCAN_COUNT);
+        let mut scan = KeyScan::START;
+        while let Some(keys) = scan.next(&mut self.source, pattern).await? {
+            let mut copied = Vec::new();
+            scan.resize(self.copy_batch(&keys, &mut copied).await?);
+            for key in copied {
+                self.progress.count_key(key.outcome == Ok(true));
+                key.omissions(self.source.database())
+                    .iter()
+                    .try_for_each(|(what, why)| self.progress.leave_out(what, why))?;
+            }
         }
         Ok(())
     }
 
-    /// Returns the size of the first pages.
-    async fn copy_batch(&mut self, keys: &[Vec<u8>]) -> Result<usize, CliError> {
+    /// Adds each key to `copied`. Returns the size of the first pages.
+    pub(super) async fn copy_batch<'a>(
+        &mut self,
+        keys: &'a [Vec<u8>],
+        copied: &mut Vec<CopiedKey<'a>>,
+    ) -> Result<usize, CliError> {
+        let began = Instant::now();
         let (mut questions, mut reads, mut writes) = <(Commands, Commands, Commands)>::default();
         let mut requests = Vec::new();
         let mut written = Vec::new();
@@ -91,13 +159,13 @@ impl Transfer {
             if reply.as_ref().is_ok_and(|words| words == &[b"stream"]) {
                 match self.has_transactions {
                     true => streams.push(key.as_slice()),
-                    false => self.note(key, Err("a stream needs MULTI, which TO lacks".to_owned()))?,
+                    false => copied.push(CopiedKey::new(key, Err("a stream needs MULTI, which TO lacks".to_owned()))),
                 }
                 continue;
             }
             match first_request(reply) {
                 Ok(Some(request)) => requests.push((key, request)),
-                outcome => self.note(key, outcome.map(|_| false))?,
+                outcome => copied.push(CopiedKey::new(key, outcome.map(|_| false))),
             }
         }
         requests.iter().for_each(|(key, request)| self.push_read(key, *request, &mut reads));
@@ -109,21 +177,26 @@ impl Transfer {
                 && let (&[whole], None) = (&page.parts()[..], page.next)
             {
                 self.push_write(page.write(key, whole, true, end), &mut writes);
-                written.push((key, writes.count - before));
+                written.push((key, writes.count - before, whole.iter().map(Vec::len).sum::<usize>()));
             } else {
                 large.push(key);
             }
         }
         let bytes = self.source.reply_bytes;
         let mut replies = self.target.call(writes).await?.into_iter();
-        for (key, commands) in written {
-            self.note(key, first_error(replies.by_ref().take(commands)).map(|()| true))?;
+        for (key, commands, size) in written {
+            let took = (size > LARGE_BYTES).then(|| began.elapsed().mul_f64(size as f64 / bytes as f64));
+            copied.push(CopiedKey {
+                took,
+                ..CopiedKey::new(key, first_error(replies.by_ref().take(commands)).map(|()| true))
+            });
         }
         for key in large {
+            let began = Instant::now();
             let outcome = self.copy_alone(key).await?;
-            self.note(key, outcome)?;
+            copied.push(CopiedKey { took: Some(began.elapsed()), ..CopiedKey::new(key, outcome) });
         }
-        Ok(bytes + self.copy_streams(&streams).await?)
+        Ok(bytes + self.copy_streams(&streams, copied).await?)
     }
 
     /// Returns whether the key existed. If the target got only a part of the key, it is deleted there.
@@ -165,10 +238,7 @@ impl Transfer {
                 *has_written = true;
             }
             let Some(position) = page.next else { return Ok(Ok(*has_written)) };
-            // A server walks to each page of a list from one of its ends, so these pages should be few.
-            let most = if request.key_type == KeyType::List { usize::MAX } else { MAX_SCAN_COUNT };
-            let count = resized(request.count, self.source.reply_bytes).min(most);
-            request = PageRequest { position, count, ..request };
+            request = next_request(request, position, self.source.reply_bytes);
             self.progress.show();
         }
     }
@@ -176,21 +246,11 @@ impl Transfer {
     /// Adds two commands. The expiry is read last, so that it also tells whether the key has gone meanwhile.
     fn push_read(&self, key: &[u8], request: PageRequest, commands: &mut Commands) {
         request.push(key, commands);
-        commands.push(&[self.expiry_command(), key]);
+        commands.push(&[self.source.expiry_command(), key]);
     }
 
     fn push_write(&self, write: Commands, commands: &mut Commands) {
         if self.has_transactions { commands.append_atomically(write) } else { commands.append(write) }
-    }
-
-    pub(super) fn expiry_command(&self) -> &'static [u8] {
-        if self.tells_expiry_time { b"PEXPIRETIME" } else { b"PTTL" }
-    }
-
-    /// Takes the reply of [`Self::expiry_command`], and returns Unix milliseconds.
-    pub(super) fn expiry_time(&self, reply: i64) -> Option<u64> {
-        let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        Some(u64::try_from(reply).ok()? + if self.tells_expiry_time { 0 } else { now_ms() })
     }
 
     /// Takes the two replies of a read. Returns `None` if the key has gone.
@@ -203,19 +263,8 @@ impl Transfer {
         let page = request.page(words?)?;
         match number::<i64>(&expiry?.concat()).ok_or("the expiry is not a number")? {
             ..-1 => Ok(None),
-            ms => Ok(Some((page, self.expiry_time(ms)))),
+            ms => Ok(Some((page, self.source.expiry_time(ms)))),
         }
-    }
-
-    /// `outcome` tells whether the key existed.
-    pub(super) fn note(&mut self, key: &[u8], outcome: KeyOutcome<bool>) -> Result<(), CliError> {
-        self.progress.count_key(outcome == Ok(true));
-        let Err(why) = outcome else { return Ok(()) };
-        self.progress.leave_out(&self.key_name(key), &why)
-    }
-
-    pub(super) fn key_name(&self, key: &[u8]) -> String {
-        format!("'{}' in database {}", escaped_bytes(key), self.source.database())
     }
 }
 
@@ -227,6 +276,13 @@ fn first_request(reply: Reply) -> KeyOutcome<Option<PageRequest>> {
         None if name == b"none" => Ok(None),
         None => Err(format!("the type {} is not supported", shown_bytes(&name))),
     }
+}
+
+/// Returns the request for the page at a position, after a page of this size.
+pub(super) fn next_request(last: PageRequest, position: u64, bytes: usize) -> PageRequest {
+    // A server walks to each page of a list from one of its ends, so these pages should be few.
+    let most = if last.key_type == KeyType::List { usize::MAX } else { MAX_SCAN_COUNT };
+    PageRequest { position, count: resized(last.count, bytes).min(most), ..last }
 }
 
 /// Takes all replies.

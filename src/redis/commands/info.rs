@@ -133,6 +133,7 @@ fn membership(node: &NodeHandle, text: &mut InfoText) {
     text.field("causeway_boot", node.contacts().own_boot());
     text.field("causeway_peers", peers.join(","));
     text.field("causeway_sync", sync);
+    text.field("causeway_complete_ms", node.view().horizon.map_or(0, |horizon| horizon.all.0));
 }
 
 fn or_unknown(value: Option<impl Display>) -> String {

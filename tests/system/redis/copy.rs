@@ -1,13 +1,14 @@
 //! `causeway copy`, between nodes and a real Redis.
 
 mod dumps;
+mod follow;
 mod streams;
 
 use std::fs;
 use std::process::Command;
 
 use causeway_testkit::pages::lines_to_type;
-use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, until_info, url};
+use causeway_testkit::redis::copy::{assert_stale, copy, copy_with, end_following, follow, until_info, url};
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add};
 use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{BINARY, Client, EMPTY, LAYOUT, RealRedis, RedisNode, cluster};
@@ -172,20 +173,26 @@ async fn master_of_a_redis_cluster_is_a_source() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis-server 7.2, and util-linux's script"]
 async fn the_page_moves_a_redis_in_and_back() {
-    let (redis, (cluster, ports)) = (RealRedis::start(&DEBUG).await, layout_cluster().await);
+    let (redis, (_cluster, ports)) = (RealRedis::start(&DEBUG).await, layout_cluster().await);
     let (keys, program) = (fill(&mut redis.client()), causeway().get_program().to_str().unwrap().to_owned());
-    let (before, http) = (contents(&redis), cluster.launches.iter().map(|launch| launch.port.to_string()));
-    let nodes = http.collect::<Vec<_>>().join(",");
+    let before = contents(&redis);
     let mut screen = String::new();
     let headings = ["## Moving in", "## The way back", "## Only some keys"];
     for line in headings.into_iter().flat_map(|heading| lines_to_type(MOVING, heading)) {
         let word = |word: &str| match word {
             "causeway" => program.clone(),
-            "8000,8001,8002" => nodes.clone(),
             _ if word.ends_with("6379") => word.replace("6379", &redis.port.to_string()),
             _ => word.replace("6390", &ports[0].to_string()),
         };
         let line = line.split_whitespace().map(word).collect::<Vec<_>>().join(" ");
+        if let Some((_, arguments)) = line.split_once(" copy --follow ") {
+            end_following(follow(&Vec::from_iter(arguments.split(' '))).await).await;
+            // The way back must bring all keys.
+            if arguments.ends_with(&ports[0].to_string()) {
+                redis.client().call("FLUSHALL");
+            }
+            continue;
+        }
         // `script` gives the command a terminal.
         let output =
             Command::new("script").args(["--quiet", "--return", "--command", &line, "/dev/null"]).output().unwrap();
@@ -193,7 +200,7 @@ async fn the_page_moves_a_redis_in_and_back() {
         screen += &String::from_utf8_lossy(&output.stdout);
     }
     assert_eq!(contents(&redis), before);
-    assert_eq!(screen.matches(&format!("\r\x1b[Kcopied {keys} keys")).count(), 3, "{screen}");
+    assert_eq!(screen.matches(&format!("\r\x1b[Kcopied {keys} keys")).count(), 1, "{screen}");
     assert!(screen.contains(&format!("[{}]   0 %  1 of {keys} keys", "-".repeat(24))), "{screen}");
 }
 

@@ -6,15 +6,16 @@
 mod replies;
 mod writer;
 
+use std::time::Instant;
+
 use self::replies::{SourceGroup, SourceId, SourceStream, StreamPage};
 use self::writer::StreamWriter;
 use super::connection::{Commands, REPLY_BYTES};
 use super::nested::NestedReply;
 use super::transfer::{
-    ELEMENT_REPLY_BYTES, FIRST_PAGE_ELEMENTS, KeyOutcome, MAX_SCAN_COUNT, Transfer, first_error, resized,
+    CopiedKey, ELEMENT_REPLY_BYTES, FIRST_PAGE_ELEMENTS, KeyOutcome, MAX_SCAN_COUNT, Transfer, first_error, resized,
 };
 use crate::failure::CliError;
-use crate::output::escaped_bytes;
 
 #[derive(Debug)]
 enum StreamCopyError {
@@ -45,12 +46,16 @@ struct PageReplies {
 
 impl Transfer {
     /// Returns the size of the first pages.
-    pub(super) async fn copy_streams(&mut self, keys: &[&[u8]]) -> Result<usize, CliError> {
+    pub(super) async fn copy_streams<'a>(
+        &mut self,
+        keys: &[&'a [u8]],
+        copied: &mut Vec<CopiedKey<'a>>,
+    ) -> Result<usize, CliError> {
         let mut reads = Commands::default();
         for key in keys {
             reads.push(&[b"XRANGE", key, b"-", b"+", b"COUNT", FIRST_PAGE_ELEMENTS.to_string().as_bytes()]);
             reads.push(&[b"XINFO", b"STREAM", key]);
-            reads.push(&[self.expiry_command(), key]);
+            reads.push(&[self.source.expiry_command(), key]);
         }
         let replies = self.source.call_nested(reads, REPLY_BYTES).await?;
         let bytes = self.source.reply_bytes;
@@ -63,8 +68,10 @@ impl Transfer {
         }
         let mut replies = self.target.call(writes).await?.into_iter();
         for (key, count) in keys.iter().zip(counts) {
+            let began = Instant::now();
+            let mut skipping_groups = Vec::new();
             let result = match count {
-                0 => self.copy_stream(key).await,
+                0 => self.copy_stream(key).await.map(|groups| skipping_groups = groups),
                 _ => first_error(replies.by_ref().take(count)).map_err(StreamCopyError::LeftOut),
             };
             let outcome = match result {
@@ -72,7 +79,7 @@ impl Transfer {
                 Err(StreamCopyError::LeftOut(why)) => self.abandon_stream(key, why).await?,
                 Err(StreamCopyError::Fatal(error)) => return Err(error),
             };
-            self.note(key, outcome)?;
+            copied.push(CopiedKey { key, outcome, took: (count == 0).then(|| began.elapsed()), skipping_groups });
         }
         Ok(bytes)
     }
@@ -98,7 +105,8 @@ impl Transfer {
         Ok(if has_gone { Ok(false) } else { Err(why) })
     }
 
-    async fn copy_stream(&mut self, key: &[u8]) -> Result<(), StreamCopyError> {
+    /// Returns the groups that will skip late entries.
+    async fn copy_stream(&mut self, key: &[u8]) -> Result<Vec<Vec<u8>>, StreamCopyError> {
         let mut writer = StreamWriter::new(key, None);
         let mut groups = Vec::new();
         for group in self.read_info(&[b"XINFO", b"GROUPS", key]).await?.items()? {
@@ -132,11 +140,11 @@ impl Transfer {
         }
         let stream = SourceStream::parse(&self.read_info(&[b"XINFO", b"STREAM", key]).await?)?;
         first_error(self.target.call(writer.finish(&stream, &groups)).await?.into_iter())?;
-        for group in groups.iter().filter(|group| self.source_is_node && group.awaits_late_entries()) {
-            let what = format!("deliveries to the group '{}' of {}", escaped_bytes(&group.name), self.key_name(key));
-            self.progress.leave_out(&what, "its lag suggests unread entries below its last delivered id")?;
-        }
-        Ok(())
+        Ok(groups
+            .into_iter()
+            .filter(|group| self.source_is_node && group.awaits_late_entries())
+            .map(|group| group.name)
+            .collect())
     }
 
     /// `XINFO` has no pages, and may quote large entries.
@@ -158,7 +166,7 @@ impl Transfer {
         let mut reads = Commands::default();
         groups.iter().for_each(|group| reads.push(&[b"XPENDING", key, &group.name, &start, b"+", &count]));
         reads.push(&[b"XRANGE", key, &start, b"+", b"COUNT", &count]);
-        reads.push(&[self.expiry_command(), key]);
+        reads.push(&[self.source.expiry_command(), key]);
         let mut replies = self.source.call_nested(reads, budget).await?.into_iter();
         let mut next = || replies.next().expect("each command has a reply");
         let pending = groups.iter().map(|group| Ok((group.name.clone(), next()?))).collect::<KeyOutcome<_>>()?;
@@ -168,7 +176,7 @@ impl Transfer {
     fn stream_expiry(&self, reply: &NestedReply) -> KeyOutcome<Option<u64>> {
         match reply.parse::<i64>()? {
             ..-1 => Err("it was deleted during the copy".to_owned()),
-            ms => Ok(self.expiry_time(ms)),
+            ms => Ok(self.source.expiry_time(ms)),
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Runs `causeway copy`, and prepares its sources.
 
 use crate::cluster::Cluster;
-use crate::command::{Run, run};
+use crate::command::{Run, RunningCommand, run};
 use crate::redis::client::Client;
 use crate::redis::cluster;
 use crate::redis::info::info;
-use crate::until;
+use crate::{until, until_done};
 
 pub fn url(port: u16) -> String {
     format!("redis://127.0.0.1:{port}")
@@ -17,6 +17,26 @@ pub fn copy_with(arguments: &[&str]) -> Run {
 
 pub fn copy(from: u16, to: u16) -> Run {
     copy_with(&[&url(from), &url(to)])
+}
+
+/// Starts `causeway copy --follow`, and waits until it has copied all keys.
+pub async fn follow(arguments: &[&str]) -> RunningCommand {
+    let command = RunningCommand::start(&[&["copy", "--follow"], arguments].concat());
+    until_following(&command, "").await;
+    command
+}
+
+/// Waits until the command follows, after it has noted this text.
+pub async fn until_following(command: &RunningCommand, after: &str) {
+    let follows = |notes: &String| notes.find(after).is_some_and(|at| notes[at..].contains("following: "));
+    until_done(async || command.notes(), follows).await;
+}
+
+/// Ends the command, which must find that the target has it all.
+pub async fn end_following(mut command: RunningCommand) -> Run {
+    let run = command.stop().await;
+    assert!(run.code == Some(0) && run.out.starts_with("FROM was quiet"), "{run:?}");
+    run
 }
 
 pub async fn until_info(port: u16, field: &str, holds: fn(&str) -> bool) {

@@ -1,0 +1,112 @@
+//! The names of the keys that the source announces as changed, by `CLIENT TRACKING … BCAST`. A name stands for all databases.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use crate::copy::connection::RedisClient;
+use crate::copy::side::CopySide;
+use crate::failure::CliError;
+
+const PING_PAUSE: Duration = Duration::from_millis(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(30);
+/// The memory of a name, without its bytes.
+const NAME_BYTES: usize = 64;
+
+/// Each name, with the number of its announcements.
+pub(super) type ChangedNames = BTreeMap<Vec<u8>, usize>;
+
+#[derive(Default)]
+pub(super) struct SourceChanges {
+    names: RefCell<ChangedNames>,
+    bytes: Cell<u64>,
+    max_bytes: u64,
+    /// Why any key may have changed.
+    loss: Cell<Option<&'static str>>,
+    answered: Notify,
+}
+
+/// Returns a connection on which the source announces the keys with a prefix.
+pub(super) async fn subscribe(source: &CopySide, prefix: Option<&[u8]>) -> Result<RedisClient, CliError> {
+    let mut client = source.another_client().await?;
+    let mut tracking: Vec<&[u8]> = vec![b"CLIENT", b"TRACKING", b"ON", b"BCAST"];
+    tracking.extend(prefix.into_iter().flat_map(|prefix| [b"PREFIX", prefix]));
+    for command in [&[&b"PING"[..]][..], &[b"HELLO", b"3"], &tracking] {
+        if let Err(why) = client.probe(command).await.unwrap_or_else(|closed| Err(closed.to_string())) {
+            return Err(CliError::Failed(format!(
+                "FROM can't announce changes, for which it needs PING, HELLO 3 and CLIENT TRACKING: {why}. Allow these, or stop its writers \
+                 and copy without --follow"
+            )));
+        }
+    }
+    Ok(client)
+}
+
+impl SourceChanges {
+    pub(super) fn new(max_bytes: u64) -> Self {
+        Self { max_bytes, ..Self::default() }
+    }
+
+    /// Collects announcements. They come before the reply to the next `PING`.
+    pub(super) async fn listen(&self, mut client: RedisClient) -> Result<Infallible, CliError> {
+        let silent = |_| CliError::Failed(format!("FROM is silent for {PING_TIMEOUT:?}"));
+        loop {
+            let mut reply = timeout(PING_TIMEOUT, client.ask(&[b"PING"])).await.map_err(silent)??;
+            loop {
+                let mut words = reply.map_err(|why| CliError::Failed(format!("FROM: {why}")))?.into_iter();
+                match words.next().as_deref() {
+                    Some(b"PONG") => break,
+                    Some(b"invalidate") if words.len() == 0 => {
+                        self.lose("FROM was flushed, or has lost track of its changes")
+                    }
+                    Some(b"invalidate") => words.for_each(|name| self.add(name)),
+                    _ => {}
+                }
+                reply = timeout(PING_TIMEOUT, client.receive()).await.map_err(silent)??;
+            }
+            self.answered.notify_waiters();
+            sleep(PING_PAUSE).await;
+        }
+    }
+
+    /// Waits for the announcements of all writes so far. The first reply may be to an earlier `PING`, and Redis broadcasts only at the
+    /// end of the turn in which it gives the second.
+    pub(super) async fn catch_up(&self) {
+        for _ in 0..3 {
+            self.answered.notified().await;
+        }
+    }
+
+    fn add(&self, name: Vec<u8>) {
+        let bytes = (NAME_BYTES + name.len()) as u64;
+        let count = *self.names.borrow_mut().entry(name).and_modify(|count| *count += 1).or_insert(1);
+        if count == 1 {
+            self.bytes.set(self.bytes.get() + bytes);
+        }
+        if self.bytes.get() > self.max_bytes {
+            self.take();
+            self.lose("more keys have changed than fit --max-behind");
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.names.borrow().len()
+    }
+
+    pub(super) fn take(&self) -> ChangedNames {
+        self.bytes.set(0);
+        self.names.take()
+    }
+
+    pub(super) fn lose(&self, why: &'static str) {
+        self.loss.set(Some(why));
+    }
+
+    pub(super) fn take_loss(&self) -> Option<&'static str> {
+        self.loss.take()
+    }
+}

@@ -1,0 +1,163 @@
+//! Makes keys of one database equal at the target, and remembers those that need more than their next announcement.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use itertools::Itertools;
+
+use super::compare::{ComparedKey, ask_each, differences, stream_states};
+use crate::copy::transfer::{CopiedKey, FIRST_BATCH_KEYS, MAX_SCAN_COUNT, Transfer, first_error, resized};
+use crate::failure::CliError;
+
+/// A large key is copied again when it has not changed for so many times as long as its last copy took. An earlier copy of a busy key
+/// would not shorten the last one.
+const REST_FACTOR: u32 = 20;
+const MIN_REST: Duration = Duration::from_secs(1);
+/// A key that was left out is tried again after this time, because the target may have refused it only for a moment.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// All methods that take a [`Transfer`] need this database selected at both sides.
+#[derive(Default)]
+pub(super) struct FollowedDatabase {
+    /// How long the last copy of each large key took.
+    large: BTreeMap<Vec<u8>, Duration>,
+    /// The large keys that have changed, and the keys that were left out, each with the time of its next copy.
+    postponed: BTreeMap<Vec<u8>, Instant>,
+    /// The state of each stream when it was last looked at. The target has that state, unless the stream is postponed.
+    streams: BTreeMap<Vec<u8>, Option<u128>>,
+    /// What is left out of each key, and why.
+    pub(super) omissions: BTreeMap<Vec<u8>, Vec<(String, String)>>,
+    /// How many hashes have fields with an expiry of their own.
+    pub(super) with_field_expiry: u64,
+    /// Whether the source has had any followed key here.
+    pub(super) has_met_keys: bool,
+    batch_keys: Option<usize>,
+}
+
+impl FollowedDatabase {
+    /// Returns how many keys wait, and about how long their copy takes.
+    pub(super) fn backlog(&self) -> (usize, Duration) {
+        (self.postponed.len(), self.postponed.keys().filter_map(|key| self.large.get(key)).sum())
+    }
+
+    /// Takes keys that may have changed.
+    pub(super) async fn update(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
+        // The state of a stream may lack its expiry, so an announced stream always gets a copy.
+        for key in
+            Vec::from_iter(keys.extract_if(.., |key| self.large.contains_key(key) || self.streams.contains_key(key)))
+        {
+            self.postpone(&key, MIN_REST);
+        }
+        self.equalize(transfer, &keys).await
+    }
+
+    /// Copies the postponed keys that are due, but begins no batch after `deadline`.
+    pub(super) async fn copy_due(&mut self, transfer: &mut Transfer, deadline: Instant) -> Result<(), CliError> {
+        let now = Instant::now();
+        let due = self.postponed.iter().filter(|(_, due)| **due <= now).sorted_by_key(|(_, due)| **due);
+        for keys in Vec::from_iter(due.map(|(key, _)| key.clone())).chunks(FIRST_BATCH_KEYS) {
+            self.equalize(transfer, keys).await?;
+            if deadline <= Instant::now() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn copy_postponed(&mut self, transfer: &mut Transfer) -> Result<(), CliError> {
+        self.equalize(transfer, &Vec::from_iter(self.postponed.keys().cloned())).await
+    }
+
+    /// Compares keys that a scan has found.
+    pub(super) async fn check(&mut self, transfer: &mut Transfer, mut keys: Vec<Vec<u8>>) -> Result<(), CliError> {
+        keys.retain(|key| !self.postponed.contains_key(key));
+        self.equalize(transfer, &keys).await
+    }
+
+    /// Returns the streams that have changed since the last look, and postpones them. Redis does not announce changes of groups.
+    pub(super) async fn find_changed_streams(&mut self, transfer: &mut Transfer) -> Result<Vec<Vec<u8>>, CliError> {
+        let mut changed = Vec::new();
+        for keys in Vec::from_iter(self.streams.keys()).chunks(MAX_SCAN_COUNT) {
+            let states = keys.iter().zip(stream_states(&mut transfer.source, keys).await?);
+            changed.extend(
+                states.filter(|(key, state)| self.streams[**key] != *state).map(|(key, state)| (key.to_vec(), state)),
+            );
+        }
+        for (key, state) in &changed {
+            self.streams.insert(key.clone(), *state);
+            self.postpone(key, MIN_REST);
+        }
+        Ok(changed.into_iter().map(|(key, _)| key).collect())
+    }
+
+    fn postpone(&mut self, key: &[u8], least: Duration) {
+        let rest = REST_FACTOR * self.large.get(key).copied().unwrap_or_default();
+        self.postponed.insert(key.to_vec(), Instant::now() + least.max(rest));
+    }
+
+    /// Whether the target needs a copy of a key.
+    pub(super) fn lacks(&self, key: &[u8], difference: ComparedKey) -> bool {
+        match difference {
+            ComparedKey::Nowhere | ComparedKey::OnlyAtTarget | ComparedKey::Equal => false,
+            ComparedKey::Stream { state: state @ Some(_), is_at_target: true } => {
+                self.postponed.contains_key(key) || self.streams.get(key) != Some(&state)
+            }
+            ComparedKey::Different | ComparedKey::Stream { .. } => true,
+        }
+    }
+
+    async fn equalize(&mut self, transfer: &mut Transfer, mut keys: &[Vec<u8>]) -> Result<(), CliError> {
+        while !keys.is_empty() {
+            let most = self.batch_keys.unwrap_or(FIRST_BATCH_KEYS);
+            let (batch, rest) = keys.split_at(most.min(keys.len()));
+            let bytes = self.equalize_batch(transfer, batch).await?;
+            self.batch_keys = Some(resized(most, bytes * most / batch.len()).min(MAX_SCAN_COUNT));
+            keys = rest;
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the first pages.
+    async fn equalize_batch(&mut self, transfer: &mut Transfer, keys: &[Vec<u8>]) -> Result<usize, CliError> {
+        let (found, compared_bytes) = differences(transfer, keys, |key| !self.postponed.contains_key(key)).await?;
+        let mut lacking = Vec::new();
+        let mut surplus = Vec::new();
+        for (key, difference) in keys.iter().zip(found) {
+            let lacks = self.lacks(key, difference);
+            let is_gone = matches!(difference, ComparedKey::Nowhere | ComparedKey::OnlyAtTarget);
+            if lacks || is_gone {
+                self.forget(key);
+            }
+            // The state is from before the copy, so any change during the copy shows later.
+            if let ComparedKey::Stream { state, .. } = difference {
+                self.streams.insert(key.clone(), state);
+            }
+            lacking.extend(lacks.then(|| key.clone()));
+            surplus.extend((difference == ComparedKey::OnlyAtTarget).then_some(&**key));
+            self.has_met_keys |= !is_gone;
+        }
+        let mut copied = Vec::new();
+        let bytes = transfer.copy_batch(&lacking, &mut copied).await?;
+        surplus.extend(copied.iter().filter(|copied| copied.outcome == Ok(false)).map(|copied| copied.key));
+        copied.iter().for_each(|copied| self.note(copied, transfer.source.database()));
+        let deleted = first_error(ask_each(&mut transfer.target, b"DEL", &surplus).await?.into_iter());
+        deleted.map_err(|why| CliError::Failed(format!("DEL failed at TO: {why}")))?;
+        Ok(bytes.max(compared_bytes))
+    }
+
+    fn forget(&mut self, key: &[u8]) {
+        self.large.remove(key);
+        self.postponed.remove(key);
+        self.streams.remove(key);
+        self.omissions.remove(key);
+    }
+
+    fn note(&mut self, copied: &CopiedKey<'_>, database: u64) {
+        self.large.extend(copied.took.filter(|_| copied.outcome != Ok(false)).map(|took| (copied.key.to_vec(), took)));
+        let omissions = copied.omissions(database);
+        if !omissions.is_empty() {
+            self.omissions.insert(copied.key.to_vec(), omissions);
+            self.postpone(copied.key, RETRY_PAUSE);
+        }
+    }
+}

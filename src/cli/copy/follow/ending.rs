@@ -1,0 +1,175 @@
+//! The end of `copy --follow`: copies what is left, and checks that the source was quiet meanwhile.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::changes::ChangedNames;
+use super::compare::{ComparedKey, ask_each, differences};
+use super::mirror::TargetMirror;
+use crate::copy::info::{ServerInfo, pairs};
+use crate::copy::pages::number;
+use crate::copy::separation::probe_key;
+use crate::copy::side::{CopySide, now_ms};
+use crate::copy::source;
+use crate::copy::transfer::{FIRST_PAGE_ELEMENTS, key_name};
+use crate::failure::CliError;
+use crate::output::{self, escaped_bytes};
+
+/// The source must be quiet for at least this long.
+const QUIET_TIME: Duration = Duration::from_secs(1);
+/// How long the peers of either side may take.
+const PEER_WAIT: Duration = Duration::from_secs(10);
+const POLL_PAUSE: Duration = Duration::from_millis(50);
+
+impl TargetMirror<'_> {
+    /// Returns a line for each reason why the target may not have it all.
+    pub(super) async fn finish(&mut self) -> Result<Vec<String>, CliError> {
+        self.complete_comparison().await?;
+        let mut problems = Vec::new();
+        if let Some(why) = self.source_staleness().await? {
+            problems.push(format!("left out any writes that FROM has missed: {why}"));
+        }
+        self.search().await?;
+        self.changes.catch_up().await;
+        self.compare_after_loss().await?;
+        self.complete_comparison().await?;
+
+        let quiet_since = Instant::now();
+        self.copy_changes().await?;
+        for number in self.numbers() {
+            let (database, transfer) = self.enter(number).await?;
+            database.copy_postponed(transfer).await?;
+        }
+        if !self.is_at_target_peers().await? {
+            problems.push("the peers of TO lack a part of the copy: wait until `causeway verify` succeeds".to_owned());
+        }
+        sleep_until(quiet_since + QUIET_TIME).await;
+
+        problems.extend(self.late_writes().await?.into_iter().map(|what| format!("still being written: {what}")));
+        problems.extend(self.omissions().map(|(what, why)| format!("left out {what}: {why}")));
+        if problems.is_empty() && self.job.selection.is_none() {
+            problems = self.differing_counts().await?;
+        }
+        Ok(problems)
+    }
+
+    async fn complete_comparison(&mut self) -> Result<(), CliError> {
+        if self.is_comparing() {
+            output::note("all keys must be compared first, which may take long; a second signal gives up");
+        }
+        while self.is_comparing() {
+            self.advance().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a node has the writes that its peers have at this moment. Returns why the source may lack writes.
+    async fn source_staleness(&mut self) -> Result<Option<&'static str>, CliError> {
+        let began = Instant::now();
+        let mut info = ServerInfo::of(&mut self.transfer.source).await?;
+        let moment = time_of(&info);
+        while info.peers() > 0 && info.number("causeway_complete_ms") < Some(moment) {
+            if began.elapsed() > PEER_WAIT {
+                return Ok(Some("it lacks the latest writes of a peer, or does not reach one"));
+            }
+            sleep(POLL_PAUSE).await;
+            info = ServerInfo::of(&mut self.transfer.source).await?;
+        }
+        Ok(source::staleness(&info))
+    }
+
+    /// A new write depends on all that the node has, also on the writes of earlier connections.
+    async fn is_at_target_peers(&mut self) -> Result<bool, CliError> {
+        if self.target_info.peers() > 0 {
+            let key = probe_key();
+            self.transfer.target.require(&[b"SET", key.as_bytes(), b"", b"EX", b"60"]).await?;
+            self.transfer.target.require(&[b"DEL", key.as_bytes()]).await?;
+        }
+        self.wait_for_target_peers(PEER_WAIT).await
+    }
+
+    /// Names the keys that clients have written since the last copy began.
+    async fn late_writes(&mut self) -> Result<Vec<String>, CliError> {
+        let streams = self.search().await?;
+        self.changes.catch_up().await;
+        let mut names = self.changes.take();
+        let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
+        self.find_databases().await?;
+        // A key expires once. More announcements are writes, even if they leave no difference, as with a lock or an empty queue.
+        if self.job.from.database.is_none() {
+            let repeated = names.extract_if(.., |_, count| *count > self.databases.len());
+            written.extend(repeated.map(|(name, _)| format!("'{}'", escaped_bytes(&name))));
+        }
+        names.extend(streams.into_iter().map(|name| (name, 1)));
+        for number in self.numbers() {
+            written.extend(self.differing_keys(number, &names).await?);
+        }
+        Ok(written)
+    }
+
+    async fn differing_keys(&mut self, number: u64, names: &ChangedNames) -> Result<Vec<String>, CliError> {
+        let (database, transfer) = self.enter(number).await?;
+        let mut differing = Vec::new();
+        for keys in Vec::from_iter(names.keys().cloned()).chunks(FIRST_PAGE_ELEMENTS) {
+            let mut surplus = Vec::new();
+            for (key, difference) in keys.iter().zip(differences(transfer, keys, |_| true).await?.0) {
+                differing.extend(database.lacks(key, difference).then(|| key_name(key, number)));
+                surplus.extend((difference == ComparedKey::OnlyAtTarget).then_some(key));
+            }
+            let now = time_of(&ServerInfo::of(&mut transfer.source).await?);
+            differing.extend(
+                outliving(&mut transfer.target, surplus, now).await?.into_iter().map(|key| key_name(key, number)),
+            );
+        }
+        Ok(differing)
+    }
+
+    /// Compares the numbers of keys without an expiry. That reveals other writers of the target, and a source that keeps changes to itself.
+    async fn differing_counts(&mut self) -> Result<Vec<String>, CliError> {
+        let mut problems = Vec::new();
+        for number in self.numbers() {
+            let (_, transfer) = self.enter(number).await?;
+            let (here, _) = lasting_keys(&mut transfer.source).await?;
+            let (there, may_evict) = lasting_keys(&mut transfer.target).await?;
+            if let Some((here, there)) =
+                here.zip(there).filter(|(here, there)| here < there || (here > there && !may_evict))
+            {
+                problems
+                    .push(format!("database {number} has {here} keys without an expiry at FROM, but {there} at TO"));
+            }
+        }
+        Ok(problems)
+    }
+}
+
+fn time_of(info: &ServerInfo) -> u64 {
+    info.number("server_time_usec").map_or_else(now_ms, |micros| micros / 1_000)
+}
+
+/// Returns those of the keys that are still live at a time.
+async fn outliving<'a>(
+    side: &mut CopySide,
+    mut keys: Vec<&'a Vec<u8>>,
+    time: u64,
+) -> Result<Vec<&'a Vec<u8>>, CliError> {
+    const MISSING: i64 = -2;
+    let mut replies = ask_each(side, side.expiry_command(), &keys).await?.into_iter();
+    keys.retain(|_| {
+        let reply = replies.next().and_then(|reply| number(&reply.ok()?.concat()));
+        reply != Some(MISSING) && reply.and_then(|reply| side.expiry_time(reply)).is_none_or(|end| end > time)
+    });
+    Ok(keys)
+}
+
+/// Returns how many keys of the selected database have no expiry, if the server tells. Also returns whether it has evicted any.
+async fn lasting_keys(side: &mut CopySide) -> Result<(Option<u64>, bool), CliError> {
+    // A node counts its keys for this command.
+    let is_empty = side.try_command(&[b"DBSIZE"]).await?.is_ok_and(|words| words == [b"0"]);
+    let info = ServerInfo::of(side).await?;
+    let count = |wanted| {
+        pairs(info.get(&format!("db{}", side.database()))?).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok()
+    };
+    let lasting = count("keys").zip(count("expires")).map(|(keys, expiring)| keys.saturating_sub(expiring));
+    Ok((lasting.or(is_empty.then_some(0)), info.evicted_keys() > Some(0)))
+}

@@ -1,0 +1,262 @@
+//! Keeps all followed databases current, for as long as the connections last.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use super::changes::SourceChanges;
+use super::compare::ask_each;
+use super::database::FollowedDatabase;
+use crate::copy::info::ServerInfo;
+use crate::copy::pages::number;
+use crate::copy::progress::Progress;
+use crate::copy::transfer::{KeyScan, Transfer};
+use crate::copy::{CopyJob, CopyServers, source};
+use crate::failure::CliError;
+use crate::output::{self, counted};
+
+/// The least time that the comparison of all keys gets between two rounds of changes. The large keys get as much.
+const TURN: Duration = Duration::from_millis(500);
+/// The search for changes that the source does not announce takes at most a tenth of the time.
+const SEARCH_FACTOR: u32 = 10;
+
+pub(super) struct TargetMirror<'a> {
+    pub(super) job: &'a CopyJob,
+    pub(super) changes: &'a SourceChanges,
+    pub(super) transfer: Transfer,
+    pub(super) source_info: ServerInfo,
+    pub(super) target_info: ServerInfo,
+    /// The databases in which either side has had keys, by their numbers at the source.
+    pub(super) databases: BTreeMap<u64, FollowedDatabase>,
+    /// The source's databases that the target refuses, with its reason.
+    pub(super) refused: BTreeMap<u64, String>,
+    /// What is left of a comparison of all keys.
+    scans: VecDeque<DatabaseScan>,
+    scanned_keys: u64,
+    /// What the source last said of the calls of `SWAPDB`, which it does not announce.
+    swaps: Option<String>,
+    next_search: Instant,
+    search_time: Duration,
+    round_time: Duration,
+}
+
+struct DatabaseScan {
+    database: u64,
+    is_of_target: bool,
+    keys: KeyScan,
+}
+
+impl<'a> TargetMirror<'a> {
+    /// Begins with a comparison of all keys. The source must announce its changes already.
+    pub(super) async fn new(
+        job: &'a CopyJob,
+        changes: &'a SourceChanges,
+        servers: CopyServers,
+    ) -> Result<Self, CliError> {
+        let CopyServers { source, target, source_info, target_info, .. } = servers;
+        let mut mirror = Self {
+            job,
+            changes,
+            transfer: Transfer::new(source, &source_info, target, Progress::hidden()).await?,
+            source_info,
+            target_info,
+            databases: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            scans: VecDeque::new(),
+            scanned_keys: 0,
+            swaps: None,
+            next_search: Instant::now(),
+            search_time: Duration::ZERO,
+            round_time: Duration::ZERO,
+        };
+        mirror.swaps = mirror.count_swaps().await?;
+        mirror.begin_comparison().await?;
+        Ok(mirror)
+    }
+
+    pub(super) fn is_comparing(&self) -> bool {
+        !self.scans.is_empty()
+    }
+
+    pub(super) fn numbers(&self) -> Vec<u64> {
+        self.databases.keys().copied().collect()
+    }
+
+    /// Selects a database at both sides.
+    pub(super) async fn enter(&mut self, number: u64) -> Result<(&mut FollowedDatabase, &mut Transfer), CliError> {
+        self.transfer.select(number, self.job.to.database.unwrap_or(number)).await?.map_err(CliError::Failed)?;
+        Ok((self.databases.entry(number).or_default(), &mut self.transfer))
+    }
+
+    /// Adds the databases in which the source has got keys.
+    pub(super) async fn find_databases(&mut self) -> Result<(), CliError> {
+        self.refused.clear();
+        for found in source::databases(&mut self.transfer.source, &self.source_info, self.job.from.database).await? {
+            let number = found.index;
+            if !self.databases.contains_key(&number)
+                && let Err(why) = self.transfer.select(number, self.job.to.database.unwrap_or(number)).await?
+            {
+                self.refused.insert(number, why);
+            } else {
+                self.databases.entry(number).or_default().with_field_expiry = found.with_field_expiry;
+            }
+        }
+        Ok(())
+    }
+
+    async fn begin_comparison(&mut self) -> Result<(), CliError> {
+        self.scanned_keys = 0;
+        let named = self.job.to.database.or(self.job.from.database);
+        for found in source::databases(&mut self.transfer.target, &self.target_info, named).await? {
+            let database = self.job.from.database.unwrap_or(found.index);
+            // A database that the source can't have is not followed.
+            if self.transfer.source.select(database).await?.is_ok() {
+                self.scans.push_back(DatabaseScan { database, is_of_target: true, keys: KeyScan::START });
+            }
+        }
+        self.find_databases().await?;
+        self.scans.extend(self.databases.keys().map(|&database| DatabaseScan {
+            database,
+            is_of_target: false,
+            keys: KeyScan::START,
+        }));
+        Ok(())
+    }
+
+    /// Begins a comparison if changes were lost. One that is under way ends first, so that frequent flushes can't starve it.
+    pub(super) async fn compare_after_loss(&mut self) -> Result<(), CliError> {
+        if !self.is_comparing()
+            && let Some(why) = self.changes.take_loss()
+        {
+            output::note(format_args!("comparing all keys again: {why}"));
+            self.begin_comparison().await?;
+        }
+        Ok(())
+    }
+
+    async fn compare_batch(&mut self) -> Result<(), CliError> {
+        let Some(mut scan) = self.scans.pop_front() else { return Ok(()) };
+        let pattern = self.job.key_pattern();
+        let (database, transfer) = self.enter(scan.database).await?;
+        let side = if scan.is_of_target { &mut transfer.target } else { &mut transfer.source };
+        let Some(mut keys) = scan.keys.next(side, pattern.as_deref()).await? else { return Ok(()) };
+        scan.keys.resize(side.reply_bytes);
+        if scan.is_of_target {
+            // The scan of the source meets all others.
+            let mut replies = ask_each(&mut transfer.source, b"EXISTS", &keys).await?.into_iter();
+            keys.retain(|_| !replies.next().is_some_and(|reply| reply.is_ok_and(|words| words == [b"1"])));
+        }
+        let count = keys.len() as u64;
+        database.check(transfer, keys).await?;
+        self.scanned_keys += count;
+        self.scans.push_front(scan);
+        Ok(())
+    }
+
+    /// Copies the announced changes, except those of large keys.
+    pub(super) async fn copy_changes(&mut self) -> Result<(), CliError> {
+        let began = Instant::now();
+        let names = self.changes.take();
+        if !names.is_empty() {
+            self.find_databases().await?;
+            for number in self.numbers() {
+                let (database, transfer) = self.enter(number).await?;
+                database.update(transfer, names.keys().cloned().collect()).await?;
+            }
+        }
+        self.round_time = began.elapsed();
+        Ok(())
+    }
+
+    async fn count_swaps(&mut self) -> Result<Option<String>, CliError> {
+        let counts = self.transfer.source.try_command(&[b"INFO", b"commandstats"]).await?;
+        Ok(ServerInfo::new(&counts.unwrap_or_default().concat()).get("cmdstat_swapdb").map(str::to_owned))
+    }
+
+    /// Looks for the changes that the source does not announce. Returns the names of the changed streams.
+    pub(super) async fn search(&mut self) -> Result<Vec<Vec<u8>>, CliError> {
+        let began = Instant::now();
+        let swaps = self.count_swaps().await?;
+        if swaps != self.swaps {
+            self.swaps = swaps;
+            self.changes.lose("FROM has swapped databases");
+        }
+        let mut streams = Vec::new();
+        for number in self.numbers() {
+            let (database, transfer) = self.enter(number).await?;
+            streams.extend(database.find_changed_streams(transfer).await?);
+        }
+        self.search_time = began.elapsed();
+        self.next_search = began + TURN.max(SEARCH_FACTOR * self.search_time);
+        Ok(streams)
+    }
+
+    /// Gives each kind of work a turn.
+    pub(super) async fn advance(&mut self) -> Result<(), CliError> {
+        self.copy_changes().await?;
+        if self.next_search <= Instant::now() {
+            self.search().await?;
+        }
+        let turn = TURN.max(self.round_time);
+        let deadline = Instant::now() + turn;
+        for number in self.numbers() {
+            let (database, transfer) = self.enter(number).await?;
+            database.copy_due(transfer, deadline).await?;
+        }
+        let deadline = Instant::now() + turn;
+        while self.is_comparing() && Instant::now() < deadline {
+            self.compare_batch().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether all peers of the target get the writes of this connection in time.
+    pub(super) async fn wait_for_target_peers(&mut self, most: Duration) -> Result<bool, CliError> {
+        let peers = self.target_info.peers();
+        if peers == 0 {
+            return Ok(true);
+        }
+        let reply = self
+            .transfer
+            .target
+            .require(&[b"WAIT", peers.to_string().as_bytes(), most.as_millis().to_string().as_bytes()])
+            .await?;
+        Ok(number(&reply.concat()) >= Some(peers))
+    }
+
+    /// Says how far the target is behind.
+    pub(super) async fn describe(&mut self) -> Result<String, CliError> {
+        let mut keys = self.changes.count();
+        let mut work = self.round_time + 2 * self.search_time;
+        for (postponed, time) in self.databases.values().map(FollowedDatabase::backlog) {
+            keys += postponed;
+            work += time;
+        }
+        let behind = counted(keys as u64, "key");
+        let state = if self.is_comparing() {
+            format!("copying: {} so far; let the writers go on", counted(self.scanned_keys, "key"))
+        } else if self.wait_for_target_peers(2 * TURN).await? {
+            format!("following: {behind} behind; expect a pause of {} s", work.as_secs() + 2)
+        } else {
+            format!("waiting: the peers of TO lack a part of the copy; {behind} behind")
+        };
+        let mut omissions = self.omissions();
+        Ok(match omissions.next() {
+            Some((what, why)) => {
+                format!("{state}; {}, such as {what}: {why}", counted(1 + omissions.count() as u64, "omission"))
+            }
+            None => state,
+        })
+    }
+
+    /// Iterates over all that is left out, with the reason.
+    pub(super) fn omissions(&self) -> impl Iterator<Item = (String, String)> {
+        let of_databases = self.refused.iter().map(|(number, why)| (format!("database {number}"), why.clone()));
+        let of_fields = self
+            .databases
+            .iter()
+            .filter_map(|(number, database)| source::field_expiries(*number, database.with_field_expiry));
+        of_databases
+            .chain(of_fields)
+            .chain(self.databases.values().flat_map(|database| database.omissions.values().flatten().cloned()))
+    }
+}

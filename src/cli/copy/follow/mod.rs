@@ -1,0 +1,169 @@
+//! `causeway copy --follow`: copies while clients write, and then keeps the target current.
+//!
+//! The source announces the names of its [`changes`]. The [`mirror`] compares each such key at both sides, and copies or deletes it
+//! if they differ. It does that for all keys at the start, and whenever it may have missed a name. A key that changes while it is
+//! read is announced again, so the last copy of each key is whole. The [`ending`] shows that no change is left.
+
+mod changes;
+mod compare;
+mod database;
+mod ending;
+mod mirror;
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use self::changes::SourceChanges;
+use self::mirror::TargetMirror;
+use super::connection::RedisClient;
+use super::selection::KeySelection;
+use super::transfer::{KeyScan, key_name};
+use super::{CopyArgs, CopyJob, CopyServers, separation, source};
+use crate::failure::CliError;
+use crate::output::{self, counted};
+use crate::stop::StopSignals;
+
+/// Changes of a key within this time share one copy.
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
+
+/// When the user has told the command to end.
+type EndRequest = Cell<Option<Instant>>;
+
+pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
+    let (mut servers, announcements) = open(job).await?;
+    if !arguments.take_over {
+        check_empty(job, &mut servers).await?;
+    }
+    if servers.target_info.is_node() && !servers.source_info.is_node() {
+        source::warn_of_differences(&mut servers.source, &servers.source_info, &mut servers.target).await?;
+    }
+    let end = EndRequest::default();
+    let mut signals = StopSignals::new()?;
+    let two_signals = async {
+        signals.next().await;
+        end.set(Some(Instant::now()));
+        signals.next().await;
+    };
+    let following = async {
+        let mut outcome = follow(job, arguments, (servers, announcements), &end).await;
+        let mut is_last_attempt = false;
+        while !is_last_attempt && let Err(CliError::Failed(why)) = &outcome {
+            output::note(format_args!("{why}; connecting and comparing all keys again"));
+            sleep(RECONNECT_PAUSE).await;
+            is_last_attempt = end.get().is_some();
+            outcome = async { follow(job, arguments, open(job).await?, &end).await }.await;
+        }
+        outcome
+    };
+    tokio::select! {
+        outcome = following => report(&outcome?, &end),
+        () = two_signals => Err(CliError::Failed("stopped before TO had all keys".to_owned())),
+    }
+}
+
+/// Connects to both sides, and checks that they suit. Also returns the connection for the source's announcements.
+async fn open(job: &CopyJob) -> Result<(CopyServers, RedisClient), CliError> {
+    let mut servers = job.connect().await?;
+    let CopyServers { source, target, source_info, target_info, relation } = &mut servers;
+    if source_info.has("cluster_enabled", "1") {
+        return Err(CliError::Usage(
+            "--follow can't follow a Redis Cluster: stop its writers, and copy from each master".to_owned(),
+        ));
+    }
+    if source_info.peers() > 0 && source_info.get("causeway_complete_ms").is_none() {
+        return Err(CliError::Usage("--follow needs release 0.7.0 or later at FROM".to_owned()));
+    }
+    let announcements = changes::subscribe(source, job.selection.as_ref().map(KeySelection::text)).await?;
+    let database = job.from.database.unwrap_or(0);
+    for (side, number) in [(&mut *source, database), (&mut *target, job.to.database.unwrap_or(database))] {
+        side.select(number)
+            .await?
+            .map_err(|why| CliError::Failed(format!("{} refuses database {number}: {why}", side.name())))?;
+    }
+    separation::check(*relation, source, target, target_info.is_node()).await?;
+    // With `--take-over`, keys that the source has yet to get would be deleted.
+    match source::staleness(source_info) {
+        Some(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
+        None => Ok((servers, announcements)),
+    }
+}
+
+async fn check_empty(job: &CopyJob, CopyServers { target, target_info, .. }: &mut CopyServers) -> Result<(), CliError> {
+    for database in source::databases(target, target_info, job.to.database.or(job.from.database)).await? {
+        target.select(database.index).await?.map_err(CliError::Failed)?;
+        let mut scan = KeyScan::START;
+        while let Some(keys) = scan.next(target, job.key_pattern().as_deref()).await? {
+            if let Some(key) = keys.first() {
+                return Err(CliError::Usage(format!(
+                    "TO has the key {}: name a database or a --prefix that is empty there, or let --take-over delete what FROM lacks",
+                    key_name(key, database.index)
+                )));
+            }
+            scan.resize(0);
+        }
+    }
+    Ok(())
+}
+
+/// Follows until the user ends it, or a connection fails. Returns why the target may not have it all.
+async fn follow(
+    job: &CopyJob,
+    arguments: &CopyArgs,
+    (servers, announcements): (CopyServers, RedisClient),
+    end: &EndRequest,
+) -> Result<Vec<String>, CliError> {
+    let changes = SourceChanges::new(arguments.max_behind.as_u64());
+    let copying = async {
+        let mut mirror = TargetMirror::new(job, &changes, servers).await?;
+        keep_current(&mut mirror, end).await?;
+        mirror.finish().await
+    };
+    tokio::select! {
+        Err(error) = changes.listen(announcements) => Err(error),
+        problems = copying => problems,
+    }
+}
+
+async fn keep_current(mirror: &mut TargetMirror<'_>, end: &EndRequest) -> Result<(), CliError> {
+    let mut unchecked_selection = mirror.job.selection.as_ref();
+    let mut shown = String::new();
+    let mut next_report = Instant::now();
+    while end.get().is_none() {
+        mirror.compare_after_loss().await?;
+        let was_comparing = mirror.is_comparing();
+        mirror.advance().await?;
+        let has_compared = was_comparing && !mirror.is_comparing();
+        if let Some(selection) = unchecked_selection.take_if(|_| !mirror.is_comparing())
+            && !mirror.databases.values().any(|database| database.has_met_keys)
+        {
+            selection.report_no_match()?;
+        }
+        if has_compared || next_report <= Instant::now() {
+            let state = mirror.describe().await?;
+            if has_compared || state != shown {
+                output::note(&state);
+            }
+            shown = state;
+            next_report = Instant::now() + REPORT_INTERVAL;
+        }
+        if !mirror.is_comparing() {
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+    Ok(())
+}
+
+fn report(problems: &[String], end: &EndRequest) -> Result<(), CliError> {
+    if problems.is_empty() {
+        let seconds = end.get().map_or(0.0, |asked| asked.elapsed().as_secs_f64());
+        return output::line(format_args!("FROM was quiet, and TO has it all; the end took {seconds:.1} s"));
+    }
+    // The exit code must tell, even if the output is closed.
+    let _ = output::line(problems.join("\n"));
+    let count = counted(problems.len() as u64, "problem");
+    Err(CliError::Negative(format!("the copy is incomplete: {count}; to try again, add --take-over")))
+}

@@ -1,0 +1,138 @@
+//! `causeway copy --follow` between nodes. `tests/system` has it with Redis and Valkey.
+
+use causeway_testkit::redis::copy::{
+    add_entries, copy_with, end_following, follow, linked_cluster, until_following, url,
+};
+use causeway_testkit::redis::{Client, RedisNode, assert_same_contents, contents_of, fill};
+use causeway_testkit::{Link, RunningCommand, until};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+async fn two_nodes() -> (RedisNode, RedisNode) {
+    tokio::join!(RedisNode::start(&[]), RedisNode::start(&[]))
+}
+
+async fn until_replies(node: &RedisNode, commands: &str, reply: Value, command: &RunningCommand) {
+    until(async || (node.client().call(commands) == reply).then_some(()), async || command.notes()).await;
+}
+
+#[tokio::test]
+async fn each_kind_of_change_reaches_the_target() {
+    let (from, to) = two_nodes().await;
+    let mut client = from.client();
+    client
+        .call("MSET changed 1 deleted 1 renewed 1 retyped 1 moved 1; RPUSH list a b; ZADD zset 1 a; HSET hash a 1 b 2");
+    fill(&mut client, "SADD large", "#", 600);
+    add_entries(&mut client, "stream", 300);
+    let command = follow(&[&url(from.port), &url(to.port)]).await;
+    client.call(
+        "INCR changed; DEL deleted retyped; SADD retyped a; EXPIRE renewed 999; MOVE moved 7; LMOVE list list LEFT RIGHT; ZINCRBY zset 0.1 a; \
+         HSET hash a 2 b 1; SPOP large; XGROUP CREATE stream g 0; XREADGROUP GROUP g ann COUNT 5 STREAMS stream >",
+    );
+    until_replies(&to, "SCARD large", json!(599), &command).await;
+    client.call("XACK stream g 2-1; SPOP large; SET last v");
+    end_following(command).await;
+    for database in [0, 7] {
+        assert_same_contents(&contents_of(to.port, database), &contents_of(from.port, database));
+    }
+}
+
+#[tokio::test]
+async fn only_followed_keys_are_deleted_and_only_if_handed_over() {
+    let (from, to) = two_nodes().await;
+    from.client().call("SET cart/0 v; SELECT 1; MSET cart/1 v other v");
+    to.client().call("SET cart/kept v; SELECT 2; MSET cart/old v kept v");
+    let urls = [url(from.port) + "/1", url(to.port) + "/2"];
+    let arguments = ["--follow", "--take-over", "--prefix", "cart/", &urls[0], &urls[1]];
+    assert!(copy_with(&[&arguments[..1], &arguments[2..]].concat()).failed(2).contains("'cart/old' in database 2"));
+    assert!(copy_with(&["--follow", "--take-over", &urls[0], &urls[0]]).failed(2).contains("hold the same data"));
+    assert!(copy_with(&["--follow", "--prefix", "cart/*", &urls[0], &urls[1]]).failed(1).contains("wildcards"));
+    let command = follow(&arguments[1..]).await;
+    from.client().call("FLUSHALL; SET cart/0 v; SELECT 1; MSET cart/2 v other v");
+    end_following(command).await;
+    to.client().expect("KEYS *; SELECT 2; KEYS *", json!([["cart/kept"], "+OK", ["cart/2", "kept"]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_changes_make_it_compare_again_and_write_only_differences() {
+    let (from, to) = two_nodes().await;
+    let mut client = from.client();
+    client.call("MSET same v deleted v");
+    fill(&mut client, "ZADD large", "0.# #", 600);
+    let link = Link::to(from.port).await;
+    let command = follow(&[&url(link.port), &url(to.port), "--max-behind", "10KB"]).await;
+    let mut watcher = to.client();
+    watcher.call("WATCH same large");
+    fill(&mut client, "MSET", "k# v", 1_000);
+    until_following(&command, "--max-behind").await;
+
+    link.lead_to(causeway_testkit::free_port());
+    command.until_noted("connecting and comparing").await;
+    client.call("DEL deleted; SET new v");
+    link.lead_to(from.port);
+    end_following(command).await;
+    assert_same_contents(&contents_of(to.port, 0), &contents_of(from.port, 0));
+    assert_eq!(watcher.call("MULTI; PING; EXEC"), json!(["+PONG"]));
+}
+
+#[tokio::test]
+async fn keys_that_are_still_being_written_are_named() {
+    let (from, to) = two_nodes().await;
+    let mut client = from.client();
+    client.call("SET quiet v");
+    let mut command = follow(&[&url(from.port), &url(to.port)]).await;
+    command.signal(Signal::INT);
+    let write = async || {
+        ["INCR busy", "SET lock v", "DEL lock"].into_iter().for_each(|write| drop(client.call(write)));
+        command.notes().contains("is incomplete").then_some(())
+    };
+    until(write, async || command.notes()).await;
+    let run = command.ended().await;
+    assert_eq!((run.code, &*run.out), (Some(1), "still being written: 'busy'\nstill being written: 'lock'\n"));
+}
+
+#[tokio::test]
+async fn keys_that_expire_are_no_writes() {
+    let (from, to) = two_nodes().await;
+    let command = follow(&[&url(from.port), &url(to.port)]).await;
+    let writes = (1..500).map(|at| format!("SELECT 0; SET k{at} v PX {}; SELECT 1; SET k{at} lasting", at * 20));
+    from.client().call(&Vec::from_iter(writes).join("; "));
+    end_following(command).await;
+}
+
+#[tokio::test]
+async fn refused_key_and_other_writer_of_the_target_are_named() {
+    let from = RedisNode::start(&[]).await;
+    let to = RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "100")]).await;
+    let long = "v".repeat(101);
+    from.client().call(&format!("MSET long {long} mended {long}"));
+    let arguments = [&url(from.port), &url(to.port), "--take-over"];
+    let mut command = follow(&arguments).await;
+    command.until_noted("2 omissions, such as 'long'").await;
+    from.client().call("SET mended v");
+    let run = command.stop().await;
+    assert!(run.code == Some(1) && run.out.starts_with("left out 'long'") && run.out.lines().count() == 1, "{run:?}");
+
+    from.client().call("DEL long");
+    let mut command = follow(&arguments).await;
+    to.client().call("SET stray v");
+    assert_eq!(command.stop().await.out, "database 0 has 1 keys without an expiry at FROM, but 2 at TO\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn end_needs_the_peers_of_both_sides() {
+    let (cluster, ports) = linked_cluster().await;
+    let single = RedisNode::start(&[]).await;
+    let outward = [url(ports[0]) + "/1", url(single.port)];
+    let command = follow(&[&outward[0], &outward[1]]).await;
+    Client::connect(ports[2]).call("SELECT 1; SET far v");
+    end_following(command).await;
+    assert_eq!(single.client().call("SELECT 1; GET far"), "v");
+
+    let mut outward = follow(&[&outward[0], &outward[1], "--take-over"]).await;
+    let mut inward = follow(&[&(url(single.port) + "/2"), &url(ports[0])]).await;
+    cluster.cut_off(2);
+    let (outward, inward) = tokio::join!(outward.stop(), inward.stop());
+    assert!(outward.code == Some(1) && outward.out.contains("FROM has missed"), "{outward:?}");
+    assert!(inward.code == Some(1) && inward.out.contains("the peers of TO lack"), "{inward:?}");
+}
