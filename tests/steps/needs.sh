@@ -49,7 +49,7 @@ need_redis_apps() { # need_redis_apps APPS MORE_APPS: installs the libraries and
   CAUSEWAY_TEST_DRIVERS=$(find "$@" -name 'app_*.py' -exec readlink -f {} + | sort)
   CAUSEWAY_TEST_SIDEKIQ_7=$(tests/tools/debian-next ruby-sidekiq ruby-redis-client ruby-connection-pool)/usr/share/rubygems-integration/all
   export CAUSEWAY_TEST_DRIVERS CAUSEWAY_TEST_SIDEKIQ_7 CAUSEWAY_TEST_APPS_PYTHON=$target/redis-apps/bin/python
-  { cat "$1/requirements.txt" && echo valkey==6.2.0; } >"$scratch/requirements.txt"
+  { cat "$1/requirements.txt" && printf '%s\n' valkey==6.2.0 pybreaker==1.4.1; } >"$scratch/requirements.txt"
   (need_python redis-apps "$scratch/requirements.txt")
   export CAUSEWAY_TEST_MORE_APPS_PYTHON=$target/redis-more-apps/bin/python
   (need_python redis-more-apps "$2/requirements.txt")
