@@ -127,13 +127,20 @@ def until_listening(process: subprocess.Popen[str], port: int) -> None:
 
 
 @contextmanager
-def needing(command: str, node: Node) -> Iterator[int]:
-    """Yields the port of a real Redis server. Checks that the block sends it a command that the node lacks."""
-    assert not ask(node, "COMMAND", "INFO", command), f"the node has {command}, so the program must be tested"
+def real_redis() -> Iterator[int]:
+    """Yields the port of an empty Redis server."""
     (port,) = free_ports(1)
     server = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
     with TemporaryDirectory() as directory, running(server, cwd=directory, stdout=subprocess.DEVNULL) as process:
         until_listening(process, port)
+        yield port
+
+
+@contextmanager
+def needing(command: str, node: Node) -> Iterator[int]:
+    """Yields the port of a real Redis server. Checks that the block sends it a command that the node lacks."""
+    assert not ask(node, "COMMAND", "INFO", command), f"the node has {command}, so the program must be tested"
+    with real_redis() as port:
         yield port
         assert f"cmdstat_{command.lower()}:" in output_of("redis-cli", "-p", str(port), "INFO", "commandstats").decode()
 
