@@ -34,7 +34,7 @@ const SLOW_AFTER: u32 = 2;
 /// Decides for one peer.
 #[derive(Default)]
 pub(super) struct CompressionChoice {
-    is_offered: bool,
+    pub(super) is_offered: bool,
     slow_exchanges: u32,
     slow_large_exchanges: u32,
 }

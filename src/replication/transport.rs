@@ -118,7 +118,7 @@ impl Transport {
         decode: fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<T, PushFailure> {
         let answer = decode(&self.exchange_bytes(path, body, stall_timeout).await?);
-        Ok(answer.inspect_err(|_| *self.client.lock() = None)?)
+        Ok(answer.inspect_err(|_| self.forget_peer())?)
     }
 
     async fn exchange_bytes(
@@ -135,7 +135,7 @@ impl Transport {
             PeerConnection { client: &client, url: &self.url, progress: LastProgress::new(), traffic: &self.traffic };
         let reply = wire.progress.or_stalled(stall_timeout, self.calls.call(&wire, path, body)).await;
         self.compression.lock().note(bytes, sent_bytes, reply.as_ref().ok().and_then(|reply| reply.network_time));
-        reply.and_then(PeerReply::accepted).inspect_err(|_| *self.client.lock() = None)
+        reply.and_then(PeerReply::accepted).inspect_err(|_| self.forget_peer())
     }
 
     /// Only a successful push or chunk gets an offer, and other calls have transports of their own.
@@ -145,6 +145,12 @@ impl Transport {
         }
         let plain = body.clone();
         tokio::task::spawn_blocking(move || compress(&plain)).await.ok().flatten().unwrap_or(body)
+    }
+
+    /// After a failure, another process may have the address.
+    fn forget_peer(&self) {
+        *self.client.lock() = None;
+        self.compression.lock().is_offered = false;
     }
 
     fn client(&self) -> Result<Client, PushFailure> {

@@ -64,7 +64,7 @@ pub(super) fn field_expiries(database: u64, hashes: u64) -> Option<(String, Stri
 }
 
 /// Reads lines such as `db0:keys=7,expires=0,avg_ttl=0`.
-fn listed(info: &ServerInfo) -> Vec<Database> {
+pub(super) fn listed(info: &ServerInfo) -> Vec<Database> {
     let database = |(name, value): (&str, &str)| {
         let index = name.strip_prefix("db")?.parse().ok()?;
         let count = |wanted: &str| pairs(value).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok();

@@ -47,6 +47,8 @@ async fn only_followed_keys_are_deleted_and_only_if_handed_over() {
     assert!(copy_with(&[&arguments[..1], &arguments[2..]].concat()).failed(2).contains("'cart/old' in database 2"));
     assert!(copy_with(&["--follow", "--take-over", &urls[0], &urls[0]]).failed(2).contains("hold the same data"));
     assert!(copy_with(&["--follow", "--prefix", "cart/*", &urls[0], &urls[1]]).failed(1).contains("wildcards"));
+    assert!(copy_with(&["--follow", "--take-over", &(url(from.port) + "/9"), &urls[1]]).failed(2).contains("swapped"));
+    assert!(copy_with(&["--follow", &urls[0], &(url(from.port) + "/9")]).failed(2).contains("needs two servers"));
     let command = follow(&arguments[1..]).await;
     from.client().call("FLUSHALL; SET cart/0 v; SELECT 1; MSET cart/2 v other v");
     end_following(command).await;
@@ -80,7 +82,7 @@ async fn keys_that_are_still_being_written_are_named() {
     let (from, to) = two_nodes().await;
     let mut client = from.client();
     client.call("SET quiet v");
-    let mut command = follow(&[&url(from.port), &url(to.port)]).await;
+    let mut command = follow(&[&(url(from.port) + "/0"), &url(to.port)]).await;
     command.signal(Signal::INT);
     let write = async || {
         ["INCR busy", "SET lock v", "DEL lock"].into_iter().for_each(|write| drop(client.call(write)));
@@ -117,6 +119,11 @@ async fn refused_key_and_other_writer_of_the_target_are_named() {
     let mut command = follow(&arguments).await;
     to.client().call("SET stray v");
     assert_eq!(command.stop().await.out, "database 0 has 1 keys without an expiry at FROM, but 2 at TO\n");
+
+    from.client().call("SET session v EX 999");
+    let mut command = follow(&arguments).await;
+    to.client().call("DEL session");
+    assert!(command.stop().await.out.starts_with("'session' in database 0 differs"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Makes keys of one database equal at the target, and remembers those that need more than their next announcement.
+//! Makes keys of one database equal at the target. It remembers large keys, streams, and keys that were left out.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,19 +9,21 @@ use super::compare::{ComparedKey, ask_each, differences, stream_states};
 use crate::copy::transfer::{CopiedKey, FIRST_BATCH_KEYS, MAX_SCAN_COUNT, Transfer, first_error, resized};
 use crate::failure::CliError;
 
-/// A large key is copied again when it has not changed for so many times as long as its last copy took. An earlier copy of a busy key
-/// would not shorten the last one.
+/// A large key is copied again when it has not changed for so many times as long as its last copy took. So a busy one
+/// waits for the end, when it must be copied in any case.
 const REST_FACTOR: u32 = 20;
 const MIN_REST: Duration = Duration::from_secs(1);
 /// A key that was left out is tried again after this time, because the target may have refused it only for a moment.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+const SAMPLES: usize = 100;
 
 /// All methods that take a [`Transfer`] need this database selected at both sides.
 #[derive(Default)]
 pub(super) struct FollowedDatabase {
     /// How long the last copy of each large key took.
     large: BTreeMap<Vec<u8>, Duration>,
-    /// The large keys that have changed, and the keys that were left out, each with the time of its next copy.
+    /// The large keys and the streams that have changed, and the keys that were left out, each with the time of its next copy.
     postponed: BTreeMap<Vec<u8>, Instant>,
     /// The state of each stream when it was last looked at. The target has that state, unless the stream is postponed.
     streams: BTreeMap<Vec<u8>, Option<u128>>,
@@ -31,6 +33,8 @@ pub(super) struct FollowedDatabase {
     pub(super) with_field_expiry: u64,
     /// Whether the source has had any followed key here.
     pub(super) has_met_keys: bool,
+    /// The first small keys that were copied.
+    pub(super) samples: Vec<Vec<u8>>,
     batch_keys: Option<usize>,
 }
 
@@ -91,8 +95,11 @@ impl FollowedDatabase {
     }
 
     fn postpone(&mut self, key: &[u8], least: Duration) {
-        let rest = REST_FACTOR * self.large.get(key).copied().unwrap_or_default();
-        self.postponed.insert(key.to_vec(), Instant::now() + least.max(rest));
+        let now = Instant::now();
+        let due = self.postponed.entry(key.to_vec()).or_insert(now + least);
+        if let Some(took) = self.large.get(key) {
+            *due = now + least.max(REST_FACTOR * *took);
+        }
     }
 
     /// Whether the target needs a copy of a key.
@@ -154,6 +161,9 @@ impl FollowedDatabase {
 
     fn note(&mut self, copied: &CopiedKey<'_>, database: u64) {
         self.large.extend(copied.took.filter(|_| copied.outcome != Ok(false)).map(|took| (copied.key.to_vec(), took)));
+        if self.samples.len() < SAMPLES && copied.took.is_none() && copied.outcome == Ok(true) {
+            self.samples.push(copied.key.to_vec());
+        }
         let omissions = copied.omissions(database);
         if !omissions.is_empty() {
             self.omissions.insert(copied.key.to_vec(), omissions);

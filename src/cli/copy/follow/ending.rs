@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::changes::ChangedNames;
 use super::compare::{ComparedKey, ask_each, differences};
 use super::mirror::TargetMirror;
 use crate::copy::info::{ServerInfo, pairs};
@@ -27,9 +26,7 @@ impl TargetMirror<'_> {
     pub(super) async fn finish(&mut self) -> Result<Vec<String>, CliError> {
         self.complete_comparison().await?;
         let mut problems = Vec::new();
-        if let Some(why) = self.source_staleness().await? {
-            problems.push(format!("left out any writes that FROM has missed: {why}"));
-        }
+        let mut staleness = self.source_staleness().await?;
         self.search().await?;
         self.changes.catch_up().await;
         self.compare_after_loss().await?;
@@ -45,11 +42,18 @@ impl TargetMirror<'_> {
             problems.push("the peers of TO lack a part of the copy: wait until `causeway verify` succeeds".to_owned());
         }
         sleep_until(quiet_since + QUIET_TIME).await;
+        // The source's peers must have been quiet, too.
+        if staleness.is_none() {
+            staleness = self.source_staleness().await?;
+        }
+        problems.extend(staleness.map(|why| format!("left out any writes that FROM has missed: {why}")));
 
         problems.extend(self.late_writes().await?.into_iter().map(|what| format!("still being written: {what}")));
         problems.extend(self.omissions().map(|(what, why)| format!("left out {what}: {why}")));
-        if problems.is_empty() && self.job.selection.is_none() {
-            problems = self.differing_counts().await?;
+        if problems.is_empty() {
+            for number in self.numbers() {
+                problems.extend(self.check_target(number).await?);
+            }
         }
         Ok(problems)
     }
@@ -79,7 +83,7 @@ impl TargetMirror<'_> {
         Ok(source::staleness(&info))
     }
 
-    /// A new write depends on all that the node has, also on the writes of earlier connections.
+    /// `WAIT` covers the last write of its connection. A test key makes that a write that depends on the whole copy.
     async fn is_at_target_peers(&mut self) -> Result<bool, CliError> {
         if self.target_info.peers() > 0 {
             let key = probe_key();
@@ -97,21 +101,27 @@ impl TargetMirror<'_> {
         let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
         self.find_databases().await?;
         // A key expires once. More announcements are writes, even if they leave no difference, as with a lock or an empty queue.
-        if self.job.from.database.is_none() {
-            let repeated = names.extract_if(.., |_, count| *count > self.databases.len());
-            written.extend(repeated.map(|(name, _)| format!("'{}'", escaped_bytes(&name))));
+        let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
+        let info = ServerInfo::of(&mut self.transfer.source).await?;
+        if source::listed(&info).iter().all(|listed| self.databases.contains_key(&listed.index)) {
+            written.extend(names.extract_if(.., is_repeated).map(|(name, _)| format!("'{}'", escaped_bytes(&name))));
+        } else if let Some((name, _)) = names.clone().extract_if(.., is_repeated).next() {
+            output::note(format_args!(
+                "keys such as '{}' keep changing: make sure that they are in another database",
+                escaped_bytes(&name)
+            ));
         }
         names.extend(streams.into_iter().map(|name| (name, 1)));
         for number in self.numbers() {
-            written.extend(self.differing_keys(number, &names).await?);
+            written.extend(self.differing_keys(number, names.keys().cloned().collect()).await?);
         }
         Ok(written)
     }
 
-    async fn differing_keys(&mut self, number: u64, names: &ChangedNames) -> Result<Vec<String>, CliError> {
+    async fn differing_keys(&mut self, number: u64, names: Vec<Vec<u8>>) -> Result<Vec<String>, CliError> {
         let (database, transfer) = self.enter(number).await?;
         let mut differing = Vec::new();
-        for keys in Vec::from_iter(names.keys().cloned()).chunks(FIRST_PAGE_ELEMENTS) {
+        for keys in names.chunks(FIRST_PAGE_ELEMENTS) {
             let mut surplus = Vec::new();
             for (key, difference) in keys.iter().zip(differences(transfer, keys, |_| true).await?.0) {
                 differing.extend(database.lacks(key, difference).then(|| key_name(key, number)));
@@ -125,21 +135,25 @@ impl TargetMirror<'_> {
         Ok(differing)
     }
 
-    /// Compares the numbers of keys without an expiry. That reveals other writers of the target, and a source that keeps changes to itself.
-    async fn differing_counts(&mut self) -> Result<Vec<String>, CliError> {
-        let mut problems = Vec::new();
-        for number in self.numbers() {
-            let (_, transfer) = self.enter(number).await?;
-            let (here, _) = lasting_keys(&mut transfer.source).await?;
-            let (there, may_evict) = lasting_keys(&mut transfer.target).await?;
-            if let Some((here, there)) =
-                here.zip(there).filter(|(here, there)| here < there || (here > there && !may_evict))
-            {
-                problems
-                    .push(format!("database {number} has {here} keys without an expiry at FROM, but {there} at TO"));
-            }
+    /// Looks for signs that the target has changed by itself, or that the source has not announced a change. It reads only a few keys.
+    async fn check_target(&mut self, number: u64) -> Result<Option<String>, CliError> {
+        let evicted_before = self.target_info.number("evicted_keys");
+        let has_all_keys = self.job.selection.is_none();
+        let (database, transfer) = self.enter(number).await?;
+        let (here, _) = lasting_keys(&mut transfer.source).await?;
+        let (there, evicted) = lasting_keys(&mut transfer.target).await?;
+        if evicted > evicted_before {
+            return Ok(Some(format!("TO is full, and has evicted keys: go on only if database {number} is a cache")));
         }
-        Ok(problems)
+        if let Some((here, there)) = here.zip(there).filter(|(here, there)| has_all_keys && here != there) {
+            return Ok(Some(format!("database {number} has {here} keys without an expiry at FROM, but {there} at TO")));
+        }
+        let samples = database.samples.clone();
+        Ok(self
+            .differing_keys(number, samples)
+            .await?
+            .first()
+            .map(|key| format!("{key} differs, so another client may write to TO")))
     }
 }
 
@@ -162,8 +176,9 @@ async fn outliving<'a>(
     Ok(keys)
 }
 
-/// Returns how many keys of the selected database have no expiry, if the server tells. Also returns whether it has evicted any.
-async fn lasting_keys(side: &mut CopySide) -> Result<(Option<u64>, bool), CliError> {
+/// Returns how many keys of the selected database have no expiry, if the server tells. If the server may evict these, also
+/// returns how many keys it has evicted.
+async fn lasting_keys(side: &mut CopySide) -> Result<(Option<u64>, Option<u64>), CliError> {
     // A node counts its keys for this command.
     let is_empty = side.try_command(&[b"DBSIZE"]).await?.is_ok_and(|words| words == [b"0"]);
     let info = ServerInfo::of(side).await?;
@@ -171,5 +186,5 @@ async fn lasting_keys(side: &mut CopySide) -> Result<(Option<u64>, bool), CliErr
         pairs(info.get(&format!("db{}", side.database()))?).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok()
     };
     let lasting = count("keys").zip(count("expires")).map(|(keys, expiring)| keys.saturating_sub(expiring));
-    Ok((lasting.or(is_empty.then_some(0)), info.evicted_keys() > Some(0)))
+    Ok((lasting.or(is_empty.then_some(0)), info.evicted_keys()))
 }

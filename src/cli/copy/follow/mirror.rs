@@ -108,9 +108,12 @@ impl<'a> TargetMirror<'a> {
         let named = self.job.to.database.or(self.job.from.database);
         for found in source::databases(&mut self.transfer.target, &self.target_info, named).await? {
             let database = self.job.from.database.unwrap_or(found.index);
-            // A database that the source can't have is not followed.
             if self.transfer.source.select(database).await?.is_ok() {
                 self.scans.push_back(DatabaseScan { database, is_of_target: true, keys: KeyScan::START });
+            } else {
+                output::note(format_args!(
+                    "the keys in database {database} of TO stay, because FROM has no such database"
+                ));
             }
         }
         self.find_databases().await?;
@@ -141,7 +144,7 @@ impl<'a> TargetMirror<'a> {
         let Some(mut keys) = scan.keys.next(side, pattern.as_deref()).await? else { return Ok(()) };
         scan.keys.resize(side.reply_bytes);
         if scan.is_of_target {
-            // The scan of the source meets all others.
+            // The scan of the source compares the keys that it has.
             let mut replies = ask_each(&mut transfer.source, b"EXISTS", &keys).await?.into_iter();
             keys.retain(|_| !replies.next().is_some_and(|reply| reply.is_ok_and(|words| words == [b"1"])));
         }
@@ -235,7 +238,10 @@ impl<'a> TargetMirror<'a> {
         let state = if self.is_comparing() {
             format!("copying: {} so far; let the writers go on", counted(self.scanned_keys, "key"))
         } else if self.wait_for_target_peers(2 * TURN).await? {
-            format!("following: {behind} behind; expect a pause of {} s", work.as_secs() + 2)
+            format!(
+                "following: {behind} behind; for a pause of about {} s, stop the writers and press Ctrl-C",
+                work.as_secs() + 2
+            )
         } else {
             format!("waiting: the peers of TO lack a part of the copy; {behind} behind")
         };

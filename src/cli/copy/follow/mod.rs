@@ -18,7 +18,9 @@ use tokio::time::sleep;
 use self::changes::SourceChanges;
 use self::mirror::TargetMirror;
 use super::connection::RedisClient;
+use super::info::ServerInfo;
 use super::selection::KeySelection;
+use super::side::CopySide;
 use super::transfer::{KeyScan, key_name};
 use super::{CopyArgs, CopyJob, CopyServers, separation, source};
 use crate::failure::CliError;
@@ -34,10 +36,10 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 type EndRequest = Cell<Option<Instant>>;
 
 pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
-    let (mut servers, announcements) = open(job).await?;
-    if !arguments.take_over {
-        check_empty(job, &mut servers).await?;
-    }
+    let (mut servers, announcements) = open(job, None).await?;
+    check_handed_over(job, &mut servers, arguments.take_over).await?;
+    // A node loses nothing in a restart.
+    let run_id = servers.source_info.get("run_id").filter(|_| !servers.source_info.is_node()).map(str::to_owned);
     if servers.target_info.is_node() && !servers.source_info.is_node() {
         source::warn_of_differences(&mut servers.source, &servers.source_info, &mut servers.target).await?;
     }
@@ -55,7 +57,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
             output::note(format_args!("{why}; connecting and comparing all keys again"));
             sleep(RECONNECT_PAUSE).await;
             is_last_attempt = end.get().is_some();
-            outcome = async { follow(job, arguments, open(job).await?, &end).await }.await;
+            outcome = async { follow(job, arguments, open(job, run_id.as_deref()).await?, &end).await }.await;
         }
         outcome
     };
@@ -66,9 +68,14 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
 }
 
 /// Connects to both sides, and checks that they suit. Also returns the connection for the source's announcements.
-async fn open(job: &CopyJob) -> Result<(CopyServers, RedisClient), CliError> {
+/// `run_id` names the process that the source must still be.
+async fn open(job: &CopyJob, run_id: Option<&str>) -> Result<(CopyServers, RedisClient), CliError> {
     let mut servers = job.connect().await?;
     let CopyServers { source, target, source_info, target_info, relation } = &mut servers;
+    if run_id.is_some_and(|id| !source_info.has("run_id", id)) {
+        let why = "FROM has restarted, and may have lost keys that TO has. If its data is whole, start again with --take-over";
+        return Err(CliError::Negative(why.to_owned()));
+    }
     if source_info.has("cluster_enabled", "1") {
         return Err(CliError::Usage(
             "--follow can't follow a Redis Cluster: stop its writers, and copy from each master".to_owned(),
@@ -85,6 +92,11 @@ async fn open(job: &CopyJob) -> Result<(CopyServers, RedisClient), CliError> {
             .map_err(|why| CliError::Failed(format!("{} refuses database {number}: {why}", side.name())))?;
     }
     separation::check(*relation, source, target, target_info.is_node()).await?;
+    if source_info.get("run_id").is_some_and(|id| target_info.has("run_id", id)) {
+        return Err(CliError::Usage(
+            "--follow needs two servers, because FROM would announce the writes of the copy".to_owned(),
+        ));
+    }
     // With `--take-over`, keys that the source has yet to get would be deleted.
     match source::staleness(source_info) {
         Some(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
@@ -92,21 +104,37 @@ async fn open(job: &CopyJob) -> Result<(CopyServers, RedisClient), CliError> {
     }
 }
 
-async fn check_empty(job: &CopyJob, CopyServers { target, target_info, .. }: &mut CopyServers) -> Result<(), CliError> {
-    for database in source::databases(target, target_info, job.to.database.or(job.from.database)).await? {
-        target.select(database.index).await?.map_err(CliError::Failed)?;
+async fn check_handed_over(job: &CopyJob, servers: &mut CopyServers, takes_over: bool) -> Result<(), CliError> {
+    let named = job.to.database.or(job.from.database);
+    let Some(key) = any_key(job, &mut servers.target, &servers.target_info, named).await? else { return Ok(()) };
+    let remedy = if !takes_over {
+        "name a database or a --prefix that is empty there, or let --take-over delete what FROM lacks"
+    } else if any_key(job, &mut servers.source, &servers.source_info, job.from.database).await?.is_none() {
+        "FROM has none, so the URLs may be swapped. If they are right, delete the keys of TO first"
+    } else {
+        return Ok(());
+    };
+    Err(CliError::Usage(format!("TO has the key {key}: {remedy}")))
+}
+
+/// Names one of the followed keys of a side.
+async fn any_key(
+    job: &CopyJob,
+    side: &mut CopySide,
+    info: &ServerInfo,
+    named: Option<u64>,
+) -> Result<Option<String>, CliError> {
+    for database in source::databases(side, info, named).await? {
+        side.select(database.index).await?.map_err(CliError::Failed)?;
         let mut scan = KeyScan::START;
-        while let Some(keys) = scan.next(target, job.key_pattern().as_deref()).await? {
+        while let Some(keys) = scan.next(side, job.key_pattern().as_deref()).await? {
             if let Some(key) = keys.first() {
-                return Err(CliError::Usage(format!(
-                    "TO has the key {}: name a database or a --prefix that is empty there, or let --take-over delete what FROM lacks",
-                    key_name(key, database.index)
-                )));
+                return Ok(Some(key_name(key, database.index)));
             }
             scan.resize(0);
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Follows until the user ends it, or a connection fails. Returns why the target may not have it all.
@@ -133,18 +161,18 @@ async fn keep_current(mirror: &mut TargetMirror<'_>, end: &EndRequest) -> Result
     let mut shown = String::new();
     let mut next_report = Instant::now();
     while end.get().is_none() {
-        mirror.compare_after_loss().await?;
         let was_comparing = mirror.is_comparing();
         mirror.advance().await?;
-        let has_compared = was_comparing && !mirror.is_comparing();
+        mirror.compare_after_loss().await?;
+        let is_news = was_comparing != mirror.is_comparing();
         if let Some(selection) = unchecked_selection.take_if(|_| !mirror.is_comparing())
             && !mirror.databases.values().any(|database| database.has_met_keys)
         {
             selection.report_no_match()?;
         }
-        if has_compared || next_report <= Instant::now() {
+        if is_news || next_report <= Instant::now() {
             let state = mirror.describe().await?;
-            if has_compared || state != shown {
+            if is_news || state != shown {
                 output::note(&state);
             }
             shown = state;

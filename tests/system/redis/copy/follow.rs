@@ -174,3 +174,25 @@ async fn source_needs_the_documented_rights() {
     end_following(follow(&[&from, &url(node.port)]).await).await;
     assert_eq!(node.client().call("SELECT 1; GET k"), "v");
 }
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.2"]
+async fn source_that_restarts_empty_does_not_empty_the_target() {
+    let (mut redis, node) = (RealRedis::start(&[]).await, RedisNode::start(&[]).await);
+    redis.client().call("SET k v");
+    let mut command = follow(&[&url(redis.port), &url(node.port)]).await;
+    redis.restart().await;
+    let run = command.ended().await;
+    assert!(run.code == Some(1) && run.err.contains("FROM has restarted"), "{run:?}");
+    assert_eq!(node.client().call("GET k"), "v");
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server 7.2"]
+async fn target_that_evicts_is_named() {
+    let redis = RealRedis::start(&["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru"]).await;
+    let node = RedisNode::start(&[]).await;
+    fill(&mut node.client(), "MSET", &format!("k# {}", "v".repeat(1_000)), 10_000);
+    let run = follow(&[&url(node.port), &url(redis.port)]).await.stop().await;
+    assert!(run.code == Some(1) && run.out.starts_with("TO is full"), "{run:?}");
+}
