@@ -92,6 +92,7 @@ def test_alerts_are_on_panels_with_their_metrics_and_thresholds(prometheus: http
         lines = [field["thresholds"] for field in fields if "thresholdsStyle" in field.get("custom", {})]
         products = re.findall(r"[<>] ([\d.]+(?: \* [\d.]+)*)", expression)
         thresholds = {math.prod(map(float, product.split("*"))) for product in products}
+        thresholds |= {1 / int(divisor) for divisor in re.findall(r"[<>] causeway_\w+ / (\d+)", expression)}
         assert thresholds - {0} == {line["steps"][1]["value"] for line in lines} - {0}, name
 
 
