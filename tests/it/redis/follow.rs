@@ -1,5 +1,7 @@
 //! `causeway copy --follow` between nodes. `tests/system` has it with Redis and Valkey.
 
+use std::time::Duration;
+
 use causeway_testkit::redis::copy::{
     add_entries, copy_with, end_following, follow, linked_cluster, until_following, url,
 };
@@ -142,4 +144,18 @@ async fn end_needs_the_peers_of_both_sides() {
     let (outward, inward) = tokio::join!(outward.stop(), inward.stop());
     assert!(outward.code == Some(1) && outward.out.contains("FROM has missed"), "{outward:?}");
     assert!(inward.code == Some(1) && inward.out.contains("the peers of TO lack"), "{inward:?}");
+}
+
+#[tokio::test]
+async fn search_for_surplus_keys_shows_its_progress() {
+    let (from, to) = two_nodes().await;
+    for node in [&from, &to] {
+        fill(&mut node.client(), "MSET", "k# v", 5_000);
+    }
+    // With this delay, the target's keys take more than one turn.
+    let link = Link::distant(from.port, Duration::from_millis(100)).await;
+    let command = RunningCommand::start(&["copy", "--follow", "--take-over", &url(link.port), &url(to.port)]);
+    command.until_noted("let the writers go on").await;
+    let notes = command.notes();
+    assert!(notes.contains("keys of TO so far") && !notes.contains(": 0 keys"), "{notes}");
 }

@@ -31,7 +31,8 @@ pub(super) struct TargetMirror<'a> {
     pub(super) refused: BTreeMap<u64, String>,
     /// What is left of a comparison of all keys.
     scans: VecDeque<DatabaseScan>,
-    scanned_keys: u64,
+    scanned_at_target: u64,
+    scanned_at_source: u64,
     /// What the source last said of the calls of `SWAPDB`, which it does not announce.
     swaps: Option<String>,
     next_search: Instant,
@@ -62,7 +63,8 @@ impl<'a> TargetMirror<'a> {
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
             scans: VecDeque::new(),
-            scanned_keys: 0,
+            scanned_at_target: 0,
+            scanned_at_source: 0,
             swaps: None,
             next_search: Instant::now(),
             search_time: Duration::ZERO,
@@ -104,7 +106,8 @@ impl<'a> TargetMirror<'a> {
     }
 
     async fn begin_comparison(&mut self) -> Result<(), CliError> {
-        self.scanned_keys = 0;
+        self.scanned_at_target = 0;
+        self.scanned_at_source = 0;
         let named = self.job.to.database.or(self.job.from.database);
         for found in source::databases(&mut self.transfer.target, &self.target_info, named).await? {
             let database = self.job.from.database.unwrap_or(found.index);
@@ -143,14 +146,18 @@ impl<'a> TargetMirror<'a> {
         let side = if scan.is_of_target { &mut transfer.target } else { &mut transfer.source };
         let Some(mut keys) = scan.keys.next(side, pattern.as_deref()).await? else { return Ok(()) };
         scan.keys.resize(side.reply_bytes);
+        let count = keys.len() as u64;
         if scan.is_of_target {
             // The scan of the source compares the keys that it has.
             let mut replies = ask_each(&mut transfer.source, b"EXISTS", &keys).await?.into_iter();
             keys.retain(|_| !replies.next().is_some_and(|reply| reply.is_ok_and(|words| words == [b"1"])));
         }
-        let count = keys.len() as u64;
         database.check(transfer, keys).await?;
-        self.scanned_keys += count;
+        if scan.is_of_target {
+            self.scanned_at_target += count;
+        } else {
+            self.scanned_at_source += count;
+        }
         self.scans.push_front(scan);
         Ok(())
     }
@@ -235,8 +242,10 @@ impl<'a> TargetMirror<'a> {
             work += time;
         }
         let behind = counted(keys as u64, "key");
-        let state = if self.is_comparing() {
-            format!("copying: {} so far; let the writers go on", counted(self.scanned_keys, "key"))
+        let state = if self.scans.front().is_some_and(|scan| scan.is_of_target) {
+            format!("checking: {} of TO so far; let the writers go on", counted(self.scanned_at_target, "key"))
+        } else if self.is_comparing() {
+            format!("copying: {} so far; let the writers go on", counted(self.scanned_at_source, "key"))
         } else if self.wait_for_target_peers(2 * TURN).await? {
             format!(
                 "following: {behind} behind; for a pause of about {} s, stop the writers and press Ctrl-C",
