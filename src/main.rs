@@ -41,7 +41,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, error, info, info_span, warn};
 
-use self::servers::{ListenerTask, ServerParts, bind, http_options, serve};
+use self::servers::{ListenerTask, ServerComponents, bind, http_options, serve};
 use self::signals::Signals;
 
 /// The source revision, if `deploy/binary` built this program.
@@ -200,7 +200,7 @@ async fn start_and_stop(
     };
     let redis = config.redis_listen.map(|_| Arc::new(RedisMetrics::register(&registry, api.metrics.shared().clone())));
     let node = &running.handle;
-    let parts = ServerParts { node, registry: &registry, api, redis, guard, tls, stop: &stop, workers: &workers };
+    let parts = ServerComponents { node, registry: &registry, api, redis, guard, tls, stop: &stop, workers: &workers };
     spawn_check_for_findings(&parts, files, &telemetry, log);
     let servers = serve(&config, listeners, parts, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
@@ -223,7 +223,12 @@ fn sender_options(config: &Config, roles: Option<&ExpressThread>) -> SenderOptio
     }
 }
 
-fn spawn_check_for_findings(parts: &ServerParts, files: secrets::FileGauges, telemetry: &Telemetry, log: &LogQueue) {
+fn spawn_check_for_findings(
+    parts: &ServerComponents,
+    files: secrets::FileGauges,
+    telemetry: &Telemetry,
+    log: &LogQueue,
+) {
     let sources = SymptomSources {
         files,
         peer_refusals: parts.guard.refusals(),

@@ -74,7 +74,7 @@ async fn bind_with_keepalive(address: Option<SocketAddr>) -> Result<Option<TcpLi
 pub(super) type ListenerTask = JoinHandle<ListenerEnd>;
 
 /// The running parts of a node that its listeners use.
-pub(super) struct ServerParts<'a> {
+pub(super) struct ServerComponents<'a> {
     pub(super) node: &'a NodeHandle,
     pub(super) registry: &'a Registry,
     pub(super) api: HttpOptions,
@@ -89,10 +89,10 @@ pub(super) struct ServerParts<'a> {
 pub(super) fn serve(
     config: &Config,
     listeners: Listeners,
-    parts: ServerParts,
+    parts: ServerComponents,
     roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
-    let ServerParts { node, registry, mut api, redis, guard, tls, stop, workers } = parts;
+    let ServerComponents { node, registry, mut api, redis, guard, tls, stop, workers } = parts;
     let [[bodies, redis_bodies], [answers, redis_answers]] = port_budgets(config, node, &api);
     api.bodies = bodies;
     api.answers = answers;

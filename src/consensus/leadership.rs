@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::context::{GroupContext, HOLD};
 use crate::host::RunMode;
-use crate::proposal::{DraftJob, Proposal};
+use crate::proposal::{EntryJob, Proposal};
 
 /// While batches of so many bytes wait or run, the primary declines further bundles.
 const MAX_RUNNING_BYTES: usize = 128 << 20;
@@ -26,7 +26,7 @@ pub(crate) struct Leadership {
     /// Whether the primary takes batches: a majority answers, and no handover has begun. Otherwise a batch could only end in doubt.
     pub(crate) is_open: AtomicBool,
     context: Arc<GroupContext>,
-    jobs: mpsc::UnboundedSender<DraftJob>,
+    jobs: mpsc::UnboundedSender<EntryJob>,
     /// The bundles that the primary has taken in this term, by sender.
     taken: Mutex<BTreeMap<u64, TakenBundles>>,
     running_bytes: Arc<AtomicUsize>,
@@ -41,7 +41,7 @@ struct TakenBundles {
 }
 
 impl Leadership {
-    pub(crate) fn new(context: Arc<GroupContext>, term: u64, jobs: mpsc::UnboundedSender<DraftJob>) -> Self {
+    pub(crate) fn new(context: Arc<GroupContext>, term: u64, jobs: mpsc::UnboundedSender<EntryJob>) -> Self {
         let (is_open, taken, running_bytes) = Default::default();
         Self { term, is_open, context, jobs, taken, running_bytes }
     }

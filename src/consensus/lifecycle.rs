@@ -16,7 +16,7 @@ use crate::log::joining;
 use crate::member::{RaftFailure, RaftMember};
 use crate::reports::VoterReports;
 use crate::rules::diagnosis;
-use crate::rules::forming::{self, AwaitedOps, FormingStep};
+use crate::rules::forming::{self, AwaitedOps, FormingAction};
 use crate::rules::membership::holds_for_majority;
 use crate::tasks::{MemberStatus, MemberTasks};
 use crate::{journal, machine};
@@ -116,10 +116,10 @@ impl<'a> MemberLifecycle<'a> {
         }
         match step {
             _ if self.is_outlived => {}
-            FormingStep::Leave => self.leave_doomed(false).await,
+            FormingAction::Leave => self.leave_doomed(false).await,
             _ if !context.durable().includes(&awaited.vector) => self.awaited = Some(awaited),
-            FormingStep::ApplyRestAndLeave => self.leave_doomed(true).await,
-            FormingStep::Found => {
+            FormingAction::ApplyRestAndLeave => self.leave_doomed(true).await,
+            FormingAction::Found => {
                 tracing::info!("this node founds a group for the ordered databases");
                 self.start_member(forming::founding(context.random().max(NO_GROUP + 1), reports, awaited.vector)).await;
                 if let Some(tasks) = &self.tasks {

@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use causeway_protocol::format::forwarding::BatchOutcome;
 use causeway_protocol::format::group::BatchId;
-use causeway_protocol::replica::EntryDraft;
+use causeway_protocol::replica::TentativeEntry;
 use tokio::sync::{mpsc, oneshot};
 
-/// A callback that passes the result of a step to the caller of [`Proposal::draft`].
-pub(crate) type StepCompletion = Box<dyn FnOnce() + Send>;
-type DraftStep = Box<dyn FnOnce(&mut EntryDraft<'_>) -> (Option<BatchOutcome>, StepCompletion) + Send>;
+/// A callback that passes the result of a step to the caller of [`Proposal::run`].
+pub(crate) type JobCompletion = Box<dyn FnOnce() + Send>;
+type EntryWork = Box<dyn FnOnce(&mut TentativeEntry<'_>) -> (Option<BatchOutcome>, JobCompletion) + Send>;
 
-pub(crate) struct DraftJob {
+pub(crate) struct EntryJob {
     pub(crate) batch: Option<BatchId>,
-    pub(crate) step: DraftStep,
+    pub(crate) work: EntryWork,
 }
 
 /// The right of one batch to write to the drafts of one term.
@@ -22,12 +22,12 @@ pub(crate) struct DraftJob {
 pub struct Proposal {
     /// `None` for a write that has no client.
     batch: Option<BatchId>,
-    jobs: mpsc::UnboundedSender<DraftJob>,
+    jobs: mpsc::UnboundedSender<EntryJob>,
     has_outcome: Arc<AtomicBool>,
 }
 
 impl Proposal {
-    pub(crate) fn new(batch: Option<BatchId>, jobs: mpsc::UnboundedSender<DraftJob>) -> Self {
+    pub(crate) fn new(batch: Option<BatchId>, jobs: mpsc::UnboundedSender<EntryJob>) -> Self {
         Self { batch, jobs, has_outcome: Arc::default() }
     }
 
@@ -36,14 +36,14 @@ impl Proposal {
     /// A step that ends the batch also returns its outcome, which then commits together with the ops. The outcome that
     /// [`GroupHost::run`](crate::GroupHost::run) returns counts only if no step has had one.
     /// A step that neither writes nor has an outcome returns at once.
-    pub async fn draft<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
-        step: impl FnOnce(&mut EntryDraft<'_>) -> (T, Option<BatchOutcome>) + Send + 'static,
+        work: impl FnOnce(&mut TentativeEntry<'_>) -> (T, Option<BatchOutcome>) + Send + 'static,
     ) -> Option<T> {
         let (done, result) = oneshot::channel();
         let has_outcome = self.has_outcome.clone();
-        self.send(Box::new(move |draft| {
-            let (value, outcome) = step(draft);
+        self.send(Box::new(move |entry| {
+            let (value, outcome) = work(entry);
             has_outcome.fetch_or(outcome.is_some(), Ordering::Relaxed);
             (outcome, Box::new(move || _ = done.send(value)))
         }));
@@ -56,8 +56,8 @@ impl Proposal {
         }
     }
 
-    fn send(&self, step: DraftStep) {
+    fn send(&self, work: EntryWork) {
         // After the end of the term, the client's node learns from the log what has run.
-        let _ = self.jobs.send(DraftJob { batch: self.batch, step });
+        let _ = self.jobs.send(EntryJob { batch: self.batch, work });
     }
 }

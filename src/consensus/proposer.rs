@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use causeway_protocol::format::group::{EntryWrites, LoggedOutcome, SharedWrites};
 use causeway_protocol::format::op;
-use causeway_protocol::replica::{EntryDraft, Seed, TermWriter};
+use causeway_protocol::replica::{Seed, TentativeEntry, TermWriter};
 use futures_util::StreamExt;
 use openraft::errors::ClientWriteError;
 use openraft::raft::WriteOption;
@@ -19,12 +19,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
 use crate::member::RaftMember;
-use crate::proposal::{DraftJob, StepCompletion};
+use crate::proposal::{EntryJob, JobCompletion};
 use crate::state::MemberState;
 
 /// An entry takes no further batch after so many bytes, or so much time. Other writes of the node wait for its draft.
 const FULL_BYTES: usize = 1 << 20;
-const DRAFT_TIME: Duration = Duration::from_millis(10);
+const ENTRY_TIME: Duration = Duration::from_millis(10);
 /// Larger replies stay out of the log. The primary keeps them, and the client's node fetches them.
 const MAX_LOGGED_REPLY_BYTES: usize = 64 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -33,7 +33,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) async fn keep_proposing(
     member: &RaftMember,
     term: u64,
-    mut queue: mpsc::UnboundedReceiver<DraftJob>,
+    mut queue: mpsc::UnboundedReceiver<EntryJob>,
 ) -> Option<()> {
     let context = &member.state.context;
     let mut writer = TermWriter::new(Seed { boot: context.random(), random: context.random() });
@@ -46,14 +46,14 @@ pub(crate) async fn keep_proposing(
         awaits_side.wait_for(|awaits| !awaits).await.ok()?;
         jobs.extend(std::iter::from_fn(|| queue.try_recv().ok()));
         let _round = member.state.watchdog.begin_round();
-        let (done, drafted) = oneshot::channel();
+        let (done, computed) = oneshot::channel();
         let state = member.state.clone();
         context.host.with_replica(Box::new(move |replica, stored| {
-            let entry = draft_entry(&mut EntryDraft::new(replica, stored, &mut writer), &mut jobs, &state);
+            let entry = fill_entry(&mut TentativeEntry::new(replica, stored, &mut writer), &mut jobs, &state);
             let _ = done.send((entry, writer, jobs));
         }));
         let (writes, completions);
-        ((writes, completions), writer, jobs) = drafted.await.ok()?;
+        ((writes, completions), writer, jobs) = computed.await.ok()?;
         if !completions.is_empty() {
             commit(member, term, writes).await?;
             completions.into_iter().for_each(|complete| complete());
@@ -63,21 +63,21 @@ pub(crate) async fn keep_proposing(
 
 /// Runs jobs from the front of the queue until the entry is full. Returns the entry's writes, and the callbacks to run once it is
 /// applied. If there are no callbacks, the entry is empty and needs no commit.
-fn draft_entry(
-    draft: &mut EntryDraft<'_>,
-    jobs: &mut VecDeque<DraftJob>,
+fn fill_entry(
+    entry: &mut TentativeEntry<'_>,
+    jobs: &mut VecDeque<EntryJob>,
     member: &MemberState,
-) -> (EntryWrites, Vec<StepCompletion>) {
-    let mut writes = EntryWrites { primary: member.own.node, vector: draft.base().clone(), ..EntryWrites::default() };
+) -> (EntryWrites, Vec<JobCompletion>) {
+    let mut writes = EntryWrites { primary: member.own.node, vector: entry.base().clone(), ..EntryWrites::default() };
     let mut completions = Vec::new();
     let mut bytes = 0;
     let began = Instant::now();
     while bytes < FULL_BYTES
-        && began.elapsed() < DRAFT_TIME
-        && let Some(DraftJob { batch, step }) = jobs.pop_front()
+        && began.elapsed() < ENTRY_TIME
+        && let Some(EntryJob { batch, work }) = jobs.pop_front()
     {
-        let (outcome, complete) = step(draft);
-        let ops = draft.take_ops();
+        let (outcome, complete) = work(entry);
+        let ops = entry.take_ops();
         if ops.is_empty() && outcome.is_none() {
             complete();
             continue;

@@ -24,7 +24,7 @@ pub(super) enum Command {
     Write(Write, AdmittedRequest<WriteReply>),
     Transaction(Transaction, AdmittedRequest<WriteReply>),
     /// The primary computes the next entry of its group.
-    Draft(ReplicaTask),
+    ComputeEntry(ReplicaTask),
     Push(Push, AdmittedRequest<Result<PushAnswer, Rejection>>),
     /// The keys of [`Input::FoundSuspects`]. The reply is the position of the last op that is staged afterwards.
     CleanUp(Vec<Key>, oneshot::Sender<u64>),
@@ -54,7 +54,7 @@ impl Command {
         self.is_write()
             || matches!(
                 self,
-                Self::Draft(_)
+                Self::ComputeEntry(_)
                     | Self::Push(..)
                     | Self::CleanUp(..)
                     | Self::Pause(_)

@@ -117,8 +117,8 @@ async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool 
 
 async fn remove(node: &NodeHandle, proposal: Option<&Proposal>, write: Write) -> Result<(), SubmitError> {
     let Some(proposal) = proposal else { return node.write(write).await.map(drop) };
-    let drafted = proposal.draft(move |draft| (draft.write(write), None)).await;
-    drafted.ok_or(SubmitError::Stopping)?.map(drop).map_err(SubmitError::from)
+    let written = proposal.run(move |entry| (entry.write(write), None)).await;
+    written.ok_or(SubmitError::Stopping)?.map(drop).map_err(SubmitError::from)
 }
 
 fn begin_search(node: &NodeHandle, is_ordered: bool) -> Result<Option<GarbageSearch>, Unreadable> {

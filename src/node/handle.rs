@@ -50,10 +50,10 @@ pub struct ConfiguredMembers {
 /// The interface of a running node. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeHandle {
-    pub(super) shared: Arc<NodeParts>,
+    pub(super) shared: Arc<NodeComponents>,
 }
 
-pub(super) struct NodeParts {
+pub(super) struct NodeComponents {
     pub(super) members: ConfiguredMembers,
     pub(super) started: WallMs,
     pub(super) account: Arc<Account>,

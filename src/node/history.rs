@@ -27,7 +27,7 @@ const CLASSES: usize = 128;
 
 pub(super) struct History {
     commits: Mutex<RecentCommits>,
-    latencies: Mutex<BTreeMap<NodeId, VecDeque<LatencyStep>>>,
+    latencies: Mutex<BTreeMap<NodeId, VecDeque<LatencyInterval>>>,
 }
 
 struct RecentCommits {
@@ -44,7 +44,7 @@ struct CommitTime {
     at: WallMs,
 }
 
-struct LatencyStep {
+struct LatencyInterval {
     number: u64,
     ops: u64,
     max_us: u64,
@@ -111,7 +111,7 @@ impl History {
         let number = wall.0 / STEP_MS;
         // If the clock goes back, no second step may begin for the same time.
         if steps.back().is_none_or(|last| last.number < number) {
-            steps.push_back(LatencyStep { number, ops: 0, max_us: 0, classes: Box::new([0; CLASSES]) });
+            steps.push_back(LatencyInterval { number, ops: 0, max_us: 0, classes: Box::new([0; CLASSES]) });
             if steps.len() > MAX_STEPS {
                 steps.pop_front();
             }
@@ -135,7 +135,7 @@ impl History {
     }
 }
 
-impl LatencyStep {
+impl LatencyInterval {
     fn note(&mut self, count: u64, latency: Duration) {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.ops += count;
@@ -146,12 +146,12 @@ impl LatencyStep {
 }
 
 /// The steps that are at most `count` steps old.
-fn since(steps: &VecDeque<LatencyStep>, now: WallMs, count: u64) -> impl Iterator<Item = &LatencyStep> {
+fn since(steps: &VecDeque<LatencyInterval>, now: WallMs, count: u64) -> impl Iterator<Item = &LatencyInterval> {
     let first = (now.0 / STEP_MS).saturating_sub(count);
     steps.iter().filter(move |step| step.number >= first)
 }
 
-fn summary<'a>(steps: impl Iterator<Item = &'a LatencyStep>) -> Option<LatencyReport> {
+fn summary<'a>(steps: impl Iterator<Item = &'a LatencyInterval>) -> Option<LatencyReport> {
     let mut ops = 0;
     let mut max_us = 0;
     let mut classes = [0u64; CLASSES];

@@ -178,7 +178,7 @@ impl Owner {
                     let _ = staged.send(Instant::now());
                 }
             }
-            Command::Draft(task) => {
+            Command::ComputeEntry(task) => {
                 self.update_writable();
                 self.replica.set_time(self.now());
                 task(&mut self.replica, &*self.storage);

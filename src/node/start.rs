@@ -20,7 +20,7 @@ use super::committer::Committer;
 use super::disk_reserve::{DiskReserve, SpaceWatch};
 use super::draining::WriteGate;
 use super::findings::{FindingSources, Incidents};
-use super::handle::{ConfiguredMembers, NodeHandle, NodeParts};
+use super::handle::{ConfiguredMembers, NodeComponents, NodeHandle};
 use super::history::History;
 use super::inbox::Inbox;
 use super::key_warnings::KeyWarnings;
@@ -172,7 +172,7 @@ fn parts(
     epoch: Instant,
     catch_up: &CatchUpTracker,
     report_requests: Vec<mpsc::Sender<PendingReport>>,
-) -> NodeParts {
+) -> NodeComponents {
     let ReplicaOptions { cluster, node: own, peers, removed, .. } = options.replica.clone();
     let addresses: Arc<[String]> = options.addresses.clone().into();
     let history = Arc::new(History::behind(published.borrow().position));
@@ -194,7 +194,7 @@ fn parts(
         awaits_group: false.into(),
     });
     let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));
-    NodeParts {
+    NodeComponents {
         versions: VersionCheck::new(storage.clone(), views.clone(), addresses.clone()),
         members: ConfiguredMembers { cluster, own, count: peers.len() + 1, addresses, removed: removed.into() },
         started: wall_now(),

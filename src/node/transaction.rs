@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use causeway_protocol::causality::{Dot, WallMs};
-use causeway_protocol::replica::{EntryDraft, StagedState, TraceContext, Write, WriteError};
+use causeway_protocol::replica::{StagedState, TentativeEntry, TraceContext, Write, WriteError};
 use causeway_protocol::types::{Key, KeyStates, OpSettings};
 use causeway_storage::{CountedKeys, Snapshot, StorageError};
 use tokio::sync::oneshot;
@@ -49,7 +49,7 @@ pub struct KeyReader<'a> {
     /// In a transaction, the writes that wait for the disk.
     staged: Option<StagedState<'a>>,
     /// In a draft, its earlier writes.
-    drafted: Option<StagedState<'a>>,
+    tentative: Option<StagedState<'a>>,
     /// The keys of both. A script may begin thousands of walks.
     staged_keys: OnceCell<BTreeSet<Key>>,
     /// Cluster time.
@@ -60,13 +60,13 @@ pub struct KeyReader<'a> {
 
 impl KeyReader<'_> {
     fn new(snapshot: Arc<dyn Snapshot>, now: WallMs) -> Self {
-        Self { snapshot, staged: None, drafted: None, staged_keys: OnceCell::new(), now, counted: None }
+        Self { snapshot, staged: None, tentative: None, staged_keys: OnceCell::new(), now, counted: None }
     }
 
     /// Calls `read` with all records.
     pub fn with_records<T>(&self, read: impl FnOnce(&dyn KeyStates) -> T) -> T {
-        match (self.staged, self.drafted) {
-            (Some(staged), Some(drafted)) => read(&drafted.over(&staged.over(self.snapshot.records()))),
+        match (self.staged, self.tentative) {
+            (Some(staged), Some(tentative)) => read(&tentative.over(&staged.over(self.snapshot.records()))),
             (Some(staged), None) => read(&staged.over(self.snapshot.records())),
             (None, _) => read(self.snapshot.records()),
         }
@@ -74,12 +74,12 @@ impl KeyReader<'_> {
 
     /// Returns the settings of a transaction's op. Other readers make no op.
     pub fn op(&self) -> Option<OpSettings> {
-        self.drafted.or(self.staged).map(StagedState::op)
+        self.tentative.or(self.staged).map(StagedState::op)
     }
 
     /// Iterates over the keys that may differ from the snapshot, in order.
     pub fn staged_keys(&self, from: Bound<&str>) -> impl Iterator<Item = &Key> {
-        let sort = || self.staged.into_iter().chain(self.drafted).flat_map(StagedState::keys).cloned().collect();
+        let sort = || self.staged.into_iter().chain(self.tentative).flat_map(StagedState::keys).cloned().collect();
         self.staged_keys.get_or_init(sort).range::<str, _>((from, Bound::Unbounded))
     }
 }
@@ -153,7 +153,7 @@ impl NodeHandle {
     /// Like [`transact`](Self::transact), as one op of a draft. It needs no permit, because only one entry is under way.
     pub fn transact_on<T, W, E>(
         &self,
-        draft: &mut EntryDraft<'_>,
+        entry: &mut TentativeEntry<'_>,
         trace: Option<TraceContext>,
         decide: impl FnOnce(&KeyReader<'_>) -> Result<(T, W), E>,
     ) -> Result<(T, Option<TransactionOp>), E>
@@ -161,9 +161,9 @@ impl NodeHandle {
         W: Into<TransactionWrite>,
         E: From<SubmitError> + From<StorageError>,
     {
-        let [staged, drafted] = draft.layers();
+        let [staged, tentative] = entry.layers();
         let reader = KeyReader::new(self.snapshot()?, staged.cluster_time);
-        let (result, decided) = decide(&KeyReader { staged: Some(staged), drafted: Some(drafted), ..reader })?;
+        let (result, decided) = decide(&KeyReader { staged: Some(staged), tentative: Some(tentative), ..reader })?;
         let TransactionWrite { write, growth } = decided.into();
         if write.is_empty() {
             return Ok((result, None));
@@ -171,7 +171,7 @@ impl NodeHandle {
         self.versions().check_peers_can_read(&write).map_err(SubmitError::from)?;
         let demand = SpaceDemand::of_write(&write, growth, write.size());
         self.shared.disk_reserve.take_for(demand).map_err(SubmitError::from)?;
-        let op = draft.write(Write { trace, ..write }).map_err(SubmitError::from)?;
+        let op = entry.write(Write { trace, ..write }).map_err(SubmitError::from)?;
         op.keys_without_resets.iter().for_each(|key| warn_of_resets(key));
         Ok((result, Some(TransactionOp { dot: op.dot, staged: Instant::now() })))
     }

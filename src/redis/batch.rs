@@ -15,7 +15,7 @@ use super::ServerState;
 use super::call::SharedSession;
 use super::commands::CommandSpec;
 use super::error::{CommandError, ErrorScope, Result, refusal};
-use super::forwarding::PartsRight;
+use super::forwarding::MultiOpRight;
 use super::memory::ReplyMemory;
 use super::need::Need;
 use super::pipeline::Step;
@@ -56,7 +56,7 @@ pub(super) struct CommandBatch {
     /// See [`Turn::write_refusal`].
     pub(super) write_refusal: Option<Box<CommandError>>,
     pub(super) order: BatchOrder,
-    pub(super) parts: PartsRight,
+    pub(super) multi_op: MultiOpRight,
     /// The index of the transaction that exceeded its time limit in an earlier attempt.
     pub(super) overdue: Option<usize>,
     pub(super) result: BatchResult,
@@ -71,7 +71,7 @@ pub(super) enum BatchOrder {
     /// The batch runs at its client's node, and must not write to an ordered database.
     Local,
     /// The batch runs at the primary, on the draft of the next Raft entry.
-    Drafted,
+    Proposed,
     /// The batch writes *apart*: without Raft, at the node that takes the ordered writes of a side that has no primary.
     Apart,
     /// The batch was meant for the primary, but the nodes don't agree on having one.
@@ -82,7 +82,7 @@ impl BatchOrder {
     pub(super) fn of(mode: Option<&RunMode>) -> Self {
         match mode {
             None => Self::Local,
-            Some(RunMode::Proposed(_)) => Self::Drafted,
+            Some(RunMode::Proposed(_)) => Self::Proposed,
             Some(RunMode::Direct) => Self::Apart,
             Some(RunMode::Unordered) => Self::Unordered,
         }
@@ -143,7 +143,7 @@ impl CommandBatch {
             permits: TurnPermits::default(),
             write_refusal: None,
             order: BatchOrder::Local,
-            parts: PartsRight::None,
+            multi_op: MultiOpRight::None,
             overdue: None,
             result,
             is_light: true,
@@ -203,7 +203,7 @@ impl CommandBatch {
             write = Some(TransactionWrite { write: self.write_of(keys)?, growth: turn.growth.get() });
         }
         if op.is_some() {
-            let checked = server.forwarding.check_parts(self, write.as_ref().map(|it| &it.write));
+            let checked = server.forwarding.check_multi_op(self, write.as_ref().map(|it| &it.write));
             checked.map_err(|need| for_next_attempt(need.into(), finished))?;
         }
         let Lookups { hits, misses } = stats.finish();
@@ -217,7 +217,7 @@ impl CommandBatch {
         if self.server.node.caches().holds_back(&write) {
             return Err(Need::CacheRoom.into());
         }
-        write.is_ordered = matches!(self.order, BatchOrder::Drafted | BatchOrder::Apart)
+        write.is_ordered = matches!(self.order, BatchOrder::Proposed | BatchOrder::Apart)
             && write.entries.iter().any(|(key, _)| self.server.forwarding.settings.has(database_of(key)));
         Ok(write)
     }
@@ -243,7 +243,7 @@ impl CommandBatch {
 /// Tells the next attempt where to end, if the error is about the step after the `finished` ones.
 fn for_next_attempt(error: CommandError, finished: Range<usize>) -> CommandError {
     match error.scope {
-        ErrorScope::Lacks(Need::LongTurn | Need::LargeTurn | Need::Primary | Need::PartsLock)
+        ErrorScope::Lacks(Need::LongTurn | Need::LargeTurn | Need::Primary | Need::MultiOpLock)
             if !finished.is_empty() =>
         {
             Need::EndBefore(finished.end).into()

@@ -66,16 +66,16 @@ pub(super) enum Grouping {
 }
 
 /// One column of one element.
-pub(super) enum ElementPart<'a> {
+pub(super) enum ElementCell<'a> {
     Bytes(&'a [u8]),
     Score(Score),
 }
 
-impl From<ElementPart<'_>> for Reply {
-    fn from(part: ElementPart<'_>) -> Self {
+impl From<ElementCell<'_>> for Reply {
+    fn from(part: ElementCell<'_>) -> Self {
         match part {
-            ElementPart::Bytes(bytes) => bytes.into(),
-            ElementPart::Score(score) => score.into(),
+            ElementCell::Bytes(bytes) => bytes.into(),
+            ElementCell::Score(score) => score.into(),
         }
     }
 }
@@ -188,15 +188,15 @@ impl ElementList {
     }
 
     /// Iterates over the elements, and for each over its columns.
-    pub(super) fn rows(&self) -> impl Iterator<Item = impl Iterator<Item = ElementPart<'_>>> {
+    pub(super) fn rows(&self) -> impl Iterator<Item = impl Iterator<Item = ElementCell<'_>>> {
         self.offsets.iter().map(|element| {
-            let name = ElementPart::Bytes(element.name(&self.bytes));
-            let value = ElementPart::Bytes(element.value(&self.bytes));
+            let name = ElementCell::Bytes(element.name(&self.bytes));
+            let value = ElementCell::Bytes(element.value(&self.bytes));
             let (first, second) = match self.columns {
                 Columns::Names => (name, None),
                 Columns::Values => (value, None),
                 Columns::NamesAndValues => (name, Some(value)),
-                Columns::NamesAndScores => (name, Some(ElementPart::Score(element.score(&self.bytes)))),
+                Columns::NamesAndScores => (name, Some(ElementCell::Score(element.score(&self.bytes)))),
             };
             std::iter::once(first).chain(second)
         })

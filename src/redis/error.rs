@@ -141,7 +141,7 @@ impl From<KeyspaceError> for CommandError {
         match error {
             KeyspaceError::WrongType => coded("WRONGTYPE", "Operation against a key holding the wrong kind of value"),
             KeyspaceError::Unreadable(why) => refusal("ERR", format!("this node can't read its data: {why}")),
-            KeyspaceError::Interrupted(Interruption::Steps) => Need::LongTurn.into(),
+            KeyspaceError::Interrupted(Interruption::Work) => Need::LongTurn.into(),
             KeyspaceError::Interrupted(Interruption::Memory) => Need::LargeTurn.into(),
             KeyspaceError::Interrupted(Interruption::Time) => {
                 Self { scope: ErrorScope::Deadline, ..coded("ERR", "the time is over") }

@@ -23,7 +23,7 @@ use super::batch::{Attempt, BatchOrder, BatchResult, CommandBatch, bug};
 use super::call::SharedSession;
 use super::commands::{Access, CommandSpec, Flag};
 use super::error::{CommandError, ErrorScope, Result};
-use super::forwarding::{self, PartsRight};
+use super::forwarding::{self, MultiOpRight};
 use super::memory::ReplyMemory;
 use super::need::Need;
 use super::pipeline::Step;
@@ -69,14 +69,14 @@ pub(super) struct Executor<'a> {
     /// Set at the primary.
     mode: Option<RunMode>,
     /// Makes all other ordered writes wait until this executor ends.
-    parts_lock: Option<OwnedRwLockWriteGuard<()>>,
+    multi_op_lock: Option<OwnedRwLockWriteGuard<()>>,
     /// An empty buffer for the next replies.
     pub(super) spare_bytes: Vec<u8>,
 }
 
 impl<'a> Executor<'a> {
     pub(super) fn new(server: &'a Arc<ServerState>, steps: Vec<Step>, mode: Option<RunMode>) -> Self {
-        Self { server, steps: steps.into(), plan: Plan::default(), mode, parts_lock: None, spare_bytes: Vec::new() }
+        Self { server, steps: steps.into(), plan: Plan::default(), mode, multi_op_lock: None, spare_bytes: Vec::new() }
     }
 
     /// Drops the steps, and returns the empty vector for the next ones.
@@ -131,7 +131,7 @@ impl<'a> Executor<'a> {
         requester: &mut R,
     ) -> Result<Result<BatchResult>, R::End> {
         loop {
-            if need == Need::PartsLock && !Box::pin(self.take_parts_lock()).await {
+            if need == Need::MultiOpLock && !Box::pin(self.take_multi_op_lock()).await {
                 need = Need::Primary;
             }
             self.plan.provide(need, &self.steps, self.server);
@@ -202,12 +202,12 @@ impl<'a> Executor<'a> {
             place = Place::ScriptThread;
         }
         let counts_keys = place != Place::Here && self.has(|spec| spec.has(Flag::CountsKeys));
-        let mut _without_parts = None;
-        if self.parts_lock.is_some() {
-            batch.parts = PartsRight::Exclusive;
+        let mut _shared_lock = None;
+        if self.multi_op_lock.is_some() {
+            batch.multi_op = MultiOpRight::Exclusive;
         }
         if self.plan.waits() || place == Place::Reader || counts_keys {
-            _without_parts = Box::pin(self.wait_for_plan(&mut batch, place, counts_keys)).await?;
+            _shared_lock = Box::pin(self.wait_for_plan(&mut batch, place, counts_keys)).await?;
         }
         let read = move |mut batch: Box<CommandBatch>| batch.read(counts_keys).map(|()| batch);
         let run = match place {
@@ -220,12 +220,12 @@ impl<'a> Executor<'a> {
     }
 
     /// Takes the lock for a command of several ops. Returns `false` if another executor holds it for too long.
-    async fn take_parts_lock(&mut self) -> bool {
-        self.parts_lock = self.server.forwarding.parts_lock(self.order()).take().await;
-        self.parts_lock.is_some()
+    async fn take_multi_op_lock(&mut self) -> bool {
+        self.multi_op_lock = self.server.forwarding.multi_op_lock(self.order()).take().await;
+        self.multi_op_lock.is_some()
     }
 
-    /// Waits for all that the plan lists. If that includes the parts lock, returns a guard that keeps commands of several ops waiting.
+    /// Waits for all that the plan lists. If that includes the multi-op lock, returns a guard that keeps commands of several ops waiting.
     async fn wait_for_plan(
         &self,
         batch: &mut CommandBatch,
@@ -235,17 +235,17 @@ impl<'a> Executor<'a> {
         if self.plan.awaits_caches {
             self.server.node.caches().until_room().await.map_err(SubmitError::from)?;
         }
-        let mut without_parts = None;
-        if self.plan.awaits_parts && batch.parts == PartsRight::None {
+        let mut shared_lock = None;
+        if self.plan.awaits_multi_op && batch.multi_op == MultiOpRight::None {
             // After a timeout, retry through the forwarder, which notices if the client disconnects. Split a local batch
             // first, because the forwarder may be unable to take its first step.
             let has_local_steps = self.mode.is_none() && self.plan.range.len() > 1;
             let need = if has_local_steps { Need::SingleSteps } else { Need::Primary };
-            without_parts = Some(self.server.forwarding.parts_lock(batch.order).until_free().await.ok_or(need)?);
-            batch.parts = PartsRight::Shared;
+            shared_lock = Some(self.server.forwarding.multi_op_lock(batch.order).until_free().await.ok_or(need)?);
+            batch.multi_op = MultiOpRight::Shared;
         }
         batch.permits = self.wait_for_turn(place, counts_keys).await?;
-        Ok(without_parts)
+        Ok(shared_lock)
     }
 
     async fn wait_for_turn(&self, place: Place, counts_keys: bool) -> Result<TurnPermits> {
@@ -264,8 +264,8 @@ impl<'a> Executor<'a> {
         if place == Place::Reader {
             turns.wait_for_reader(&mut permits).await;
         } else if self.plan.is_long {
-            let is_drafted = place == Place::Writer && self.order() == BatchOrder::Drafted;
-            turns.wait_for_long_script(&mut permits, options.limits.scripts.time, is_drafted).await?;
+            let is_proposed = place == Place::Writer && self.order() == BatchOrder::Proposed;
+            turns.wait_for_long_script(&mut permits, options.limits.scripts.time, is_proposed).await?;
             // The script may call `DBSIZE`, which needs the count. If counting fails, that command reports the error.
             let _ = node.key_counter().until_counted().await;
         }
@@ -277,7 +277,7 @@ impl<'a> Executor<'a> {
             Box::pin(self.server.broker.until_room()).await;
         }
         if let Some(RunMode::Proposed(proposal)) = &self.mode {
-            return Box::pin(forwarding::write_to_draft(proposal, batch, self.plan.clone())).await;
+            return Box::pin(forwarding::write_to_entry(proposal, batch, self.plan.clone())).await;
         }
         // An op continues only one trace.
         let may_share = self.mode.is_none()

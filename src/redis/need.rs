@@ -13,7 +13,7 @@ pub(super) enum Need {
     CacheRoom,
     LongTurn,
     LargeTurn,
-    /// The batch must end before this step, which needs a turn, the primary or the parts lock. The earlier steps don't.
+    /// The batch must end before this step, which needs a turn, the primary or the multi-op lock. The earlier steps don't.
     EndBefore(usize),
     /// The batch was refused. Its steps must run one by one, so that only those that cause the refusal get it.
     SingleSteps,
@@ -23,8 +23,8 @@ pub(super) enum Need {
     OwnOp,
     /// The batch may write to an ordered database, or the primary has not accepted it yet.
     Primary,
-    /// The parts lock: a command takes several ops in an ordered database, and no other write may come between them.
-    PartsLock,
-    /// The batch must wait until another batch releases the parts lock.
-    EndOfParts,
+    /// The multi-op lock: a command takes several ops in an ordered database, and no other write may come between them.
+    MultiOpLock,
+    /// The batch must wait until another batch releases the multi-op lock.
+    EndOfMultiOp,
 }

@@ -17,7 +17,7 @@ pub(super) struct Plan {
     pub(super) op_bytes: usize,
     pub(super) reply_bytes: usize,
     pub(super) awaits_caches: bool,
-    pub(super) awaits_parts: bool,
+    pub(super) awaits_multi_op: bool,
     pub(super) is_long: bool,
     pub(super) is_large: bool,
     pub(super) is_forwarded: bool,
@@ -59,7 +59,7 @@ impl Plan {
 
     /// Whether the attempt must first wait for something, wherever it runs.
     pub(super) fn waits(&self) -> bool {
-        self.awaits_caches || self.awaits_parts || self.is_long || self.is_large
+        self.awaits_caches || self.awaits_multi_op || self.is_long || self.is_large
     }
 
     /// Notes how many of the steps the primary has finished.
@@ -74,11 +74,11 @@ impl Plan {
         let first = self.range.start;
         self.is_repeated |= need != Need::OtherPlace;
         match need {
-            Need::OtherPlace | Need::OwnOp | Need::PartsLock => {}
+            Need::OtherPlace | Need::OwnOp | Need::MultiOpLock => {}
             Need::Admission(bytes) => self.op_bytes = bytes,
             Need::Replies(bytes) => self.reply_bytes = bytes,
             Need::CacheRoom => self.awaits_caches = true,
-            Need::EndOfParts => self.awaits_parts = true,
+            Need::EndOfMultiOp => self.awaits_multi_op = true,
             Need::EndBefore(step) => self.range.end = step,
             Need::SingleSteps => {
                 self.lessons.singly_until = self.range.end;

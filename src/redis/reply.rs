@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use causeway_protocol::types::{CompactBytes, EntryContent, Score, ShownValue, StreamId};
 
-use super::element_list::{ElementList, ElementPart, Grouping};
+use super::element_list::{ElementCell, ElementList, Grouping};
 use super::error::CommandError;
 use super::numbers::{coordinate_text, double_text};
 
@@ -218,8 +218,8 @@ impl ReplyBuffer {
             }
             for part in row {
                 match part {
-                    ElementPart::Bytes(bytes) => self.string(b'$', bytes),
-                    ElementPart::Score(score) => self.push(&score.into(), resp),
+                    ElementCell::Bytes(bytes) => self.string(b'$', bytes),
+                    ElementCell::Score(score) => self.push(&score.into(), resp),
                 }
             }
         }

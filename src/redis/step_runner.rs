@@ -15,7 +15,7 @@ use super::pipeline::{Invocation, Step};
 use super::reply::Reply;
 use super::slow_log::SlowLog;
 use super::stats::BatchStats;
-use super::turn::{SHORT_STEPS, Turn};
+use super::turn::{SHORT_WORK, Turn};
 
 /// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
 pub(super) const TIME_SLICE: Duration = Duration::from_millis(10);
@@ -72,7 +72,7 @@ impl StepRunner<'_, '_> {
         // Limit only the work of reads. A write can't move to another thread, and a script has a time limit instead.
         let only_reads = |command: &Invocation| !command.spec.access.writes() && !command.spec.is_about_scripts();
         if !self.turn.is_long() && step.commands().iter().all(only_reads) {
-            self.turn.last_step.set(Some(self.keys.steps() + SHORT_STEPS));
+            self.turn.max_work.set(Some(self.keys.work() + SHORT_WORK));
         }
         let is_barred = self.guards_order && step.has(CommandSpec::writes_keys);
         self.turn.barred.set(if is_barred { self.server.forwarding.settings } else { OrderedSettings::default() });
@@ -86,7 +86,7 @@ impl StepRunner<'_, '_> {
             }
             Step::Fail(error) => self.result.replies.push_error(error),
         }
-        self.turn.last_step.set(None);
+        self.turn.max_work.set(None);
         Ok(())
     }
 

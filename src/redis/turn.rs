@@ -30,7 +30,7 @@ use super::need::Need;
 
 /// The most steps of a read in a short turn. The limit is low, because each long read first takes this many steps on a serving
 /// thread, and many can begin at once.
-pub(super) const SHORT_STEPS: u64 = 1_024;
+pub(super) const SHORT_WORK: u64 = 1_024;
 /// A read whose reply exceeds this size needs a long turn to go on.
 const SHORT_REPLY_BYTES: usize = 2 << 20;
 /// The time of a script in a short turn. A rate limiter needs a hundredth of it.
@@ -54,7 +54,7 @@ pub(super) struct Turns {
     long_script: Arc<Mutex<Option<Instant>>>,
     /// A separate queue for scripts on drafts. These wait while their primary is cut off, and must not block scripts in local
     /// databases.
-    long_drafted_script: Arc<Mutex<Option<Instant>>>,
+    long_proposed_script: Arc<Mutex<Option<Instant>>>,
     account: Arc<Account>,
 }
 
@@ -92,11 +92,11 @@ impl Drop for LongScriptPermit {
 impl Turns {
     pub(super) fn new(account: Arc<Account>) -> Self {
         let [scans, long_reads] = [(); 2].map(|()| Semaphore::new(READERS).into());
-        Self { scans, long_reads, long_script: Arc::default(), long_drafted_script: Arc::default(), account }
+        Self { scans, long_reads, long_script: Arc::default(), long_proposed_script: Arc::default(), account }
     }
 
     pub(super) fn runs_long_script(&self) -> bool {
-        self.long_script.try_lock().is_err() || self.long_drafted_script.try_lock().is_err()
+        self.long_script.try_lock().is_err() || self.long_proposed_script.try_lock().is_err()
     }
 
     /// Waits for the large turn and its memory. Call it before the other waits: a fixed order of acquisition prevents deadlocks.
@@ -117,9 +117,9 @@ impl Turns {
         &self,
         permits: &mut TurnPermits,
         limit: Duration,
-        is_drafted: bool,
+        is_proposed: bool,
     ) -> Result<()> {
-        let queue = if is_drafted { &self.long_drafted_script } else { &self.long_script };
+        let queue = if is_proposed { &self.long_proposed_script } else { &self.long_script };
         let Ok(next) = timeout(WAIT_FACTOR * limit, queue.clone().lock_owned()).await else {
             let busy = refusal("BUSY", "too many slow scripts wait for their turn; this one wrote nothing");
             return Err(busy.by_limit("CAUSEWAY_MAX_SCRIPT_MS"));
@@ -149,7 +149,7 @@ pub(super) struct Turn<'a> {
     /// Why the node takes no writes, if scripts run on a snapshot for that reason.
     pub(super) write_refusal: Option<&'a CommandError>,
     /// The number of the keyspace's steps at which the running read needs a long turn.
-    pub(super) last_step: Cell<Option<u64>>,
+    pub(super) max_work: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(super) deadline: Cell<Option<Instant>>,
     /// Whether a script runs. The replies of its commands count as its memory.
@@ -172,7 +172,7 @@ impl<'a> Turn<'a> {
             group: None,
             largest_of_members: OnceCell::new(),
             write_refusal: None,
-            last_step: Cell::default(),
+            max_work: Cell::default(),
             deadline: Cell::default(),
             runs_script: Cell::default(),
             growth: Cell::default(),
@@ -223,7 +223,7 @@ impl<'a> Turn<'a> {
         } else {
             within(bytes, result_bytes, "bytes in a reply", RESULT_SETTING)?;
         }
-        if bytes > SHORT_REPLY_BYTES && self.last_step.get().is_some() {
+        if bytes > SHORT_REPLY_BYTES && self.max_work.get().is_some() {
             return Err(Need::LongTurn.into());
         }
         self.hold(bytes)
@@ -236,9 +236,9 @@ impl<'a> Turn<'a> {
 }
 
 impl Supervisor for Turn<'_> {
-    fn check_steps(&self, steps: u64) -> Result<(), KeyspaceError> {
-        if self.last_step.get().is_some_and(|last| steps > last) {
-            Err(KeyspaceError::Interrupted(Interruption::Steps))
+    fn check_work(&self, work: u64) -> Result<(), KeyspaceError> {
+        if self.max_work.get().is_some_and(|max| work > max) {
+            Err(KeyspaceError::Interrupted(Interruption::Work))
         } else if self.deadline.get().is_some_and(|deadline| Instant::now() > deadline) {
             Err(KeyspaceError::Interrupted(Interruption::Time))
         } else {
@@ -278,7 +278,7 @@ mod tests {
         turns.wait_for_long_script(&mut frozen, LIMIT, false).await.unwrap();
         frozen.note_run(Instant::now().checked_sub(5 * LIMIT).unwrap());
         drop((waiting, frozen));
-        assert_eq!(*turns.long_drafted_script.lock().await, None);
+        assert_eq!(*turns.long_proposed_script.lock().await, None);
         assert!(turns.long_script.lock().await.unwrap() < Instant::now() + LIMIT);
     }
 }

@@ -132,25 +132,25 @@ pub fn backup_file(input: &[u8]) {
         rest = others;
     }
     let (found, _) = parts_of(&file);
-    let Some((backup::BackupPart::Head(head), behind)) = found.split_first() else { return };
+    let Some((backup::BackupFrame::Head(head), behind)) = found.split_first() else { return };
     let (mut writer, mut written) = backup::BackupWriter::begin(head);
     for part in behind {
-        if let backup::BackupPart::Keys(keys) = part {
+        if let backup::BackupFrame::Keys(keys) = part {
             let stored = keys.iter().map(|(key, read)| (key.clone(), siblings::encode(read)));
             written.extend(writer.keys(&stored.collect::<Vec<_>>()).expect("it was no longer when it was read"));
         }
     }
     written.extend(writer.end());
     let (mut again, is_whole) = parts_of(&written);
-    assert!(is_whole && matches!(again.pop(), Some(backup::BackupPart::End(_))), "what was written is not whole");
+    assert!(is_whole && matches!(again.pop(), Some(backup::BackupFrame::End(_))), "what was written is not whole");
     assert!(
-        again.iter().eq(found.iter().filter(|part| !matches!(part, backup::BackupPart::End(_)))),
+        again.iter().eq(found.iter().filter(|part| !matches!(part, backup::BackupFrame::End(_)))),
         "it reads differently"
     );
 }
 
 /// The parts of a backup before the first invalid one, and whether the backup is complete.
-fn parts_of(file: &[u8]) -> (Vec<backup::BackupPart>, bool) {
+fn parts_of(file: &[u8]) -> (Vec<backup::BackupFrame>, bool) {
     let (mut reader, mut parts) = (backup::BackupReader::default(), Vec::new());
     for chunk in file.chunks(7) {
         reader.add(chunk);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
-use causeway_storage::backup::archive::{Archive, ArchivePlace, ArchiveStep};
+use causeway_storage::backup::archive::{Archive, ArchiveEvent, ArchivePlace};
 use tokio::time::sleep;
 
 use super::fates::KeyFates;
@@ -100,15 +100,15 @@ impl UndoHistory {
     pub(super) fn read_archive(&mut self, directory: &Path, allows_gaps: bool) -> Result<(), CliError> {
         let archive = Archive::open(directory)?;
         let mut walk = archive.walk(self.place);
-        while let Some(step) = walk.step().transpose() {
+        while let Some(step) = walk.advance().transpose() {
             let gap = match step {
-                Ok(ArchiveStep::Batch(batch)) => {
+                Ok(ArchiveEvent::Batch(batch)) => {
                     walk.ops(&batch)?.iter().for_each(|op| self.fates.note(op));
                     self.checked = batch.end.vector;
                     continue;
                 }
-                Ok(ArchiveStep::File { is_after_gap: false, .. }) => continue,
-                Ok(ArchiveStep::File { head, .. }) => {
+                Ok(ArchiveEvent::File { is_after_gap: false, .. }) => continue,
+                Ok(ArchiveEvent::File { head, .. }) => {
                     self.checked = head.start.vector;
                     "the archive has a gap after the mistake".to_owned()
                 }

@@ -22,14 +22,14 @@ use crate::log::joining;
 use crate::reports::VoterReports;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FormingStep {
+pub(crate) enum FormingAction {
     Leave,
     /// Step 2. As for [`Found`](Self::Found), the node first waits until it has all ops of the others.
     ApplyRestAndLeave,
     Found,
 }
 
-pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingStep> {
+pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingAction> {
     let own = &reports.own;
     if is_in_living_group(own) {
         return None;
@@ -39,7 +39,7 @@ pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingStep> {
         && reports.peers().any(|peer| peer.standing == Standing::Led && group_of(peer) != group_of(own))
     {
         // The others have formed a group without this node.
-        return Some(FormingStep::Leave);
+        return Some(FormingAction::Leave);
     }
     let agrees =
         |report: &VoterReport| report.list == own.list && report.vector.is_some() && !is_in_living_group(report);
@@ -48,20 +48,20 @@ pub(crate) fn next_step(reports: &VoterReports<'_>) -> Option<FormingStep> {
     }
     let Some(position) = own.group else {
         let follows = |peer: &VoterReport| peer.group.is_none() && peer.voter.node > own.voter.node;
-        return (!reports.peers.is_empty() && reports.peers().all(follows)).then_some(FormingStep::Found);
+        return (!reports.peers.is_empty() && reports.peers().all(follows)).then_some(FormingAction::Found);
     };
     let group = ReportedGroup::of(position.id, reports);
     let others = group.others(reports);
     if others.iter().any(|other| other.supersedes(&group)) {
-        return Some(FormingStep::Leave);
+        return Some(FormingAction::Leave);
     }
     if others.iter().any(|other| group.supersedes(other) || other.id > group.id) {
         return None;
     }
     let rank = |report: &VoterReport| (report.group.and_then(|position| position.last), report.voter.node);
     match reports.peers().filter(|peer| group_of(peer) == group_of(own)).map(rank).max() {
-        None => Some(FormingStep::ApplyRestAndLeave),
-        Some(best) => (best > rank(own)).then_some(FormingStep::Leave),
+        None => Some(FormingAction::ApplyRestAndLeave),
+        Some(best) => (best > rank(own)).then_some(FormingAction::Leave),
     }
 }
 

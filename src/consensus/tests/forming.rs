@@ -10,7 +10,7 @@ use super::{Row, Scene};
 use crate::options::GroupOptions;
 use crate::reports::{HeardPeers, PeerNews};
 use crate::rules::diagnosis;
-use crate::rules::forming::FormingStep::{self, ApplyRestAndLeave, Found, Leave};
+use crate::rules::forming::FormingAction::{self, ApplyRestAndLeave, Found, Leave};
 use crate::rules::forming::next_step;
 
 fn new(scene: &mut Scene) -> &mut Scene {
@@ -23,7 +23,7 @@ fn doomed(scene: &mut Scene) -> &mut Scene {
 
 #[test]
 fn group_forms_only_with_all_listed_nodes() {
-    let rows: &[Row<Option<FormingStep>>] = &[
+    let rows: &[Row<Option<FormingAction>>] = &[
         ("a group that lives", |s| _ = s.cut_off(), None),
         ("the lowest new node", |s| _ = new(s), Some(Found)),
         ("another new node", |s| new(s).own = 1, None),

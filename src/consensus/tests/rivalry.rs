@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{GROUP, Row, Scene, voter};
 use crate::reports::MAX_AGE;
-use crate::rules::forming::{FormingStep, next_step};
+use crate::rules::forming::{FormingAction, next_step};
 use crate::rules::rivalry::RivalryRule;
 
 const OLD: [usize; 2] = [1, 2];
@@ -88,10 +88,10 @@ fn member_does_not_leave_by_reports_that_may_be_older_than_its_voters() {
 
 #[test]
 fn doomed_groups_apply_their_rests_one_at_a_time() {
-    let rows: &[Row<Option<FormingStep>>] = &[
-        ("the superseded group", |s| _ = seen_by(1, s).wipe(&[2, 3, 4]), Some(FormingStep::Leave)),
+    let rows: &[Row<Option<FormingAction>>] = &[
+        ("the superseded group", |s| _ = seen_by(1, s).wipe(&[2, 3, 4]), Some(FormingAction::Leave)),
         ("its successor", |s| seen_by(0, s).wipe(&[2, 3, 4]).position(0).id = GROUP + 1, None),
-        ("the higher id", |s| _ = seen_by(1, s).wipe(&[0, 2, 4]), Some(FormingStep::ApplyRestAndLeave)),
+        ("the higher id", |s| _ = seen_by(1, s).wipe(&[0, 2, 4]), Some(FormingAction::ApplyRestAndLeave)),
         ("the lower id", |s| _ = seen_by(3, s).wipe(&[0, 2, 4]), None),
     ];
     for (name, change, expected) in rows {

@@ -30,7 +30,7 @@ struct PeerLatencies {
 
 /// The writes that were acknowledged in one step.
 #[derive(Serialize, ToSchema)]
-#[schema(as = LatencyStep)]
+#[schema(as = LatencyInterval)]
 struct LatencyPoint {
     #[schema(format = DateTime)]
     at: String,

@@ -54,10 +54,10 @@ impl Kind {
 
 /// A refusal: its kind, a sentence for people, and members for programs.
 #[derive(Debug)]
-pub struct Problem(Box<ProblemParts>);
+pub struct Problem(Box<ProblemFields>);
 
 #[derive(Debug)]
-struct ProblemParts {
+struct ProblemFields {
     kind: Kind,
     detail: String,
     members: Map<String, Value>,
@@ -69,7 +69,7 @@ impl Problem {
     pub(crate) fn new(kind: Kind, detail: impl Into<String>) -> Self {
         let detail = detail.into();
         let members = Map::new();
-        Self(Box::new(ProblemParts { kind, detail, members, setting: kind.setting(), header: None }))
+        Self(Box::new(ProblemFields { kind, detail, members, setting: kind.setting(), header: None }))
     }
 
     pub(crate) fn kind(&self) -> Kind {
@@ -122,7 +122,7 @@ pub(crate) fn shown(text: &str) -> String {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let ProblemParts { kind, mut detail, mut members, setting, header } = *self.0;
+        let ProblemFields { kind, mut detail, mut members, setting, header } = *self.0;
         let (status, uri, title) = kind.parts();
         if let Some(setting) = setting {
             if !detail.contains(setting) {

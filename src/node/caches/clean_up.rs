@@ -21,7 +21,7 @@ const MAX_RECORDS: u64 = 256;
 
 /// What a walk has found in one snapshot. Each step takes a new one, because a snapshot keeps replaced tables on the disk.
 #[derive(Default)]
-struct SearchStep {
+struct SearchPage {
     found: Vec<Key>,
     /// The last key that the walk has passed; `None` at the end of the database.
     after: Option<Key>,
@@ -49,7 +49,7 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
             let view = view.clone();
             let step = spawn_blocking(move || step(&searching, &view, database, after)).await.ok()?;
             // The store notes a damaged record. The state transfer that repairs the record begins another search.
-            let SearchStep { found, after: passed } = step.unwrap_or_default();
+            let SearchPage { found, after: passed } = step.unwrap_or_default();
             if !found.is_empty() {
                 let (reply, staged) = oneshot::channel();
                 node.shared.inbox.send(Command::CleanUp(found, reply)).ok()?;
@@ -64,7 +64,7 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
     Some(())
 }
 
-fn step(node: &NodeHandle, view: &View, database: usize, after: Option<Key>) -> Result<SearchStep, Unreadable> {
+fn step(node: &NodeHandle, view: &View, database: usize, after: Option<Key>) -> Result<SearchPage, Unreadable> {
     let search = view.suspect_search(node.members().own).expect("the caller has got a search from this view");
     let snapshot = node.snapshot()?;
     let mut found = Vec::new();
@@ -76,8 +76,8 @@ fn step(node: &NodeHandle, view: &View, database: usize, after: Option<Key>) -> 
             found.push(key.clone());
         }
         if visit == MAX_VISITS || records >= MAX_RECORDS {
-            return Ok(SearchStep { found, after: Some(key) });
+            return Ok(SearchPage { found, after: Some(key) });
         }
     }
-    Ok(SearchStep { found, after: None })
+    Ok(SearchPage { found, after: None })
 }

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use super::RunnerSlot;
 use crate::command::Command;
 use crate::disk_reserve::{DiskReserve, SpaceDemand};
-use crate::handle::NodeParts;
+use crate::handle::NodeComponents;
 use crate::inbox::Inbox;
 use crate::{NodeHealth, ServiceState, Views};
 
@@ -32,7 +32,7 @@ pub(super) struct NodeHost {
 }
 
 impl NodeHost {
-    pub(super) fn new(node: &NodeParts, journal: JournalFile) -> Self {
+    pub(super) fn new(node: &NodeComponents, journal: JournalFile) -> Self {
         Self {
             inbox: node.inbox.clone(),
             storage: node.storage.clone(),
@@ -59,7 +59,7 @@ impl GroupHost for NodeHost {
     }
 
     fn with_replica(&self, task: ReplicaTask) {
-        let _ = self.inbox.send(Command::Draft(task));
+        let _ = self.inbox.send(Command::ComputeEntry(task));
     }
 
     fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {

@@ -9,7 +9,7 @@ use causeway_protocol::replica::Rejection;
 use causeway_storage::StorageError;
 pub use progress::{TransferProgress, TransferTotals, Transfers};
 pub(super) use receiver::TransferReceiver;
-use receiver::{ChunkSpace, ReceiveStep};
+use receiver::{ChunkSpace, ReceiveAction};
 use tokio::sync::oneshot;
 
 use super::command::Command;
@@ -46,14 +46,14 @@ impl NodeHandle {
             let storage = &*shared.storage;
             if shared.transfer_receiver.declines(&chunk, space, &view, storage) {
                 // This answer ends the transfer. After a failure the peer would keep its snapshot, and the space of that.
-                return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with: own }));
+                return Ok(ReceiveAction::Answer(ChunkOutcome::Busy { with: own }));
             }
             shared.transfer_receiver.take(chunk, bytes as u64, &view, &shared)
         });
         let failed = |error: StorageError| PushError::Rejected(Rejection::Unreadable(error.to_string()));
         match step.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {
-            ReceiveStep::Answer(outcome) => Ok(ChunkAnswer { answer, outcome }),
-            ReceiveStep::Complete(builder, progress) => {
+            ReceiveAction::Answer(outcome) => Ok(ChunkAnswer { answer, outcome }),
+            ReceiveAction::Complete(builder, progress) => {
                 // The installation replays the last ops.
                 let _turn = self.account().large_turn().lock_owned().await;
                 let (reply, outcome) = oneshot::channel();

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use super::progress::{TransferProgress, Transfers};
 use crate::backlog::StagingPause;
-use crate::handle::NodeParts;
+use crate::handle::NodeComponents;
 use crate::wall_now;
 
 /// How long a silent sender keeps others from taking over.
@@ -75,7 +75,7 @@ struct OpenTransfer {
     progress: TransferProgress,
 }
 
-pub(crate) enum ReceiveStep {
+pub(crate) enum ReceiveAction {
     /// Answer the sender with this.
     Answer(ChunkOutcome),
     /// The chunk was the last: the state can be installed.
@@ -130,22 +130,22 @@ impl TransferReceiver {
         chunk: TransferChunk,
         bytes: u64,
         view: &View,
-        node: &NodeParts,
-    ) -> Result<ReceiveStep, StorageError> {
+        node: &NodeComponents,
+    ) -> Result<ReceiveAction, StorageError> {
         let sender = chunk.push.sender.node;
         let open = self.try_open().filter(|_| !self.is_installing.load(Ordering::SeqCst));
         let Some(mut open) = open else {
             // A chunk is being written (this one, if the sender repeats it), or a state is being installed.
             let with = self.transfers.incoming().map_or(sender, |progress| progress.peer);
-            return Ok(ReceiveStep::Answer(ChunkOutcome::Busy { with }));
+            return Ok(ReceiveAction::Answer(ChunkOutcome::Busy { with }));
         };
         if let Some(outcome) = self.begin(&mut open, &chunk, node.members.own, view, &*node.storage)? {
-            return Ok(ReceiveStep::Answer(outcome));
+            return Ok(ReceiveAction::Answer(outcome));
         }
-        let Some(incoming) = open.as_mut() else { return Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(None))) };
+        let Some(incoming) = open.as_mut() else { return Ok(ReceiveAction::Answer(ChunkOutcome::UpTo(None))) };
         incoming.heard = Instant::now();
         if chunk.after != incoming.through {
-            return Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(incoming.through.clone())));
+            return Ok(ReceiveAction::Answer(ChunkOutcome::UpTo(incoming.through.clone())));
         }
         let keys = count_keys(&chunk.keys);
         let is_last = incoming.put(chunk, bytes, node);
@@ -155,11 +155,11 @@ impl TransferReceiver {
             self.transfers.set_unflushed_bytes(incoming.builder.unflushed_bytes());
         }
         match is_last {
-            Ok(false) => Ok(ReceiveStep::Answer(ChunkOutcome::UpTo(incoming.through.clone()))),
+            Ok(false) => Ok(ReceiveAction::Answer(ChunkOutcome::UpTo(incoming.through.clone()))),
             Ok(true) => {
                 let OpenTransfer { builder, progress, .. } = open.take().expect("it was there a moment ago");
                 self.is_installing.store(true, Ordering::SeqCst);
-                Ok(ReceiveStep::Complete(builder, progress))
+                Ok(ReceiveAction::Complete(builder, progress))
             }
             Err(error) => {
                 self.close(&mut open);
@@ -275,7 +275,7 @@ impl TransferReceiver {
 
 impl OpenTransfer {
     /// Takes the next chunk. Returns whether it was the last.
-    fn put(&mut self, chunk: TransferChunk, bytes: u64, node: &NodeParts) -> Result<bool, StorageError> {
+    fn put(&mut self, chunk: TransferChunk, bytes: u64, node: &NodeComponents) -> Result<bool, StorageError> {
         let TransferChunk { keys, is_last, .. } = chunk;
         let count = count_keys(&keys);
         let through = keys.last().map(|(key, _)| key.clone()).or_else(|| self.through.clone());

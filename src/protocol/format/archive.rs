@@ -22,7 +22,7 @@ const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
 const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum OpFilePart {
+pub enum OpFileFrame {
     #[n(0)]
     Head(#[n(0)] OpFileHead),
     #[n(1)]
@@ -141,7 +141,7 @@ impl KeyDeletes {
     }
 }
 
-impl OpFilePart {
+impl OpFileFrame {
     /// Returns the frame with its prefix.
     pub fn encode(&self) -> Vec<u8> {
         let frame = dto::seal(VERSION, self);

@@ -30,7 +30,7 @@ const LENGTH_BYTES: usize = 4;
 const NO_HEAD: &str = "it does not begin with its head";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BackupPart {
+pub enum BackupFrame {
     /// The first part.
     Head(Box<BackupHead>),
     /// Records in order: each key, then its elements. At least one.
@@ -65,7 +65,7 @@ pub struct BackupEnd {
 }
 
 #[derive(Encode, Decode)]
-enum PartDto<'a> {
+enum BackupFrameDto<'a> {
     #[n(0)]
     Head(#[n(0)] Cow<'a, BackupHead>),
     #[n(1)]
@@ -84,37 +84,37 @@ struct EndDto {
 }
 
 /// Decodes a part, without the length before it.
-pub fn decode_part(bytes: &[u8]) -> Result<BackupPart, FormatError> {
+pub fn decode_part(bytes: &[u8]) -> Result<BackupFrame, FormatError> {
     match dto::open(PART, VERSION, bytes)? {
-        PartDto::Head(head) => Ok(BackupPart::Head(head.into_owned().into())),
-        PartDto::Keys(keys) if keys.is_empty() => Err(FormatError::malformed(PART, "it has no keys")),
-        PartDto::Keys(keys) => read_keys(PART, None, keys).map(BackupPart::Keys),
-        PartDto::End(EndDto { keys, hash }) => {
-            Ok(BackupPart::End(BackupEnd { keys, hash: u128::from_be_bytes(*hash) }))
+        BackupFrameDto::Head(head) => Ok(BackupFrame::Head(head.into_owned().into())),
+        BackupFrameDto::Keys(keys) if keys.is_empty() => Err(FormatError::malformed(PART, "it has no keys")),
+        BackupFrameDto::Keys(keys) => read_keys(PART, None, keys).map(BackupFrame::Keys),
+        BackupFrameDto::End(EndDto { keys, hash }) => {
+            Ok(BackupFrame::End(BackupEnd { keys, hash: u128::from_be_bytes(*hash) }))
         }
     }
 }
 
 /// Encodes a part, without the length before it.
-pub fn encode_part(part: &BackupPart) -> Vec<u8> {
+pub fn encode_part(part: &BackupFrame) -> Vec<u8> {
     match part {
-        BackupPart::Head(head) => encode_head(head),
-        BackupPart::Keys(keys) => {
+        BackupFrame::Head(head) => encode_head(head),
+        BackupFrame::Keys(keys) => {
             let stored = keys.iter().map(|(key, found)| (key.clone(), siblings::encode(found)));
             encode_keys(&stored.collect::<Vec<_>>())
         }
-        BackupPart::End(end) => {
-            dto::seal(VERSION, &PartDto::End(EndDto { keys: end.keys, hash: end.hash.to_be_bytes().into() }))
+        BackupFrame::End(end) => {
+            dto::seal(VERSION, &BackupFrameDto::End(EndDto { keys: end.keys, hash: end.hash.to_be_bytes().into() }))
         }
     }
 }
 
 fn encode_head(head: &BackupHead) -> Vec<u8> {
-    dto::seal(VERSION, &PartDto::Head(Cow::Borrowed(head)))
+    dto::seal(VERSION, &BackupFrameDto::Head(Cow::Borrowed(head)))
 }
 
 fn encode_keys(keys: &[(Address, impl AsRef<[u8]>)]) -> Vec<u8> {
-    dto::seal(VERSION, &PartDto::Keys(write_keys(keys)))
+    dto::seal(VERSION, &BackupFrameDto::Keys(write_keys(keys)))
 }
 
 /// Encodes a backup, part by part.
@@ -147,7 +147,7 @@ impl BackupWriter {
 
     /// Returns the last bytes.
     pub fn end(self) -> Vec<u8> {
-        behind_length(encode_part(&BackupPart::End(BackupEnd { keys: self.keys, hash: self.hash.digest128() })))
+        behind_length(encode_part(&BackupFrame::End(BackupEnd { keys: self.keys, hash: self.hash.digest128() })))
     }
 }
 
@@ -194,7 +194,7 @@ impl BackupReader {
     }
 
     /// Decodes the next part, or returns `None` if it needs more bytes.
-    pub fn next_part(&mut self) -> Result<Option<BackupPart>, FormatError> {
+    pub fn next_part(&mut self) -> Result<Option<BackupFrame>, FormatError> {
         let rest = &self.buffer[self.start..];
         if self.place == ReadPhase::End && !rest.is_empty() {
             return Err(FormatError::malformed(WHOLE, "it has trailing bytes"));
@@ -236,20 +236,20 @@ impl BackupReader {
         }
     }
 
-    fn check(&mut self, part: &BackupPart) -> Result<(), FormatError> {
+    fn check(&mut self, part: &BackupFrame) -> Result<(), FormatError> {
         let wrong = |problem: String| Err(FormatError::malformed(WHOLE, problem));
         match (self.place, part) {
-            (ReadPhase::Start, BackupPart::Head(_)) => self.place = ReadPhase::Keys,
+            (ReadPhase::Start, BackupFrame::Head(_)) => self.place = ReadPhase::Keys,
             (ReadPhase::Start, _) => return wrong(NO_HEAD.to_owned()),
-            (_, BackupPart::Head(_)) => return wrong("it has a second head".to_owned()),
-            (_, BackupPart::Keys(keys)) => {
+            (_, BackupFrame::Head(_)) => return wrong("it has a second head".to_owned()),
+            (_, BackupFrame::Keys(keys)) => {
                 if self.last.as_ref() >= keys.first().map(|(key, _)| key) {
                     return wrong("its parts are not in order".to_owned());
                 }
                 self.last = keys.last().map(|(key, _)| key.clone());
                 self.keys += count_keys(keys);
             }
-            (_, BackupPart::End(end)) => {
+            (_, BackupFrame::End(end)) => {
                 if end.keys != self.keys {
                     return wrong(format!("it should have {} keys, and has {}", end.keys, self.keys));
                 }

@@ -28,8 +28,8 @@ impl Sibling {
 }
 
 fn of_meta(meta: &Meta, field: &mut impl FnMut(&[u8])) {
-    let Meta { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog } = meta;
-    field([since.0, written.0, (*is_apart).into(), over.0].map(u64::to_be_bytes).as_flattened());
+    let Meta { since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog } = meta;
+    field([since.0, written.0, (*ignores_parts).into(), over.0].map(u64::to_be_bytes).as_flattened());
     field(name.as_deref().unwrap_or_default());
     for Reset { part, run, total, at } in resets {
         field(format!("{part} {run} {total} {}", at.0).as_bytes());

@@ -210,13 +210,14 @@ impl<'b, C> Decode<'b, C> for Name {
 /// An array that leaves out the unset fields at its end.
 impl<C> Encode<C> for Meta {
     fn encode<W: Write>(&self, to: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
-        let Self { since, written, ref resets, ref name, is_apart, over: Hlc(over), ordinal, is_hyperloglog } = *self;
-        let are_set = [!resets.is_empty(), name.is_some(), is_apart, over > 0, ordinal > 0, is_hyperloglog];
+        let Self { since, written, ref resets, ref name, ignores_parts, over: Hlc(over), ordinal, is_hyperloglog } =
+            *self;
+        let are_set = [!resets.is_empty(), name.is_some(), ignores_parts, over > 0, ordinal > 0, is_hyperloglog];
         let further = &mut to.begin_fields(2, &are_set)?;
         to.number(since.0)?.number(written.0)?;
         to.optional(further, (!resets.is_empty()).then_some(resets))?;
         to.optional(further, name.as_deref().map(<&ByteSlice>::from))?;
-        to.optional(further, is_apart.then_some(true))?;
+        to.optional(further, ignores_parts.then_some(true))?;
         to.optional(further, (over > 0).then_some(over))?;
         to.optional(further, (ordinal > 0).then_some(ordinal))?;
         to.optional(further, is_hyperloglog.then_some(true))?.ok()
@@ -237,7 +238,7 @@ pub(super) fn read_meta(from: &mut CborCursor<'_>) -> cursor::Result<Meta> {
         written: WallMs(from.number()?),
         resets: from.optional(&mut further)?.unwrap_or_default(),
         name: from.optional(&mut further)?.map(|name: &ByteSlice| Arc::from(&name[..])),
-        is_apart: from.optional(&mut further)?.unwrap_or(false),
+        ignores_parts: from.optional(&mut further)?.unwrap_or(false),
         over: Hlc(if from.has_field(&mut further) { from.number()? } else { 0 }),
         ordinal: if from.has_field(&mut further) { from.number()? } else { 0 },
         is_hyperloglog: from.optional(&mut further)?.unwrap_or(false),

@@ -54,7 +54,7 @@ pub enum Input {
     Write { request: RequestId, write: Write },
     /// A peer sent a push to this node.
     Push { request: RequestId, push: Push },
-    /// The consensus group has committed these ops of a [draft](super::EntryDraft). There is no answer: the shell feeds
+    /// The consensus group has committed these ops of a [draft](super::TentativeEntry). There is no answer: the shell feeds
     /// them again until the view includes them.
     Committed { primary: NodeId, ops: Vec<Arc<Op>> },
     /// A peer answered a push that [`Effect::Send`] requested.

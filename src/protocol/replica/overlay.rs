@@ -14,7 +14,7 @@ use super::effect::{AppliedRemoval, KeyUpdate};
 use crate::causality::{Dot, NodeId, WallMs};
 use crate::types::{
     BlockCounts, CacheDatabases, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, OpSettings,
-    RecordChange, RecordCursor, ResetNeed, Sibling, Siblings, StringDigest, StringPart, Unreadable, join,
+    RecordChange, RecordCursor, ResetNeed, Sibling, Siblings, StringChunk, StringDigest, Unreadable, join,
 };
 
 #[derive(Debug)]
@@ -251,8 +251,8 @@ impl KeyStates for StagedRecords<'_> {
         self.stored.digest(key, dot)
     }
 
-    fn string_part(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringPart, Unreadable> {
-        self.stored.string_part(key, dot, range)
+    fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable> {
+        self.stored.string_chunk(key, dot, range)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable> {

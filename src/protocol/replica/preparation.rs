@@ -1,4 +1,4 @@
-//! Turns the changes of a write into the entries of an op: for the replica's own ops, and for those of a [draft](super::draft).
+//! Turns the changes of a write into the entries of an op: for the replica's own ops, and for those of a [draft](super::tentative).
 
 use std::collections::BTreeMap;
 

@@ -103,7 +103,7 @@ fn take_actions(call: &mut Call) -> Result<Vec<(BitField, FieldAction)>> {
             }
             _ => return Err(SYNTAX),
         }
-        call.keys.step(0)?;
+        call.keys.count_read(0)?;
     }
     Ok(actions)
 }

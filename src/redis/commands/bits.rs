@@ -169,7 +169,7 @@ fn combine(call: &mut Call, neutral: u8, operation: impl Fn(u8, u8) -> u8) -> Re
         let source = call.keys.string(key)?;
         let source = bytes_of(source.as_ref());
         result.resize(result.len().max(source.len()), if index == 0 { neutral } else { 0 });
-        call.keys.step(result.len())?;
+        call.keys.count_read(result.len())?;
         let (covered, padded) = result.split_at_mut(source.len());
         covered.iter_mut().zip(&*source).for_each(|(byte, other)| *byte = operation(*byte, *other));
         padded.iter_mut().for_each(|byte| *byte = operation(*byte, 0));

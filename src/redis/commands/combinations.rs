@@ -173,7 +173,7 @@ impl<'a> Combination<'a> {
             self.operands.split_at(if self.operation == SetOperation::Union { self.operands.len() } else { 1 });
         let members: u64 = walked.iter().map(|operand| operand.length).sum();
         if self.limit == 0 {
-            call.keys.expect_steps(members + others.first().map_or(0, |other| other.length.min(members)))?;
+            call.keys.expect_work(members + others.first().map_or(0, |other| other.length.min(members)))?;
         }
         let mut finders = Vec::with_capacity(others.len());
         for other in others {

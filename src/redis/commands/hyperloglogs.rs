@@ -37,7 +37,7 @@ pub(super) fn pfadd(call: &mut Call) -> Result<Reply> {
     let mut value = parse(old.as_ref())?;
     let mut has_changed = old.is_none();
     for element in call.args.clone() {
-        call.keys.step(element.len())?;
+        call.keys.count_read(element.len())?;
         has_changed |= value.add(element)?;
     }
     // An element that changes no register must outlast a concurrent delete, too.

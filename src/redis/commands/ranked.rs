@@ -45,7 +45,7 @@ pub(super) fn range(
     ranks: Range<u64>,
     columns: Columns,
 ) -> Result<ElementList> {
-    call.keys.expect_steps(ranks.end - ranks.start)?;
+    call.keys.expect_work(ranks.end - ranks.start)?;
     let (from, elements) = call.keys.ranked(key, kind, ranks)?;
     let mut elements = ElementList::of(call.turn, columns, elements)?;
     if from == End::Last {

@@ -101,7 +101,7 @@ impl<'a> KeyWalk<'a> {
         while self.ahead.is_none()
             && let Some((key, siblings)) = self.stored.next().transpose()?
         {
-            call.keys.step(siblings.size())?;
+            call.keys.count_read(siblings.size())?;
             if is_in(self.database, &key) {
                 self.read_bytes += siblings.iter().map(|sibling| sibling.value.size()).sum::<usize>();
                 self.ahead = Some((key, siblings)).filter(|(_, siblings)| siblings.is_empty() || siblings.has_value());

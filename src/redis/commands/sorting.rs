@@ -137,7 +137,7 @@ pub(super) fn sort(call: &mut Call, is_read_only: bool) -> Result<Reply> {
     let mut size = ReplySize::default();
     options.select(call, &key, |element| {
         for pattern in &options.gets {
-            call.keys.step(pattern.len())?;
+            call.keys.count_read(pattern.len())?;
             let value = look_up(call, pattern, element)?;
             size.add(call.turn, 1, value.as_deref().map_or(0, <[u8]>::len))?;
             values.push(value);

@@ -322,7 +322,7 @@ impl CommandSpec {
             return Err(coded("NOAUTH", "Authentication required."));
         }
         self.access.scopes().iter().try_for_each(|scope| call.require(*scope))?;
-        call.keys.step(0)?;
+        call.keys.count_read(0)?;
         call.keys.set_cause(self.cause);
         let args = call.args.clone();
         (self.handler)(call).map_err(|error| self.blame(error, args))

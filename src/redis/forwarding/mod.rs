@@ -3,7 +3,7 @@
 //! The executor calls [`split`] to find these steps. A local batch that turns out to use an ordered database, as `MOVE` can,
 //! is dropped and forwarded, too. The steps and a part of their session become a [`message`]. The [`forwarder`] takes it to
 //! the [`primary`], even if this node is the primary. There the steps write to a draft of the group's next entry
-//! ([`drafted`]). A [`blocking`] command waits at its client's node. `WATCH` notes the state of its keys at the client's node,
+//! ([`proposed`]). A [`blocking`] command waits at its client's node. `WATCH` notes the state of its keys at the client's node,
 //! and the primary compares that state at `EXEC`.
 //!
 //! Invariants:
@@ -12,21 +12,21 @@
 
 mod blocking;
 mod cancellation;
-mod drafted;
 mod forwarder;
 mod message;
-mod parts;
+mod multi_op;
 mod primary;
+mod proposed;
 
 use std::ops::Range;
 
 use causeway_node::{NodeHandle, OrderedSettings};
 use tokio::sync::Semaphore;
 
-pub(super) use self::drafted::write_to_draft;
 pub(super) use self::forwarder::ClientRequester;
-use self::parts::PartsLock;
-pub(super) use self::parts::PartsRight;
+use self::multi_op::MultiOpLock;
+pub(super) use self::multi_op::MultiOpRight;
+pub(super) use self::proposed::write_to_entry;
 use super::ServerState;
 use super::call::ClientSession;
 use super::commands::CommandSpec;
@@ -39,12 +39,12 @@ pub(super) struct Forwarding {
     /// The databases whose writes go to the primary. Empty on a node without peers, which orders all writes by itself.
     pub(super) settings: OrderedSettings,
     /// The ordered databases of a node without peers. Their batches use the forwarder only if they must take or await the
-    /// [`parts`] lock.
+    /// [`multi_op`] lock.
     unshared: OrderedSettings,
     advances: Semaphore,
-    parts: PartsLock,
+    multi_op: MultiOpLock,
     /// A separate lock for batches on drafts. These wait while their primary is cut off, and must not block writes that bypass Raft.
-    drafted_parts: PartsLock,
+    proposed_multi_op: MultiOpLock,
 }
 
 impl Forwarding {
@@ -55,8 +55,8 @@ impl Forwarding {
             settings: ordered.filter(|_| is_shared).unwrap_or_default(),
             unshared: ordered.filter(|_| !is_shared).unwrap_or_default(),
             advances: Semaphore::new(ADVANCES),
-            parts: PartsLock::default(),
-            drafted_parts: PartsLock::default(),
+            multi_op: MultiOpLock::default(),
+            proposed_multi_op: MultiOpLock::default(),
         }
     }
 

@@ -1,5 +1,5 @@
 //! Runs a forwarded batch at the primary, with the executor of local batches. Its ops go to
-//! the drafts of the group ([`drafted`](super::drafted)), or outside of a group to this node's own log.
+//! the drafts of the group ([`proposed`](super::proposed)), or outside of a group to this node's own log.
 
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 
 use super::limits::{self, StopReason};
-use crate::element_list::{ElementList, ElementPart, Grouping};
+use crate::element_list::{ElementCell, ElementList, Grouping};
 use crate::error::CommandError;
 use crate::numbers::{coordinate_text, double_text};
 use crate::reply::{Reply, ReplyBuffer, Resp};
@@ -86,8 +86,8 @@ pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value
 
 fn elements_to_lua(lua: &Lua, list: &ElementList, grouping: Grouping, resp: Resp) -> Result<Value> {
     let convert = |part| match part {
-        ElementPart::Bytes(bytes) => lua.create_string(bytes).map(Value::String),
-        ElementPart::Score(score) => reply_to_lua(lua, &score.into(), resp),
+        ElementCell::Bytes(bytes) => lua.create_string(bytes).map(Value::String),
+        ElementCell::Score(score) => reply_to_lua(lua, &score.into(), resp),
     };
     let tag = match (grouping, resp) {
         (Grouping::Set, Resp::Three) => Some("set"),

@@ -9,7 +9,7 @@ use mlua::state::{GcIncParams, GcMode};
 use mlua::{Function, Lua, LuaString, Result, Table, Value};
 
 use super::cache::{Script, Sha, sha_of};
-use super::{libraries, steps};
+use super::{hooks, libraries};
 use crate::commands::REDIS_VERSION;
 
 /// An interpreter that holds more between two scripts is dropped, with the scripts that it has loaded.
@@ -64,7 +64,7 @@ impl Interpreter {
         // The globals never change, so the interpreter may look them up when it loads a script.
         lua.globals().set_safeenv(true);
         lua.gc_set_mode(GcMode::Incremental(GcIncParams::default().goal(HEAP_GOAL).step_multiplier(COLLECTOR_SPEED)));
-        steps::watch(&lua)?;
+        hooks::watch(&lua)?;
         Ok(Box::new(Self { lua, driver, loaded: HashMap::default() }))
     }
 

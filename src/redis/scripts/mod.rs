@@ -17,11 +17,11 @@ mod compiler;
 mod conversions;
 mod counters;
 mod decimal;
+mod hooks;
 mod interpreter;
 pub mod libraries;
 mod limits;
 mod run;
-mod steps;
 mod thread;
 
 use std::time::Duration;

@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use causeway_protocol::causality::{VersionVector, WallMs};
 use causeway_protocol::format::FormatError;
 pub use causeway_protocol::format::backup::CONTENT_TYPE;
-use causeway_protocol::format::backup::{BackupHead, BackupPart, BackupReader};
+use causeway_protocol::format::backup::{BackupFrame, BackupHead, BackupReader};
 pub use file::BackupFile;
 pub use restore::{RestoreTarget, RestoredState, TemporaryState, restore};
 pub use stream::BackupStream;
@@ -181,11 +181,11 @@ impl BackupCheck {
     fn add(
         &mut self,
         bytes: &[u8],
-        mut found: impl FnMut(BackupPart) -> Result<(), BackupError>,
+        mut found: impl FnMut(BackupFrame) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         self.reader.add(bytes);
         while let Some(part) = self.reader.next_part().map_err(|problem| self.damaged(problem))? {
-            if let BackupPart::Head(head) = &part {
+            if let BackupFrame::Head(head) = &part {
                 self.head = Some(head.clone());
             }
             found(part)?;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use causeway_protocol::causality::{NodeId, WallMs};
-use causeway_protocol::format::backup::BackupPart;
+use causeway_protocol::format::backup::BackupFrame;
 use causeway_protocol::replica::Op;
 
 use super::{BackupCheck, BackupError, BackupSummary, by_origin, check, each_block, system_time};
@@ -57,17 +57,17 @@ impl Restoration {
         let mut checked = BackupCheck::new(file);
         let mut add = |part| {
             match (part, &mut begun) {
-                (BackupPart::Head(head), _) => {
+                (BackupFrame::Head(head), _) => {
                     let cluster = target.cluster.unwrap_or(&head.cluster).to_owned();
                     let identity = StoreIdentity { cluster, node: NodeId(target.node) };
                     let state = PeerState { vector: head.state.vector, ancestry: head.state.ancestry };
                     begun = Some((DirectoryBuilder::begin(target.directory, &identity, state.clone())?, state));
                 }
-                (BackupPart::Keys(mut keys), Some((builder, _))) => {
+                (BackupFrame::Keys(mut keys), Some((builder, _))) => {
                     keys.retain(|(address, _)| filter(&address.key));
                     builder.put(keys)?;
                 }
-                (BackupPart::Keys(_), None) | (BackupPart::End(_), _) => {}
+                (BackupFrame::Keys(_), None) | (BackupFrame::End(_), _) => {}
             }
             Ok(())
         };

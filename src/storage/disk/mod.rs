@@ -52,7 +52,7 @@ use self::directory::generation::{self, FileRemover, Generations, KeyStore};
 use self::engine::Engine;
 use self::indexes::census::Census;
 use self::rebuild::recovery;
-use self::rebuild::state_transfer::SharedParts;
+use self::rebuild::state_transfer::SharedComponents;
 use self::snapshot::DiskSnapshot;
 use self::values::value_file_gc::ValueFileGc;
 use super::damage::{Damage, DamageCount, DamageTracker};
@@ -127,7 +127,7 @@ impl Default for DiskOptions {
 /// One node's data on disk. Can be open only once at a time, in one process. Reads never wait for a commit.
 pub struct DiskStorage {
     log_id: LogId,
-    shared: SharedParts,
+    shared: SharedComponents,
     commits: Mutex<CommitState>,
     generations: Generations,
     census: Census,
@@ -181,7 +181,7 @@ impl DiskStorage {
         let Recovered { checkpoint, ancestry, floor, .. } = recovered.clone();
         let published = Arc::new(ArcSwap::from_pointee(DiskSnapshot::take(keys.clone(), &checkpoint, None)));
         let newest = Arc::new(AtomicU64::new(keys.generation.number));
-        let shared = SharedParts { log, holds: Holds::default(), published, newest };
+        let shared = SharedComponents { log, holds: Holds::default(), published, newest };
         let commits = Mutex::new(CommitState {
             appender,
             keys,

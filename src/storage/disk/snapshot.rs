@@ -9,7 +9,7 @@ use causeway_protocol::format;
 use causeway_protocol::replica::Checkpoint;
 use causeway_protocol::types::{
     Address, BlockCounts, CollectionType, ElementRecords, Key, KeyStates, Name, NameRange, RecordCursor, Removal,
-    ResetNeed, Siblings, StringDigest, StringPart, Unreadable,
+    ResetNeed, Siblings, StringChunk, StringDigest, Unreadable,
 };
 
 use super::caches::empty_ranges::Listing;
@@ -252,13 +252,13 @@ impl KeyStates for DiskSnapshot {
         Ok(self.engine().key_record(&self.version, key)?.digest(dot))
     }
 
-    fn string_part(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringPart, Unreadable> {
+    fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable> {
         let pointer = self.engine().key_record(&self.version, key)?.pointer(dot);
         let value = PagedValue { key: key.into(), dot, pointer };
         if let Some(part) = self.keys.pages.read(&self.engine().files, &value, range) {
             return Ok(part);
         }
-        let whole = StringPart::whole(self, key, dot)?;
+        let whole = StringChunk::whole(self, key, dot)?;
         self.keys.pages.keep(&value, &whole.bytes);
         Ok(whole)
     }

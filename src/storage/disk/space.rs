@@ -6,7 +6,7 @@ use causeway_protocol::causality::VersionVector;
 
 use super::DiskStorage;
 use super::commits::{CommitState, base};
-use super::elements::gc::SweepStep;
+use super::elements::gc::SweepRound;
 use crate::StorageError;
 
 impl DiskStorage {
@@ -35,7 +35,7 @@ impl DiskStorage {
         if has_counted {
             self.publish(&commits);
         }
-        let Some(mut step) = SweepStep::begin(engine) else { return Ok(has_counted) };
+        let Some(mut step) = SweepRound::begin(engine) else { return Ok(has_counted) };
         drop(commits);
         engine.wait_for_room()?;
         if !engine.has_room_to_flush() {

@@ -47,7 +47,7 @@ pub(super) use self::opening::open;
 pub(super) use self::read::LogFileReader;
 pub(super) use self::record::CommitRecord;
 use self::record::LogRecord;
-use self::segment::{RecordStep, Segment};
+use self::segment::{RecordOutcome, Segment};
 pub(super) use self::syncs::LogSyncs;
 use self::tail::LogTail;
 use super::damage::DamageCount;
@@ -149,14 +149,16 @@ impl OpLog {
             let mut walk = segment.walk(segment.start, *end);
             loop {
                 let offset = walk.offset();
-                match walk.step()? {
-                    RecordStep::Record(_, LogRecord::Op { position, bytes, .. }) if position > after => {
+                match walk.advance()? {
+                    RecordOutcome::Record(_, LogRecord::Op { position, bytes, .. }) if position > after => {
                         to.op(position, bytes)?
                     }
-                    RecordStep::Record(_, LogRecord::Commit(commit)) if commit.position > after => to.end(&commit)?,
-                    RecordStep::Record(..) => {}
-                    RecordStep::End => break,
-                    RecordStep::Broken => return Err(broken(segment, offset)),
+                    RecordOutcome::Record(_, LogRecord::Commit(commit)) if commit.position > after => {
+                        to.end(&commit)?
+                    }
+                    RecordOutcome::Record(..) => {}
+                    RecordOutcome::End => break,
+                    RecordOutcome::Broken => return Err(broken(segment, offset)),
                 }
             }
         }
@@ -231,10 +233,10 @@ impl OpLog {
 fn first_reading(part: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
     let mut walk = part.segment.walk(part.segment.start, part.end);
     loop {
-        match walk.step()? {
-            RecordStep::Record(_, LogRecord::Commit(commit)) => return Ok(Some(commit.hlc)),
-            RecordStep::Record(..) => {}
-            RecordStep::End | RecordStep::Broken => return Ok(None),
+        match walk.advance()? {
+            RecordOutcome::Record(_, LogRecord::Commit(commit)) => return Ok(Some(commit.hlc)),
+            RecordOutcome::Record(..) => {}
+            RecordOutcome::End | RecordOutcome::Broken => return Ok(None),
         }
     }
 }

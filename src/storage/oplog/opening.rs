@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 
 use super::index::{LogIndex, LogPlace};
 use super::record::{self, LogRecord};
-use super::segment::{self, RecordStep, Segment};
+use super::segment::{self, RecordOutcome, Segment};
 use super::summary::{self, SegmentSummary};
 use super::tail::LogTail;
 use super::{Appender, Committed, CommittedSegment, LogSyncs, OpLog, broken, unreadable};
@@ -123,15 +123,15 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
     let mut walk = segment.walk(segment.start, until);
     let mut open = Vec::new();
     loop {
-        match walk.step()? {
-            RecordStep::Record(offset, LogRecord::Op { position, bytes, .. }) => {
+        match walk.advance()? {
+            RecordOutcome::Record(offset, LogRecord::Op { position, bytes, .. }) => {
                 if position != scan.next + open.len() as u64 {
                     return Err(broken(segment, offset));
                 }
                 let dot = format::op::dot(bytes).map_err(|error| unreadable(position, error))?;
                 open.push((dot, position, offset, bytes.len() as u64));
             }
-            RecordStep::Record(offset, LogRecord::Commit(commit)) => {
+            RecordOutcome::Record(offset, LogRecord::Commit(commit)) => {
                 let next = scan.next + open.len() as u64;
                 if commit.start != scan.end || commit.position + 1 != next {
                     return Err(broken(segment, offset));
@@ -141,9 +141,9 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
                 }
                 (scan.synced, scan.end, scan.next) = (commit.synced, walk.offset(), next);
             }
-            RecordStep::Record(offset, LogRecord::Base(_)) => return Err(broken(segment, offset)),
-            RecordStep::End => return Ok(scan),
-            RecordStep::Broken => return Ok(SegmentScan { broken: Some(walk.offset()), ..scan }),
+            RecordOutcome::Record(offset, LogRecord::Base(_)) => return Err(broken(segment, offset)),
+            RecordOutcome::End => return Ok(scan),
+            RecordOutcome::Broken => return Ok(SegmentScan { broken: Some(walk.offset()), ..scan }),
         }
     }
 }

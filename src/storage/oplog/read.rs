@@ -17,7 +17,7 @@ use super::index::{self, Anchor, LogPlace};
 use super::large_records::LARGE_RECORD_BYTES;
 use super::opening::open_segment;
 use super::record::{self, LogRecord, SumBytes};
-use super::segment::{RecordStep, RecordWalk};
+use super::segment::{RecordOutcome, RecordWalk};
 use super::{Committed, CommittedSegment, OpLog, broken, unreadable};
 use crate::{BatchLimit, LimitedBatch, StorageError, StoredOp};
 
@@ -72,17 +72,17 @@ impl OpLog {
         };
         let mut scan = LogScan { log: self, walk };
         loop {
-            match scan.step()? {
-                ScanStep::Op { position: found, .. } if found <= position => {}
-                ScanStep::Op { position, dot, bytes, sums } => {
+            match scan.advance()? {
+                ScanOutcome::Op { position: found, .. } if found <= position => {}
+                ScanOutcome::Op { position, dot, bytes, sums } => {
                     // The ops in between may have been trimmed meanwhile.
                     let goes_on = batch.items.last().is_none_or(|last| last.position + 1 == position);
                     if !goes_on || !batch.add(bytes.0.len(), stored(position, dot, bytes, sums)) {
                         return Ok(batch.items);
                     }
                 }
-                ScanStep::Other => {}
-                ScanStep::End => return Ok(batch.items),
+                ScanOutcome::Other => {}
+                ScanOutcome::End => return Ok(batch.items),
             }
         }
     }
@@ -110,13 +110,13 @@ impl OpLog {
         let Some(walk) = walk else { return Ok(bytes) };
         let mut scan = LogScan { log: self, walk };
         loop {
-            match scan.step()? {
-                ScanStep::Op { dot: found, .. } if found == to => return Ok(bytes),
-                ScanStep::Op { dot: found, bytes: OpBytes(op, _), .. } if found.origin == to.origin => {
+            match scan.advance()? {
+                ScanOutcome::Op { dot: found, .. } if found == to => return Ok(bytes),
+                ScanOutcome::Op { dot: found, bytes: OpBytes(op, _), .. } if found.origin == to.origin => {
                     bytes += op.len() as u64
                 }
-                ScanStep::Op { .. } | ScanStep::Other => {}
-                ScanStep::End => return Err(index::missing(to)),
+                ScanOutcome::Op { .. } | ScanOutcome::Other => {}
+                ScanOutcome::End => return Err(index::missing(to)),
             }
         }
     }
@@ -131,10 +131,10 @@ impl OpLog {
                 let Some(walk) = self.walk_to_first(&mut wanted, batch) else { return Ok(()) };
                 scan.skip_to(walk);
             }
-            let (position, dot, bytes, sums) = match scan.step()? {
-                ScanStep::Op { position, dot, bytes, sums } => (position, dot, bytes, sums),
-                ScanStep::Other => continue,
-                ScanStep::End => return self.scan_again(wanted, batch, missing),
+            let (position, dot, bytes, sums) = match scan.advance()? {
+                ScanOutcome::Op { position, dot, bytes, sums } => (position, dot, bytes, sums),
+                ScanOutcome::Other => continue,
+                ScanOutcome::End => return self.scan_again(wanted, batch, missing),
             };
             let Some(range) = wanted.get_mut(&dot.origin).filter(|range| range.first <= dot.counter) else { continue };
             if range.first < dot.counter {
@@ -230,7 +230,7 @@ struct LogScan<'a> {
     walk: RecordWalk,
 }
 
-enum ScanStep<'s> {
+enum ScanOutcome<'s> {
     Op { position: u64, dot: Dot, bytes: OpBytes<'s>, sums: &'s [SumBytes] },
     Other,
     End,
@@ -248,25 +248,25 @@ impl LogScan<'_> {
         }
     }
 
-    fn step(&mut self) -> Result<ScanStep<'_>, StorageError> {
+    fn advance(&mut self) -> Result<ScanOutcome<'_>, StorageError> {
         let offset = self.walk.offset();
         let segment = self.walk.segment.clone();
         if offset >= self.walk.end {
-            let Some(next) = self.log.segment(Bound::Excluded(segment.first)) else { return Ok(ScanStep::End) };
+            let Some(next) = self.log.segment(Bound::Excluded(segment.first)) else { return Ok(ScanOutcome::End) };
             self.walk = next.segment.walk(next.segment.start, next.end);
-            return Ok(ScanStep::Other);
+            return Ok(ScanOutcome::Other);
         }
         let log = self.log;
-        match self.walk.step() {
-            Ok(RecordStep::Record(_, LogRecord::Op { position, bytes, sums })) => {
+        match self.walk.advance() {
+            Ok(RecordOutcome::Record(_, LogRecord::Op { position, bytes, sums })) => {
                 let dot = format::op::dot(bytes).map_err(|error| unreadable(position, error))?;
                 let shared = if bytes.len() > LARGE_RECORD_BYTES { segment.large_records.get(offset) } else { None };
-                Ok(ScanStep::Op { position, dot, bytes: OpBytes(bytes, shared), sums })
+                Ok(ScanOutcome::Op { position, dot, bytes: OpBytes(bytes, shared), sums })
             }
-            Ok(RecordStep::Record(..) | RecordStep::End) => Ok(ScanStep::Other),
+            Ok(RecordOutcome::Record(..) | RecordOutcome::End) => Ok(ScanOutcome::Other),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(StorageError::File(error)),
             // A record is invalid, or the file is shorter than what was written to it.
-            Ok(RecordStep::Broken) | Err(_) => {
+            Ok(RecordOutcome::Broken) | Err(_) => {
                 log.note_damage(&segment);
                 Err(broken(&segment, offset))
             }
@@ -307,11 +307,11 @@ impl LogFileReader {
     /// Passes the `format::op` bytes of the next op to `read`. Returns `None` at the end of the file.
     pub(crate) fn next_op<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StorageError> {
         loop {
-            match self.0.step()? {
-                RecordStep::Record(_, LogRecord::Op { bytes, .. }) => return Ok(Some(read(bytes))),
-                RecordStep::Record(..) => {}
-                RecordStep::End => return Ok(None),
-                RecordStep::Broken => return Err(broken(&self.0.segment, self.0.offset())),
+            match self.0.advance()? {
+                RecordOutcome::Record(_, LogRecord::Op { bytes, .. }) => return Ok(Some(read(bytes))),
+                RecordOutcome::Record(..) => {}
+                RecordOutcome::End => return Ok(None),
+                RecordOutcome::Broken => return Err(broken(&self.0.segment, self.0.offset())),
             }
         }
     }

@@ -176,7 +176,7 @@ pub(super) struct RecordWalk {
     read_bytes: usize,
 }
 
-pub(super) enum RecordStep<'w> {
+pub(super) enum RecordOutcome<'w> {
     /// A record, and where it begins.
     Record(u64, LogRecord<'w>),
     End,
@@ -195,14 +195,14 @@ impl RecordWalk {
         self.at == self.buffer.len()
     }
 
-    pub(super) fn step(&mut self) -> io::Result<RecordStep<'_>> {
+    pub(super) fn advance(&mut self) -> io::Result<RecordOutcome<'_>> {
         self.large_record = Bytes::new();
         let offset = self.offset();
         if offset >= self.end {
-            return Ok(RecordStep::End);
+            return Ok(RecordOutcome::End);
         }
         if !self.fill(record::HEADER_BYTES)? {
-            return Ok(RecordStep::Broken);
+            return Ok(RecordOutcome::Broken);
         }
         let header = self.buffer[self.at..].first_chunk().expect("it was filled up to that");
         let length = record::length(header);
@@ -210,28 +210,30 @@ impl RecordWalk {
             return self.large_step(offset, offset + length as u64);
         }
         if !self.fill(length)? {
-            return Ok(RecordStep::Broken);
+            return Ok(RecordOutcome::Broken);
         }
         let at = self.at;
         Ok(match record::parse(&self.buffer[at..at + length], self.segment.salt) {
             Some(record) => {
                 self.at += length;
-                RecordStep::Record(offset, record)
+                RecordOutcome::Record(offset, record)
             }
-            None => RecordStep::Broken,
+            None => RecordOutcome::Broken,
         })
     }
 
-    fn large_step(&mut self, offset: u64, end: u64) -> io::Result<RecordStep<'_>> {
+    fn large_step(&mut self, offset: u64, end: u64) -> io::Result<RecordOutcome<'_>> {
         if end > self.end {
-            return Ok(RecordStep::Broken);
+            return Ok(RecordOutcome::Broken);
         }
         self.large_record = self.segment.large_records.get_or_read(offset, || self.segment.read(offset, end))?;
-        let Some(record) = record::parse(&self.large_record, self.segment.salt) else { return Ok(RecordStep::Broken) };
+        let Some(record) = record::parse(&self.large_record, self.segment.salt) else {
+            return Ok(RecordOutcome::Broken);
+        };
         self.buffer.clear();
         self.start = end;
         self.at = 0;
-        Ok(RecordStep::Record(offset, record))
+        Ok(RecordOutcome::Record(offset, record))
     }
 
     /// Reads until the buffer has `wanted` bytes from here on; `false` if the walk ends before.

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use causeway_http::HttpOptions;
-use causeway_protocol::format::backup::{BackupPart, BackupReader, CONTENT_TYPE};
+use causeway_protocol::format::backup::{BackupFrame, BackupReader, CONTENT_TYPE};
 use causeway_testkit::until;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -41,9 +41,9 @@ async fn backup_is_a_snapshot_at_request_time() {
     loop {
         while let Some(part) = reader.next_part().unwrap() {
             match part {
-                BackupPart::Head(found) => head = Some(found),
-                BackupPart::Keys(found) => keys.extend(found),
-                BackupPart::End(_) => {}
+                BackupFrame::Head(found) => head = Some(found),
+                BackupFrame::Keys(found) => keys.extend(found),
+                BackupFrame::End(_) => {}
             }
         }
         let Some(more) = response.chunk().await.unwrap() else { break };

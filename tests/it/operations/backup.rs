@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use causeway_protocol::format::backup::{BackupPart, BackupReader};
+use causeway_protocol::format::backup::{BackupFrame, BackupReader};
 use causeway_testkit::redis::SHORT_LOG_BYTES;
 use causeway_testkit::{Api, Cluster, Process, back_up, send_ok, sized};
 use serde_json::{Value, json};
@@ -50,7 +50,7 @@ fn keys(file: &Path) -> BTreeSet<String> {
     reader.add(&fs::read(file).unwrap());
     let mut keys = BTreeSet::new();
     while let Some(part) = reader.next_part().unwrap() {
-        if let BackupPart::Keys(found) = part {
+        if let BackupFrame::Keys(found) = part {
             keys.extend(found.into_iter().map(|(address, _)| address.key.to_string()));
         }
     }

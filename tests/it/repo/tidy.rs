@@ -320,7 +320,7 @@ fn no_two_types_share_a_name() {
 fn no_todos_or_unexplained_panics() {
     let mut problems = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test) {
-        let calls_c = ["scripts/steps.rs", "libraries/stack.rs", "src/allocator.rs"]
+        let calls_c = ["scripts/hooks.rs", "libraries/stack.rs", "src/allocator.rs"]
             .iter()
             .any(|file| source.path.ends_with(file));
         let is_allowed = |word: &&str| *word == "unsafe " && calls_c;

@@ -13,7 +13,7 @@ use crate::common::query;
 /// The limit for the work of one request. Each key that it reads is a step.
 const MAX_STEPS: usize = 10_000;
 /// Reading or comparing so many bytes counts as one more step.
-const BYTES_PER_STEP: usize = 4 << 10;
+const BYTES_PER_WORK_UNIT: usize = 4 << 10;
 
 /// The parameters `database` and `match`.
 pub(super) struct KeySearch {
@@ -56,7 +56,7 @@ impl KeySearch {
     }
 
     fn steps_for(&self, key: &str, stored: &Siblings) -> usize {
-        1 + (stored.size() + key.len() * self.pattern.len()) / BYTES_PER_STEP
+        1 + (stored.size() + key.len() * self.pattern.len()) / BYTES_PER_WORK_UNIT
     }
 }
 

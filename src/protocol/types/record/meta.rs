@@ -17,7 +17,7 @@ pub struct Meta {
     pub name: Option<Arc<[u8]>>,
     /// Whether a string was written with a causal context that did not cover a part of the key's counter. Readers don't add
     /// that part to the string.
-    pub is_apart: bool,
+    pub ignores_parts: bool,
     /// The sibling has replaced its field in [old maps](super::legacy), up to this stamp.
     pub over: Hlc,
     /// A field's number in the order of insertion into its hash; in a head, the highest such number so far. Fields that
@@ -32,7 +32,7 @@ pub(super) static NO_META: Meta = Meta {
     written: WallMs(0),
     resets: Vec::new(),
     name: None,
-    is_apart: false,
+    ignores_parts: false,
     over: Hlc(0),
     ordinal: 0,
     is_hyperloglog: false,

@@ -63,12 +63,12 @@ impl ResetNeed {
 
 /// Consecutive bytes of a string.
 #[derive(Default)]
-pub struct StringPart {
+pub struct StringChunk {
     pub offset: usize,
     pub bytes: Arc<[u8]>,
 }
 
-impl StringPart {
+impl StringChunk {
     /// Reads all of the string of a sibling.
     pub fn whole(records: &(impl KeyStates + ?Sized), key: &str, dot: Dot) -> Result<Self, Unreadable> {
         let string = records.siblings(key)?.get(dot).and_then(|sibling| sibling.value.string().cloned());
@@ -94,8 +94,8 @@ pub trait KeyStates {
     }
 
     /// Reads a range of a string that has a [digest](Self::digest). The result includes any further bytes that the store had to read.
-    fn string_part(&self, key: &str, dot: Dot, _range: Range<usize>) -> Result<StringPart, Unreadable> {
-        StringPart::whole(self, key, dot)
+    fn string_chunk(&self, key: &str, dot: Dot, _range: Range<usize>) -> Result<StringChunk, Unreadable> {
+        StringChunk::whole(self, key, dot)
     }
 
     fn element(&self, key: &str, name: &Name) -> Result<Siblings, Unreadable>;

@@ -94,7 +94,7 @@ impl Keyspace<'_> {
 
     /// Like [`element`](Self::element), for a caller that has the key's present [collection](Self::collection).
     pub fn element_of(&self, key: &str, item: Option<&Item>, name: &[u8]) -> Result<Option<CompactBytes>> {
-        self.step(0)?;
+        self.count_read(0)?;
         let mut stored = item.and_then(Item::collection);
         let Some(&Collection { kind, .. }) = stored else { return Ok(None) };
         if let Edit::Elements(draft) = self.edit_of(key) {
@@ -106,7 +106,7 @@ impl Keyspace<'_> {
         }
         let Some(collection) = stored else { return Ok(None) };
         let value = collection.get(key, self.records, name)?;
-        self.step(value.as_deref().map_or(0, <[u8]>::len))?;
+        self.count_read(value.as_deref().map_or(0, <[u8]>::len))?;
         Ok(value)
     }
 

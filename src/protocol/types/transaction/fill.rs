@@ -6,7 +6,7 @@ use super::collection_draft::CollectionDraft;
 use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
-use super::meter::BYTES_PER_STEP;
+use super::meter::BYTES_PER_WORK_UNIT;
 use crate::types::record::{CollectionType, CompactBytes, Name, NameRange, Siblings};
 use crate::types::view::{Collection, ShownValue};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
@@ -26,7 +26,7 @@ impl Keyspace<'_> {
         let mut collection = Collection { count: Some(count as u64), ..Collection::empty(kind) };
         let mut changes = Vec::with_capacity(count);
         for (name, value) in elements {
-            self.step(0)?;
+            self.count_read(0)?;
             if kind != CollectionType::List {
                 self.check(Limit::ValueBytes, name.len())?;
             }
@@ -63,8 +63,8 @@ impl Keyspace<'_> {
         if records == tally.values(kind) && records <= Self::RECORDS_PER_LOOKUP * unread.len() as u64 {
             for record in self.records.elements(key, &NameRange::of(kind)).take(records as usize) {
                 let (address, record) = record?;
-                self.step(record.size())?;
-                if record.size() > BYTES_PER_STEP {
+                self.count_read(record.size())?;
+                if record.size() > BYTES_PER_WORK_UNIT {
                     break;
                 }
                 left -= 1;
@@ -76,7 +76,7 @@ impl Keyspace<'_> {
         }
         if left > 0 {
             for (address, change) in unread {
-                self.step(0)?;
+                self.count_read(0)?;
                 change.stored = self.records.element(key, address)?.outlined(|_| true);
             }
         }

@@ -41,7 +41,7 @@ pub struct Keyspace<'a> {
     /// How many positions in lists and lanes in streams the commands have taken.
     pub(super) positions: u32,
     pub(super) supervisor: Option<&'a dyn Supervisor>,
-    pub(super) steps: Cell<u64>,
+    pub(super) work: Cell<u64>,
     pub(super) drafts: BTreeMap<Key, Draft>,
     /// The cause that the changes of the present command get.
     pub(super) cause: Option<KeyCause>,
@@ -65,7 +65,7 @@ impl<'a> Keyspace<'a> {
             op: OpSettings::default(),
             positions: 0,
             supervisor: None,
-            steps: Cell::default(),
+            work: Cell::default(),
             last_counts: LastCounts::default(),
             searched: SearchedLists::default(),
             drafts: BTreeMap::new(),
@@ -149,7 +149,7 @@ impl<'a> Keyspace<'a> {
 
     /// Counts the result of a lookup.
     fn looked_up(&self, found: Option<Item>) -> Result<Option<Item>> {
-        self.step(found.as_ref().filter(|item| item.is_string()).map_or(0, |item| item.value.size()))?;
+        self.count_read(found.as_ref().filter(|item| item.is_string()).map_or(0, |item| item.value.size()))?;
         let mut lookups = self.lookups.get();
         match found {
             Some(_) => lookups.hits += 1,

@@ -24,7 +24,7 @@ pub enum KeyspaceError {
 /// Why a [supervisor](super::Supervisor) has stopped a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interruption {
-    Steps,
+    Work,
     Time,
     Memory,
 }

@@ -1,6 +1,6 @@
 //! Lists. The name of an element is its *position*, so a walk by name is a walk through the list.
 //!
-//! A position is a path of [`PathStep`]s, as in Logoot (Weiss, Urso and Molli, 2009). A push takes one step, from cluster time:
+//! A position is a path of [`PathLevel`]s, as in Logoot (Weiss, Urso and Molli, 2009). A push takes one step, from cluster time:
 //! upwards at the last end, and downwards at the first. So the pushes of different nodes line up by time, and a queue never
 //! returns to the positions that it has popped. An insert takes a step between its neighbours. If there is no room, it
 //! continues the path of the earlier neighbour.
@@ -16,7 +16,7 @@ use crate::types::record::{Cause, End, Name, NameRange, NoteKind};
 use crate::types::view::Element;
 
 /// Positions are never shortened by a hash, because that would lose their order.
-const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathStep::BYTES * PathStep::BYTES;
+const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathLevel::BYTES * PathLevel::BYTES;
 
 /// The distance in ticks between the first pushes of two consecutive milliseconds.
 const TICKS_PER_MS: u64 = 1 << 16;
@@ -29,7 +29,7 @@ const STRIDE: u64 = 1 << 32;
 
 /// One level of a position. Its bytes have the order of its fields.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct PathStep {
+struct PathLevel {
     tick: u64,
     /// The [op](Keyspace::for_op) that wrote the element.
     op_id: u64,
@@ -37,7 +37,7 @@ struct PathStep {
     index: u32,
 }
 
-impl PathStep {
+impl PathLevel {
     const BYTES: usize = 20;
 
     /// Returns the position of this step, moved as far as it must be to lie beyond the outermost element.
@@ -70,12 +70,12 @@ impl PathStep {
 }
 
 /// Returns a position between two others, unless it would be too long. Its last step is `step` with another tick.
-fn between(before: &[u8], after: &[u8], step: PathStep) -> Option<Vec<u8>> {
+fn between(before: &[u8], after: &[u8], step: PathLevel) -> Option<Vec<u8>> {
     let mut path = Vec::new();
     let mut is_bounded = true;
-    for level in 0..MAX_POSITION_BYTES / PathStep::BYTES {
-        let low = PathStep::of(before, level);
-        let high = if is_bounded { PathStep::of(after, level) } else { None };
+    for level in 0..MAX_POSITION_BYTES / PathLevel::BYTES {
+        let low = PathLevel::of(before, level);
+        let high = if is_bounded { PathLevel::of(after, level) } else { None };
         let tick = match (low, high) {
             (None, None) => Some(MIDDLE),
             (Some(low), None) => low.tick.checked_add(STRIDE),
@@ -83,7 +83,7 @@ fn between(before: &[u8], after: &[u8], step: PathStep) -> Option<Vec<u8>> {
             (Some(low), Some(high)) => Some(low.tick.midpoint(high.tick)).filter(|tick| *tick > low.tick),
         };
         if let Some(tick) = tick {
-            return Some(PathStep { tick, ..step }.append_to(path));
+            return Some(PathLevel { tick, ..step }.append_to(path));
         }
         path = low?.append_to(path);
         is_bounded = low == high;
@@ -178,13 +178,13 @@ impl Keyspace<'_> {
 
     /// Returns a step towards one end, at the present time. No other position has its op and index, in any list: `COPY` and
     /// `RENAME` bring the positions of different lists together.
-    fn next_step(&mut self, end: End) -> PathStep {
+    fn next_step(&mut self, end: End) -> PathLevel {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
         let earlier = self.positions;
         self.positions += 1;
         match end {
-            End::First => PathStep { tick: MIDDLE - elapsed, op_id: self.op.id, index: FIRST_INDEX - earlier },
-            End::Last => PathStep { tick: MIDDLE + elapsed, op_id: self.op.id, index: FIRST_INDEX + earlier },
+            End::First => PathLevel { tick: MIDDLE - elapsed, op_id: self.op.id, index: FIRST_INDEX - earlier },
+            End::Last => PathLevel { tick: MIDDLE + elapsed, op_id: self.op.id, index: FIRST_INDEX + earlier },
         }
     }
 
@@ -204,7 +204,7 @@ mod tests {
 
     /// Inserts into a list of two neighbours, at the gaps that `choose` returns. Returns how many inserts had room.
     fn inserts(most: u64, mut choose: impl FnMut(u64, usize) -> usize) -> u64 {
-        let step = |tick, op_id| PathStep { tick, op_id, index: FIRST_INDEX };
+        let step = |tick, op_id| PathLevel { tick, op_id, index: FIRST_INDEX };
         let mut list = Vec::from([MIDDLE, MIDDLE + 1].map(|tick| step(tick, 0).append_to(Vec::new())));
         for op_id in 1..=most {
             let gap = choose(op_id, list.len() - 1);

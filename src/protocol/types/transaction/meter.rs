@@ -9,13 +9,13 @@ use super::limits::Result;
 use crate::types::record::{Entry, Value};
 
 /// Reading so many bytes of a value counts as one more step.
-pub(super) const BYTES_PER_STEP: usize = 4 << 10;
-const STEPS_PER_CHECK: u64 = 64;
+pub(super) const BYTES_PER_WORK_UNIT: usize = 4 << 10;
+const WORK_PER_CHECK: u64 = 64;
 
 /// Decides whether the commands of a transaction may go on.
 pub trait Supervisor {
     /// Gets the number of all steps, after every few.
-    fn check_steps(&self, steps: u64) -> Result<()>;
+    fn check_work(&self, work: u64) -> Result<()>;
 
     /// Gets the size that the op has, or is about to have.
     fn check_op(&self, size: OpSize) -> Result<()>;
@@ -79,31 +79,31 @@ impl<'a> Keyspace<'a> {
         self
     }
 
-    pub fn steps(&self) -> u64 {
-        self.steps.get()
+    pub fn work(&self) -> u64 {
+        self.work.get()
     }
 
     /// Fails early if a command may not take so many more steps.
-    pub fn expect_steps(&self, steps: u64) -> Result<()> {
+    pub fn expect_work(&self, work: u64) -> Result<()> {
         match self.supervisor {
-            Some(supervisor) if steps > STEPS_PER_CHECK => supervisor.check_steps(self.steps.get() + steps),
+            Some(supervisor) if work > WORK_PER_CHECK => supervisor.check_work(self.work.get() + work),
             _ => Ok(()),
         }
     }
 
     /// Counts a step that reads so many bytes. The keyspace does that for all its own lookups and walks.
     #[inline]
-    pub fn step(&self, bytes: usize) -> Result<()> {
-        self.add_steps(1 + (bytes / BYTES_PER_STEP) as u64)
+    pub fn count_read(&self, bytes: usize) -> Result<()> {
+        self.add_work(1 + (bytes / BYTES_PER_WORK_UNIT) as u64)
     }
 
     #[inline]
-    pub(super) fn add_steps(&self, steps: u64) -> Result<()> {
-        let before = self.steps.get();
-        let after = before + steps;
-        self.steps.set(after);
+    pub(super) fn add_work(&self, work: u64) -> Result<()> {
+        let before = self.work.get();
+        let after = before + work;
+        self.work.set(after);
         match self.supervisor {
-            Some(supervisor) if after / STEPS_PER_CHECK > before / STEPS_PER_CHECK => supervisor.check_steps(after),
+            Some(supervisor) if after / WORK_PER_CHECK > before / WORK_PER_CHECK => supervisor.check_work(after),
             _ => Ok(()),
         }
     }

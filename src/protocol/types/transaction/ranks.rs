@@ -88,7 +88,7 @@ impl Keyspace<'_> {
         let below = NameRange { end: end.clone(), ..counts.range(block) };
         let Some(mut cursor) = collection.cursor(key, self.records, &below) else { return Ok(None) };
         let count = cursor.count()?;
-        self.add_steps(count)?;
+        self.add_work(count)?;
         Ok(Some(counts.ranks(block).start + count))
     }
 

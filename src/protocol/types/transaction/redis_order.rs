@@ -25,7 +25,7 @@ const MAX_SORTED_BYTES: usize = 256 << 10;
 impl Keyspace<'_> {
     /// Iterates over all elements by name, for a caller that will read them all.
     pub fn all_elements(&self, key: &str, kind: CollectionType) -> Result<Elements<'_>> {
-        self.expect_steps(self.known_len(key, kind)?.unwrap_or(0))?;
+        self.expect_work(self.known_len(key, kind)?.unwrap_or(0))?;
         self.elements(key, kind, &NameRange::of(kind))
     }
 

@@ -6,7 +6,7 @@ use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::causality::Dot;
-use crate::types::record::{ByteString, HyperLogLog, Siblings, StringDigest, StringPart, Value};
+use crate::types::record::{ByteString, HyperLogLog, Siblings, StringChunk, StringDigest, Value};
 use crate::types::view::{ShownValue, values};
 use crate::types::write::{Change, ExpiryChange, HyperLogLogWrite};
 
@@ -24,7 +24,7 @@ impl Keyspace<'_> {
             && let Some(digest) = self.records.digest(key, only.dot)?
         {
             let length = digest.length as usize;
-            let reader = StringReader { keys: self, key, length, dot: Some(only.dot), part: StringPart::default() };
+            let reader = StringReader { keys: self, key, length, dot: Some(only.dot), part: StringChunk::default() };
             return Ok(self.outline(key)?.map(|_| reader));
         }
         Ok(self.string(key)?.map(|item| {
@@ -32,7 +32,7 @@ impl Keyspace<'_> {
                 ShownValue::String(string) => string.into_bytes(),
                 number => number.bytes().into(),
             };
-            StringReader { keys: self, key, length: bytes.len(), dot: None, part: StringPart { offset: 0, bytes } }
+            StringReader { keys: self, key, length: bytes.len(), dot: None, part: StringChunk { offset: 0, bytes } }
         }))
     }
 
@@ -134,7 +134,7 @@ pub struct StringReader<'a> {
     /// The stored sibling that has the string. `None` if `part` is all of it.
     dot: Option<Dot>,
     /// What was read last.
-    part: StringPart,
+    part: StringChunk,
 }
 
 impl StringReader<'_> {
@@ -150,8 +150,8 @@ impl StringReader<'_> {
         }
         let is_loaded = self.part.offset <= range.start && range.end <= self.part.offset + self.part.bytes.len();
         if let Some(dot) = self.dot.filter(|_| !is_loaded) {
-            self.part = self.keys.records.string_part(self.key, dot, range.clone())?;
-            self.keys.step(self.part.bytes.len())?;
+            self.part = self.keys.records.string_chunk(self.key, dot, range.clone())?;
+            self.keys.count_read(self.part.bytes.len())?;
         }
         Ok(&self.part.bytes[range.start - self.part.offset..range.end - self.part.offset])
     }

@@ -45,7 +45,7 @@ impl ElementCursor<'_> {
         while *unseen > 0 {
             match records.next().map_err(KeyspaceError::from)? {
                 Some(ElementRecord::Plain(address, record)) => {
-                    keys.step(record.value.len())?;
+                    keys.count_read(record.value.len())?;
                     let Some(element) = collection.plain_element(address, record) else { continue };
                     *unseen -= 1;
                     if !take(element)? {
@@ -54,7 +54,7 @@ impl ElementCursor<'_> {
                 }
                 Some(ElementRecord::Whole(address, record)) => {
                     if let Some(element) =
-                        keys.step_over(collection.whole_element(key, keys.records, &address, &record))?
+                        keys.count_record(collection.whole_element(key, keys.records, &address, &record))?
                     {
                         *unseen -= 1;
                         return Ok(Some(element));
@@ -186,7 +186,7 @@ impl Keyspace<'_> {
         /// The walk counts no steps, so it must be short.
         const MAX_RECORDS: usize = 512;
         // A lookup counts one step for its name, and one for its record.
-        self.expect_steps(2 * lookups as u64)?;
+        self.expect_work(2 * lookups as u64)?;
         if let Some(collection) = item.and_then(Item::collection)
             && lookups >= MIN_LOOKUPS
             && collection.records <= MAX_RECORDS_PER_LOOKUP * lookups as u64
@@ -211,13 +211,13 @@ impl Keyspace<'_> {
     }
 
     fn metered<'w>(&'w self, walk: Walk<'w>) -> Elements<'w> {
-        Elements::new(walk.filter_map(|record| self.step_over(record.map(|(_, element)| element)).transpose()))
+        Elements::new(walk.filter_map(|record| self.count_record(record.map(|(_, element)| element)).transpose()))
     }
 
     /// Counts the step for a record, which may show an element.
-    fn step_over(&self, element: Result<Option<Element>, Unreadable>) -> Result<Option<Element>> {
+    fn count_record(&self, element: Result<Option<Element>, Unreadable>) -> Result<Option<Element>> {
         let element = element?;
-        self.step(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;
+        self.count_read(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;
         Ok(element)
     }
 }

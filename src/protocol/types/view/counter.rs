@@ -24,7 +24,7 @@ pub(super) fn is_continued(key: &Siblings, sibling: &Sibling) -> bool {
 fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling> {
     key.iter().find_map(|sibling| sibling.value.part())?;
     let numbers = key.iter().filter(|sibling| sibling.value.base(precision).is_some());
-    let counts = |number: &&Sibling| (port == Port::Redis && !number.meta().is_apart) || is_continued(key, number);
+    let counts = |number: &&Sibling| (port == Port::Redis && !number.meta().ignores_parts) || is_continued(key, number);
     numbers.filter(counts).max_by_key(|number| number.age())
 }
 

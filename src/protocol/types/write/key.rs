@@ -14,8 +14,8 @@ pub(super) fn set(
 ) -> Result<PreparedEntry, Unreadable> {
     remove_collections(&mut entry, None)?;
     let Replacement { dots, resets } = entry.replace_seen(entry.siblings);
-    let is_apart = entry.siblings.iter().any(|sibling| sibling.value.part().is_some() && !entry.has_seen(sibling));
-    let meta = Meta { resets, is_apart, ..Meta::default() };
+    let ignores_parts = entry.siblings.iter().any(|sibling| sibling.value.part().is_some() && !entry.has_seen(sibling));
+    let meta = Meta { resets, ignores_parts, ..Meta::default() };
     let expiry = entry.next.expiry_of(expiry);
     Ok(entry.finish(value, expiry, dots, meta.shared()))
 }

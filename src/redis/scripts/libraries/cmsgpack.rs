@@ -44,7 +44,7 @@ struct LuaPacker<'a> {
 
 impl LuaPacker<'_> {
     fn value(&mut self, value: StackValue, depth: usize) -> Result<()> {
-        self.meter.step(self.stack, self.output.as_slice(), 0)?;
+        self.meter.count(self.stack, self.output.as_slice(), 0)?;
         match value {
             StackValue::String(text) => self.string(text)?,
             StackValue::Table(table) if depth < MAX_PACKED_DEPTH => self.table(table, depth)?,
@@ -68,7 +68,7 @@ impl LuaPacker<'_> {
     }
 
     fn string(&mut self, text: &[u8]) -> Result<()> {
-        self.meter.step(self.stack, self.output.as_slice(), text.len())?;
+        self.meter.count(self.stack, self.output.as_slice(), text.len())?;
         let Ok(_) = encode::write_str_len(&mut self.output, text.len() as u32);
         self.output.as_mut_vec().extend_from_slice(text);
         Ok(())
@@ -85,7 +85,7 @@ impl LuaPacker<'_> {
         let mut count = 0;
         self.stack.for_each_pair(table, |_, _| {
             count += 1;
-            self.meter.step(self.stack, self.output.as_slice(), 0)
+            self.meter.count(self.stack, self.output.as_slice(), 0)
         })?;
         let Ok(_) = encode::write_map_len(&mut self.output, count);
         self.stack.for_each_pair(table, |key, value| {
@@ -155,7 +155,7 @@ impl<'a> LuaUnpacker<'a, '_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<()> {
-        self.meter.step(self.stack, &[], 0)?;
+        self.meter.count(self.stack, &[], 0)?;
         let (marker, bits) = self.header()?;
         match marker {
             Marker::Null => self.stack.push_nil(),
@@ -170,7 +170,7 @@ impl<'a> LuaUnpacker<'a, '_> {
 
     fn string(&mut self, length: usize) -> Result<()> {
         let text = self.take(length)?;
-        self.meter.step(self.stack, &[], length)?;
+        self.meter.count(self.stack, &[], length)?;
         self.stack.push_string(text);
         Ok(())
     }

@@ -14,7 +14,7 @@ pub(super) const MAX_NESTING: usize = MAX_VALUES / 2;
 /// The meter checks the limits after so many bytes.
 const BYTES_PER_CHECK: usize = 16 << 10;
 /// A step counts as so many bytes. One step can take milliseconds, if a large table grows.
-const STEP_BYTES: usize = BYTES_PER_CHECK / 32;
+const CALL_BYTES: usize = BYTES_PER_CHECK / 32;
 
 impl StackValue<'_> {
     pub(super) fn type_name(self) -> &'static str {
@@ -107,8 +107,8 @@ pub(super) struct ScriptMeter {
 impl ScriptMeter {
     /// Counts a step that needs `bytes` of memory beside the buffer.
     #[inline]
-    pub(super) fn step(&mut self, stack: &CallStack, buffer: &[u8], bytes: usize) -> Result<()> {
-        self.unchecked_bytes += STEP_BYTES + bytes;
+    pub(super) fn count(&mut self, stack: &CallStack, buffer: &[u8], bytes: usize) -> Result<()> {
+        self.unchecked_bytes += CALL_BYTES + bytes;
         if self.unchecked_bytes < BYTES_PER_CHECK {
             return Ok(());
         }
@@ -123,7 +123,7 @@ impl ScriptMeter {
 
     /// Copies the buffer into Lua's heap.
     pub(super) fn push_buffer(&mut self, stack: &mut CallStack, buffer: &[u8]) -> Result<()> {
-        self.step(stack, buffer, buffer.len())?;
+        self.count(stack, buffer, buffer.len())?;
         stack.push_string(buffer);
         Ok(())
     }

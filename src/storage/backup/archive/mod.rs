@@ -31,7 +31,7 @@ use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::state_transfer::StateHead;
 pub use replay::{ArchiveChain, RestorePoint};
 pub use survey::{ArchiveSurvey, SurveyDepth};
-pub use walk::{ArchivePlace, ArchiveStep, ArchiveWalk};
+pub use walk::{ArchiveEvent, ArchivePlace, ArchiveWalk};
 pub use writer::{ArchiveWriter, BegunChain};
 
 use self::op_file::OpFileReader;
@@ -96,9 +96,9 @@ impl Archive {
         );
         let mut walk = self.walk(ArchivePlace::start_of(*newest));
         while first.is_empty()
-            && let Some(step) = walk.step()?
+            && let Some(step) = walk.advance()?
         {
-            if let ArchiveStep::Batch(batch) = step {
+            if let ArchiveEvent::Batch(batch) = step {
                 first.extend(batch.ranges.iter().map(|(dot, _)| *dot));
             }
         }

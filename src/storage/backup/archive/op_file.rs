@@ -5,13 +5,13 @@ use std::io::{BufReader, Read, Take};
 use std::path::PathBuf;
 
 use causeway_protocol::format::FormatError;
-use causeway_protocol::format::archive::{ArchivedBatch, OpFileHead, OpFilePart, PREFIX_BYTES};
+use causeway_protocol::format::archive::{ArchivedBatch, OpFileFrame, OpFileHead, PREFIX_BYTES};
 
 use super::existing;
 use crate::backup::BackupError;
 
 pub(super) struct OpFileReader {
-    pub(super) parts: OpFileParts,
+    pub(super) parts: OpFileFrames,
     /// The file's head. Its `start` moves on with each batch.
     pub(super) head: OpFileHead,
     /// The length of the head and of the batches so far.
@@ -22,9 +22,9 @@ pub(super) struct OpFileReader {
 
 impl OpFileReader {
     pub(super) fn open(path: PathBuf) -> Result<Self, BackupError> {
-        let mut parts = OpFileParts::open(existing(path)?)?;
+        let mut parts = OpFileFrames::open(existing(path)?)?;
         match parts.next()? {
-            Some(OpFilePart::Head(head)) => Ok(Self { bytes: parts.position, parts, head, has_ended: false }),
+            Some(OpFileFrame::Head(head)) => Ok(Self { bytes: parts.position, parts, head, has_ended: false }),
             _ => Err(BackupError::incomplete(&parts.path, "is damaged or cut short: it lacks its head")),
         }
     }
@@ -32,12 +32,12 @@ impl OpFileReader {
     /// Returns `None` after the last whole batch.
     pub(super) fn next(&mut self) -> Result<Option<ArchivedBatch>, BackupError> {
         match self.parts.next()? {
-            Some(OpFilePart::Batch(batch)) => {
+            Some(OpFileFrame::Batch(batch)) => {
                 self.head.start = batch.end.clone();
                 self.bytes = self.parts.position;
                 Ok(Some(batch))
             }
-            Some(OpFilePart::Head(_)) => Err(BackupError::incomplete(&self.parts.path, "has a second head")),
+            Some(OpFileFrame::Head(_)) => Err(BackupError::incomplete(&self.parts.path, "has a second head")),
             end => {
                 self.has_ended = end.is_some();
                 Ok(None)
@@ -52,14 +52,14 @@ impl OpFileReader {
     }
 }
 
-pub(super) struct OpFileParts {
+pub(super) struct OpFileFrames {
     pub(super) path: PathBuf,
     /// Ends where the file ended when it was opened.
     from: Take<BufReader<File>>,
     position: u64,
 }
 
-impl OpFileParts {
+impl OpFileFrames {
     fn open(path: PathBuf) -> Result<Self, BackupError> {
         let file = File::open(&path).map_err(BackupError::file(&path))?;
         let length = file.metadata().map_err(BackupError::file(&path))?.len();
@@ -67,10 +67,10 @@ impl OpFileParts {
     }
 
     /// Returns `None` at the end, also if the last part is torn: cut short, or with blocks that a power cut has left unwritten.
-    fn next(&mut self) -> Result<Option<OpFilePart>, BackupError> {
+    fn next(&mut self) -> Result<Option<OpFileFrame>, BackupError> {
         let Ok(prefix) = <[u8; PREFIX_BYTES]>::try_from(self.read(PREFIX_BYTES as u64)?) else { return Ok(None) };
-        let decoded = match OpFilePart::length(prefix) {
-            Ok(length) => OpFilePart::decode(&self.read(length)?).map(|part| (part, length)),
+        let decoded = match OpFileFrame::length(prefix) {
+            Ok(length) => OpFileFrame::decode(&self.read(length)?).map(|part| (part, length)),
             Err(problem) => Err(problem),
         };
         match decoded {
@@ -88,7 +88,7 @@ impl OpFileParts {
         let rest = self.read(u64::MAX)?;
         let part_at = |start: usize| {
             let (prefix, behind) = rest[start..].split_first_chunk()?;
-            OpFilePart::decode(behind.get(..OpFilePart::length(*prefix).ok()? as usize)?).ok()
+            OpFileFrame::decode(behind.get(..OpFileFrame::length(*prefix).ok()? as usize)?).ok()
         };
         Ok((0..rest.len()).find_map(part_at).is_some())
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use causeway_protocol::causality::{Dot, WallMs};
 use causeway_protocol::types::Key;
 
-use super::{Archive, ArchivePlace, ArchiveStep, BACKUP};
+use super::{Archive, ArchiveEvent, ArchivePlace, BACKUP};
 use crate::backup::restore::Restoration;
 use crate::backup::{BackupError, RestoreTarget, RestoredState, TemporaryState, check, system_time};
 
@@ -87,15 +87,15 @@ impl Archive {
         let mut reached = self.backup_head(number).map(|head| head.taken).unwrap_or_default();
         loop {
             let place = walk.place();
-            match (walk.step(), point) {
-                (Ok(Some(ArchiveStep::File { is_after_gap: false, .. })), _) if walk.place().file < end => {}
-                (Ok(Some(ArchiveStep::Batch(batch))), RestorePoint::Before(dot)) if batch.has(dot) => {
+            match (walk.advance(), point) {
+                (Ok(Some(ArchiveEvent::File { is_after_gap: false, .. })), _) if walk.place().file < end => {}
+                (Ok(Some(ArchiveEvent::Batch(batch))), RestorePoint::Before(dot)) if batch.has(dot) => {
                     return Ok(Some(place));
                 }
-                (Ok(Some(ArchiveStep::Batch(batch))), RestorePoint::Until(time)) if batch.end.time > time => {
+                (Ok(Some(ArchiveEvent::Batch(batch))), RestorePoint::Until(time)) if batch.end.time > time => {
                     return Ok(Some(place));
                 }
-                (Ok(Some(ArchiveStep::Batch(batch))), _) => reached = reached.max(batch.end.time),
+                (Ok(Some(ArchiveEvent::Batch(batch))), _) => reached = reached.max(batch.end.time),
                 (Ok(_), RestorePoint::Before(_)) => return Ok(None),
                 (Ok(_), RestorePoint::Until(_)) => return Ok(Some(place)),
                 (Err(_), RestorePoint::Until(time)) if time <= reached => return Ok(Some(place)),
@@ -118,7 +118,7 @@ impl Archive {
         let mut state = Restoration::begin(&self.path(chain.number, BACKUP), target, |_| true)?;
         let mut walk = self.walk(ArchivePlace::start_of(chain.number));
         while walk.place() < chain.place || matches!(chain.point, RestorePoint::Before(_)) {
-            let ArchiveStep::Batch(batch) = walk.step()?.ok_or_else(|| self.lacks(chain.point))? else { continue };
+            let ArchiveEvent::Batch(batch) = walk.advance()?.ok_or_else(|| self.lacks(chain.point))? else { continue };
             let mut ops = walk.ops(&batch)?;
             if let Some(index) = ops.iter().position(|op| chain.point == RestorePoint::Before(op.dot)) {
                 state.time = state.time.max(ops[index].hlc.wall().min(batch.end.time));
@@ -143,9 +143,9 @@ impl Archive {
         let mut state = Restoration::begin(&self.path(chain.number, BACKUP), target, |key| delete_of(key).is_some())?;
         let mut walk = self.walk(ArchivePlace::start_of(chain.number));
         while let Some(lacking) = deletes.first() {
-            let mut ops = match walk.step()? {
-                Some(ArchiveStep::Batch(batch)) => walk.ops(&batch)?,
-                Some(ArchiveStep::File { is_after_gap: false, .. }) => continue,
+            let mut ops = match walk.advance()? {
+                Some(ArchiveEvent::Batch(batch)) => walk.ops(&batch)?,
+                Some(ArchiveEvent::File { is_after_gap: false, .. }) => continue,
                 _ => {
                     return Err(BackupError::incomplete(
                         &self.directory,

@@ -6,7 +6,7 @@ use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::archive::{ArchivedBatch, KeyDeletes};
 use causeway_protocol::types::key_name::name_of;
 
-use super::{Archive, ArchivePlace, ArchiveStep, ArchiveWalk, BACKUP};
+use super::{Archive, ArchiveEvent, ArchivePlace, ArchiveWalk, BACKUP};
 use crate::backup::{BackupError, check};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,14 +34,14 @@ impl Archive {
         let chains = self.chains();
         let mut survey = ArchiveSurvey::default();
         let mut walk = self.walk(ArchivePlace::start_of(self.first_number().unwrap_or(1)));
-        while let Some(step) = walk.step().transpose() {
+        while let Some(step) = walk.advance().transpose() {
             let number = walk.place().file;
             let noted = step.and_then(|step| match step {
-                ArchiveStep::File { is_after_gap, .. } => {
+                ArchiveEvent::File { is_after_gap, .. } => {
                     survey.is_in_chain &= !is_after_gap;
                     if chains.contains(&number) { survey.note_backup(self, number, depth) } else { Ok(()) }
                 }
-                ArchiveStep::Batch(batch) => {
+                ArchiveEvent::Batch(batch) => {
                     survey.note_batch(&walk, batch, depth).inspect_err(|_| survey.is_in_chain = false)
                 }
             });

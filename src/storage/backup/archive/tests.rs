@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use causeway_protocol::causality::{Ancestry, Dot, Hlc, Incarnation, NodeId, Origin, WallMs};
-use causeway_protocol::format::archive::OpFilePart;
+use causeway_protocol::format::archive::OpFileFrame;
 use causeway_protocol::format::backup::BackupWriter;
 use causeway_protocol::format::fetched_ops::{EncodedOps, FetchedOps, OpSupply};
 use causeway_protocol::format::op;
@@ -100,7 +100,7 @@ fn each_changed_or_lost_byte_of_a_finished_file_is_named() {
     let (directory, _) = two_chains();
     let path = open(&directory).path(3, OPS);
     let bytes = fs::read(&path).unwrap();
-    for at in 0..bytes.len() - OpFilePart::End.encode().len() {
+    for at in 0..bytes.len() - OpFileFrame::End.encode().len() {
         let mut changed = bytes.clone();
         changed[at] ^= 0x10;
         for damaged in [&changed, &bytes[..at]] {

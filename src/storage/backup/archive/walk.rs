@@ -8,7 +8,7 @@ use super::op_file::OpFileReader;
 use super::{Archive, OPS, existing};
 use crate::backup::BackupError;
 
-pub enum ArchiveStep {
+pub enum ArchiveEvent {
     /// A file begins. `is_after_gap` is false for the first file of a walk.
     File {
         head: OpFileHead,
@@ -60,20 +60,20 @@ impl ArchiveWalk<'_> {
         ops.decoded().collect::<Result<_, _>>().map_err(|error| unreadable(error.to_string()))
     }
 
-    pub fn step(&mut self) -> Result<Option<ArchiveStep>, BackupError> {
+    pub fn advance(&mut self) -> Result<Option<ArchiveEvent>, BackupError> {
         let Some(mut reader) = self.reader.take() else { return self.open_next(None) };
         while let Some(batch) = reader.next()? {
             if reader.bytes > self.place.bytes {
                 self.place.bytes = reader.bytes;
                 self.reader = Some(reader);
-                return Ok(Some(ArchiveStep::Batch(batch)));
+                return Ok(Some(ArchiveEvent::Batch(batch)));
             }
         }
         self.open_next(Some(reader))
     }
 
     /// `previous` is the file before, if it was read to its end.
-    fn open_next(&mut self, previous: Option<OpFileReader>) -> Result<Option<ArchiveStep>, BackupError> {
+    fn open_next(&mut self, previous: Option<OpFileReader>) -> Result<Option<ArchiveEvent>, BackupError> {
         let number = self.next_file;
         let path = self.archive.path(number, OPS);
         if number > self.archive.last_number() {
@@ -94,7 +94,7 @@ impl ArchiveWalk<'_> {
         self.place = self.start.max(ArchivePlace::start_of(number));
         self.next_file = number + 1;
         self.reader = Some(reader);
-        Ok(Some(ArchiveStep::File { head, is_after_gap }))
+        Ok(Some(ArchiveEvent::File { head, is_after_gap }))
     }
 }
 

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use causeway_protocol::causality::{Ancestry, VersionVector, WallMs};
-use causeway_protocol::format::archive::{ArchivedBatch, ArchivedMoment, KeyDeletes, OpFileHead, OpFilePart};
+use causeway_protocol::format::archive::{ArchivedBatch, ArchivedMoment, KeyDeletes, OpFileFrame, OpFileHead};
 use causeway_protocol::format::backup::BackupHead;
 use causeway_protocol::format::fetched_ops::{FetchedOps, OpSupply};
 
@@ -123,7 +123,7 @@ impl ArchiveWriter {
     fn check_chain(&self, number: u64) -> Result<(), BackupError> {
         self.archive.backup_head(number)?;
         let mut walk = self.archive.walk(ArchivePlace::start_of(number));
-        while walk.step()?.is_some() {}
+        while walk.advance()?.is_some() {}
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl ArchiveWriter {
         if last.bytes >= FILE_BYTES || answer.time >= last.began.plus(FILE_MS) {
             self.continue_in_new_file(None)?;
         }
-        let batch = OpFilePart::Batch(self.batch_of(answer, end.clone())?);
+        let batch = OpFileFrame::Batch(self.batch_of(answer, end.clone())?);
         let last = self.last.as_mut().expect("an answer continues an end");
         let path = self.archive.path(last.number, OPS);
         if files::check_same_file(&path, &last.file).is_err() {
@@ -238,14 +238,14 @@ impl ArchiveWriter {
         let head = OpFileHead { previous_bytes: self.last.as_ref().map_or(0, |last| last.bytes), ..head };
         let number = self.archive.last_number() + 1;
         let path = self.archive.path(number, OPS);
-        let bytes = OpFilePart::Head(head.clone()).encode();
+        let bytes = OpFileFrame::Head(head.clone()).encode();
         let file = files::create_with_mode(&self.archive.directory, UNFINISHED_OPS, &path, &bytes, PRIVATE)
             // The last file goes on, so no file may follow it.
             .inspect_err(|_| _ = fs::remove_file(&path))
             .map_err(BackupError::file(&self.archive.directory))?;
         if let Some(last) = &mut self.last {
             // The end only reveals the loss of the new file, so the archive is whole without it.
-            let _ = last.append(&OpFilePart::End);
+            let _ = last.append(&OpFileFrame::End);
         }
         self.archive.op_files.insert(number);
         self.set_last(GrowingFile { number, file, bytes: bytes.len() as u64, began: head.start.time, end: head });
@@ -260,7 +260,7 @@ impl ArchiveWriter {
 }
 
 impl GrowingFile {
-    fn append(&mut self, part: &OpFilePart) -> io::Result<()> {
+    fn append(&mut self, part: &OpFileFrame) -> io::Result<()> {
         let bytes = part.encode();
         let written = self.file.write_all_at(&bytes, self.bytes).and_then(|()| self.file.sync_data());
         // If the bytes stay, they are a torn part, which the next one overwrites.

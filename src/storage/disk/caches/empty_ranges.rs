@@ -66,7 +66,7 @@ struct EmptyRange {
     end: Vec<u8>,
     /// The range is empty in all snapshots from this position on.
     since: u64,
-    keeps: KeptPart,
+    keeps: KeptSide,
     /// About how many records bulk removals took from it.
     removed: u64,
     /// If it has one, the range is empty only for the readers of this life.
@@ -76,7 +76,7 @@ struct EmptyRange {
 /// What remains of a range after a write into it. The first write leaves both parts, because either may have the tombstones.
 /// Each of these then keeps only its outer part, so that many writes don't leave many ranges.
 #[derive(Clone, Copy, PartialEq)]
-enum KeptPart {
+enum KeptSide {
     Lower,
     Upper,
     Both,
@@ -126,7 +126,7 @@ impl RangeState {
         if removed > 0 && life.is_none() {
             self.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
         }
-        self.insert(start, EmptyRange { end, since, keeps: KeptPart::Both, removed, life });
+        self.insert(start, EmptyRange { end, since, keeps: KeptSide::Both, removed, life });
     }
 
     fn write(&mut self, key: &[u8]) {
@@ -146,13 +146,13 @@ impl RangeState {
         self.ranges.remove(&start);
         let removed = range.removed.div_ceil(2);
         let (lower, upper) = match removed {
-            MIN_REMOVED.. => (KeptPart::Both, KeptPart::Both),
-            _ => (KeptPart::Lower, KeptPart::Upper),
+            MIN_REMOVED.. => (KeptSide::Both, KeptSide::Both),
+            _ => (KeptSide::Lower, KeptSide::Upper),
         };
-        if range.keeps != KeptPart::Upper && *start < *key {
+        if range.keeps != KeptSide::Upper && *start < *key {
             self.insert(start, EmptyRange { end: key.to_vec(), keeps: lower, removed, ..range });
         }
-        if range.keeps != KeptPart::Lower && successor(key) < range.end {
+        if range.keeps != KeptSide::Lower && successor(key) < range.end {
             self.insert(successor(key), EmptyRange { keeps: upper, removed, ..range });
         }
     }

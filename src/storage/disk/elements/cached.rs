@@ -20,7 +20,7 @@ pub(crate) struct CachedWalk<'a> {
     version: &'a ReadVersion,
     prefix: ElementPrefix,
     is_reverse: bool,
-    part: Option<WalkedPart<'a>>,
+    part: Option<WalkedRange<'a>>,
     /// The addresses after those of `part`.
     rest: Addresses,
     /// The records from the engine that the cache lacks yet.
@@ -29,7 +29,7 @@ pub(crate) struct CachedWalk<'a> {
     uncached: Option<Addresses>,
 }
 
-enum WalkedPart<'a> {
+enum WalkedRange<'a> {
     Cached {
         stretch: Arc<ElementStretch>,
         current: usize,
@@ -95,7 +95,7 @@ impl<'a> CachedWalk<'a> {
     fn advance(&mut self) -> Result<bool, Unreadable> {
         loop {
             let has_record = match &mut self.part {
-                Some(WalkedPart::Cached { current, left, .. }) => {
+                Some(WalkedRange::Cached { current, left, .. }) => {
                     let next = if self.is_reverse { left.next_back() } else { left.next() };
                     next.map(|next| *current = next).is_some()
                 }
@@ -114,7 +114,7 @@ impl<'a> CachedWalk<'a> {
 
     #[inline(never)]
     fn advance_in_engine(&mut self) -> Result<bool, Unreadable> {
-        let Some(WalkedPart::Stored { current, left }) = &mut self.part else { return Ok(false) };
+        let Some(WalkedRange::Stored { current, left }) = &mut self.part else { return Ok(false) };
         *current = left.next().transpose()?;
         let Some((stored, encoding)) = current else {
             if let Some(addresses) = self.uncached.take() {
@@ -138,8 +138,8 @@ impl<'a> CachedWalk<'a> {
     #[inline]
     fn current(&self) -> (&[u8], EncodedRecord<'_>) {
         match &self.part {
-            Some(WalkedPart::Cached { stretch, current, .. }) => stretch.record(*current),
-            Some(WalkedPart::Stored { current: Some((stored, encoding)), .. }) => {
+            Some(WalkedRange::Cached { stretch, current, .. }) => stretch.record(*current),
+            Some(WalkedRange::Stored { current: Some((stored, encoding)), .. }) => {
                 (self.prefix.address(stored), EncodedRecord::reopen(encoding))
             }
             _ => unreachable!("the walk has advanced to a record"),
@@ -155,7 +155,7 @@ impl<'a> CachedWalk<'a> {
     }
 
     #[inline(never)]
-    fn next_part(&mut self) -> Option<WalkedPart<'a>> {
+    fn next_part(&mut self) -> Option<WalkedRange<'a>> {
         let Self { engine, version, is_reverse, ref prefix, ref mut rest, .. } = *self;
         if rest.is_empty() {
             return None;
@@ -174,14 +174,14 @@ impl<'a> CachedWalk<'a> {
                     true => rest.end.clone_from(&stretch.addresses.start),
                     false => rest.start.clone_from(&stretch.addresses.end),
                 }
-                return Some(WalkedPart::Cached { stretch, current: 0, left });
+                return Some(WalkedRange::Cached { stretch, current: 0, left });
             }
         };
         let read = move |part: Range<&[u8]>| engine.reader.range(version, part, is_reverse);
         let keys = prefix.stored(self.uncached.insert(uncached));
         self.passed.clear();
         let left = Box::new(Listing::new(engine.element_gaps.clone(), keys, is_reverse, version.seqno, read));
-        Some(WalkedPart::Stored { current: None, left })
+        Some(WalkedRange::Stored { current: None, left })
     }
 
     /// Caches the range up to the last record that was passed.
@@ -217,7 +217,7 @@ impl RecordCursor for CachedWalk<'_> {
         let mut count = 0;
         while self.advance()? {
             count += 1;
-            if let Some(WalkedPart::Cached { left, .. }) = &mut self.part {
+            if let Some(WalkedRange::Cached { left, .. }) = &mut self.part {
                 count += std::mem::take(left).len() as u64;
             }
         }

@@ -34,7 +34,7 @@ type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 pub(crate) type SweepQueue = Mutex<VecDeque<(u64, Sweep)>>;
 
 /// One step of a sweep. Steps must not overlap.
-pub(crate) struct SweepStep {
+pub(crate) struct SweepRound {
     id: u64,
     sweep: Sweep,
     version: ReadVersion,
@@ -101,7 +101,7 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
     ElementPrefix::of_stored(stored).ok_or_else(|| StorageError::damaged("an element", "its key is invalid"))
 }
 
-impl SweepStep {
+impl SweepRound {
     /// Begins a step of the sweep whose turn it is, if there is any sweep. Call between writes.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
         let mut sweeps = engine.sweeps.lock();

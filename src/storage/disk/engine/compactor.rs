@@ -24,7 +24,7 @@ use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 
 use super::read_versions::ReadVersions;
-use super::table_gc::{self, DiskRoom, GcStep, MAX_FULL_COMPACTION_BYTES, TableGc};
+use super::table_gc::{self, DiskRoom, GcAction, MAX_FULL_COMPACTION_BYTES, TableGc};
 use super::tree_reader::table_error;
 use super::unfinished_tables::UnfinishedTables;
 use super::write_buffer::WriteBuffer;
@@ -411,14 +411,14 @@ impl CompactorShared {
         }
         let room = self.room();
         let step = table_gc.plan(tree, &versions.buffers(), room)?;
-        self.state.lock().wants_flush = step == Some(GcStep::Flush);
+        self.state.lock().wants_flush = step == Some(GcAction::Flush);
         // The engine keeps the garbage that a reader of older tables may see.
         let kept = if tree.version_free_list_len() == 0 { table_gc.usage.live() } else { table_gc.usage.all };
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
-        if slows_listings || step == Some(GcStep::CompactAll) {
+        if slows_listings || step == Some(GcAction::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
             self.state.lock().kept_tombstones = tree.tombstone_count();
-        } else if let Some(GcStep::Rewrite(range)) = step {
+        } else if let Some(GcAction::Rewrite(range)) = step {
             let _level_0 = self.level_0.lock();
             table_gc::rewrite(tree, &range, versions.oldest_needed())?;
         }

@@ -63,7 +63,7 @@ impl DiskRoom {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum GcStep {
+pub(super) enum GcAction {
     /// The records that replace the garbage are still in the write buffer.
     Flush,
     CompactAll,
@@ -85,7 +85,7 @@ impl TableGc {
         tree: &AnyTree,
         buffers: &[Arc<WriteBuffer>],
         room: DiskRoom,
-    ) -> lsm_tree::Result<Option<GcStep>> {
+    ) -> lsm_tree::Result<Option<GcAction>> {
         let runs = TableRuns::of(tree);
         self.survey.update(&runs)?;
         self.usage = self.survey.usage(runs.all());
@@ -106,10 +106,10 @@ impl TableGc {
         // A rewritten table goes to level 0.
         let one_in = if room.is_level_0_full { 2 } else { threshold.one_in };
         Ok(match self.best_range(&runs, one_in, room).filter(|_| !is_small) {
-            Some(range) => (held_versions == 0 || may_hold_more).then_some(GcStep::Rewrite(range)),
+            Some(range) => (held_versions == 0 || may_hold_more).then_some(GcAction::Rewrite(range)),
             // The engine would keep the garbage that a reader of older tables sees.
-            None if can_compact_all => (held_versions == 0).then_some(GcStep::CompactAll),
-            None => (buffered > 0 && usage.garbage() + buffered >= threshold.bytes).then_some(GcStep::Flush),
+            None if can_compact_all => (held_versions == 0).then_some(GcAction::CompactAll),
+            None => (buffered > 0 && usage.garbage() + buffered >= threshold.bytes).then_some(GcAction::Flush),
         })
     }
 

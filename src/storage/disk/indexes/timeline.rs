@@ -18,7 +18,7 @@ pub(super) struct Timeline {
     /// As of `now`.
     databases: [DatabaseSums; DATABASES.len()],
     /// By their moment and database.
-    steps: BTreeMap<(WallMs, u8), CountStep>,
+    steps: BTreeMap<(WallMs, u8), CountChange>,
     /// The times between which no step was forgotten.
     known: Range<WallMs>,
     max_moments: usize,
@@ -26,7 +26,7 @@ pub(super) struct Timeline {
 
 /// How the counts of a database change at one moment.
 #[derive(Clone, Copy, Default, PartialEq)]
-struct CountStep {
+struct CountChange {
     keys: i32,
     expiring: i32,
 }
@@ -41,7 +41,7 @@ struct DatabaseSums {
 
 impl DatabaseSums {
     /// Notes that a step has happened (`sign` 1), or not yet (-1).
-    fn pass(&mut self, at: WallMs, step: CountStep, sign: i32) {
+    fn pass(&mut self, at: WallMs, step: CountChange, sign: i32) {
         self.keys += i64::from(sign * step.keys);
         self.expiring += i64::from(sign * step.expiring);
         self.ends += i128::from(sign * step.expiring) * i128::from(at.0);
@@ -56,14 +56,14 @@ impl Timeline {
 
     /// Counts a key (`sign` 1), or takes it back (-1). The order of the calls does not matter.
     pub(super) fn add(&mut self, database: usize, span: ShownSpan, sign: i32) {
-        let step = |keys| CountStep { keys, expiring: if span.has_expiry { keys } else { 0 } };
+        let step = |keys| CountChange { keys, expiring: if span.has_expiry { keys } else { 0 } };
         self.add_step(database, span.from, step(sign));
         if let Some(until) = span.until {
             self.add_step(database, until, step(-sign));
         }
     }
 
-    fn add_step(&mut self, database: usize, at: WallMs, step: CountStep) {
+    fn add_step(&mut self, database: usize, at: WallMs, step: CountChange) {
         let sums = &mut self.databases[database];
         sums.ends -= i128::from(step.expiring) * i128::from(at.0);
         if at <= self.now {
@@ -75,9 +75,9 @@ impl Timeline {
         match self.steps.entry((at, database as u8)) {
             Entry::Vacant(new) => drop(new.insert(step)),
             Entry::Occupied(mut old) => {
-                let CountStep { keys, expiring } = *old.get();
-                old.insert(CountStep { keys: keys + step.keys, expiring: expiring + step.expiring });
-                if *old.get() == CountStep::default() {
+                let CountChange { keys, expiring } = *old.get();
+                old.insert(CountChange { keys: keys + step.keys, expiring: expiring + step.expiring });
+                if *old.get() == CountChange::default() {
                     old.remove();
                 }
             }

@@ -17,7 +17,7 @@ use parking_lot::MutexGuard;
 use super::replayed::ReplayedChanges;
 use crate::disk::CommitState;
 use crate::disk::directory::generation::{Generation, Generations};
-use crate::disk::elements::gc::SweepStep;
+use crate::disk::elements::gc::SweepRound;
 use crate::disk::engine::{CommitChanges, Engine};
 use crate::disk::record;
 use crate::disk::snapshot::DiskSnapshot;
@@ -36,12 +36,12 @@ pub struct StateBuilder {
     own: Option<Arc<DiskSnapshot>>,
     /// Keeps the ops in the log that are not replayed yet.
     hold: LogHold,
-    shared: SharedParts,
+    shared: SharedComponents,
 }
 
 /// The parts of a store that its state builders use, too.
 #[derive(Clone)]
-pub(crate) struct SharedParts {
+pub(crate) struct SharedComponents {
     pub(crate) log: Arc<OpLog>,
     pub(crate) holds: Holds,
     /// As of the last commit.
@@ -53,7 +53,7 @@ pub(crate) struct SharedParts {
 impl StateBuilder {
     /// Begins a state with what the store has between two commits. The next commit need not wait for the new engine.
     pub(crate) fn begin(
-        shared: SharedParts,
+        shared: SharedComponents,
         generations: &Generations,
         peer: PeerState,
         basis: MergeBase,
@@ -80,7 +80,7 @@ impl StateBuilder {
     }
 
     /// Checks that this is the newest builder of the store with these parts.
-    pub(crate) fn check(&self, shared: &SharedParts) -> Result<(), StorageError> {
+    pub(crate) fn check(&self, shared: &SharedComponents) -> Result<(), StorageError> {
         let is_of_store = Arc::ptr_eq(&self.shared.newest, &shared.newest);
         if is_of_store && self.generation.number == shared.newest.load(Ordering::SeqCst) {
             Ok(())
@@ -125,7 +125,7 @@ impl StateBuilder {
         self.redo(ops.into_iter().map(Ok), usize::MAX)?;
         // Each mask that stayed would slow all later ops on its key.
         let engine = self.generation.engine();
-        while let Some(mut step) = SweepStep::begin(engine) {
+        while let Some(mut step) = SweepRound::begin(engine) {
             engine.wait_for_room()?;
             step.search(engine)?;
             step.finish(engine)?;

@@ -230,7 +230,7 @@ fn sweep_keeps_what_is_written_during_its_step() {
     node.delete(Replaces::Held);
     let keys = keys(node.store());
     for name in 0..10 {
-        let Some(mut step) = crate::disk::elements::gc::SweepStep::begin(keys.engine()) else { break };
+        let Some(mut step) = crate::disk::elements::gc::SweepRound::begin(keys.engine()) else { break };
         step.search(keys.engine()).unwrap();
         node.increment(Hash, name..name + 1);
         step.finish(keys.engine()).unwrap();

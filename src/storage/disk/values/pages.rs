@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::siblings::ValuePointer;
-use causeway_protocol::types::{Key, StringPart};
+use causeway_protocol::types::{Key, StringChunk};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
@@ -63,11 +63,11 @@ impl PageCache {
 
     /// Returns the pages of this range, unless one is not cached or can't be read as it was. A read of the whole value then
     /// reports any damage.
-    pub(crate) fn read(&self, files: &ValueFiles, value: &PagedValue, range: Range<usize>) -> Option<StringPart> {
+    pub(crate) fn read(&self, files: &ValueFiles, value: &PagedValue, range: Range<usize>) -> Option<StringChunk> {
         let indexes = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
         let pages: Vec<_> = indexes.clone().map(|index| self.page(files, value, index)).collect::<Option<_>>()?;
         let bytes = if let [only] = &pages[..] { only.clone() } else { pages.concat().into() };
-        Some(StringPart { offset: indexes.start * PAGE_BYTES, bytes })
+        Some(StringChunk { offset: indexes.start * PAGE_BYTES, bytes })
     }
 
     fn page(&self, files: &ValueFiles, value: &PagedValue, index: usize) -> Option<Arc<[u8]>> {

@@ -61,7 +61,7 @@ pub(crate) async fn write_at_primary(process: Arc<Process>) {
     let Some(proposal) = process.group().proposal() else { return };
     let request = process.history.lock().begin_write(Some(Command::TakeId), 0);
     process.history.lock().begin_run(request.number, &process, &RunMode::Proposed(proposal.clone()));
-    if let Ok((reply, _)) = commands::on_draft(&process, &proposal, &request, Command::TakeId).await {
+    if let Ok((reply, _)) = commands::on_entry(&process, &proposal, &request, Command::TakeId).await {
         count("write without a client");
         process.history.lock().note_replies(&request, &[reply], |_| None);
     }
@@ -121,7 +121,7 @@ fn judge_doubt(process: &Process, number: usize, route: WriteRoute, sent: Millis
         "in doubt: entries skipped"
     } else if request.has_large_reply && request.runner.is_some_and(was_apart) {
         "in doubt: large reply lost"
-    } else if request.commands.len() > 1 && request.is_drafted {
+    } else if request.commands.len() > 1 && request.is_proposed {
         "in doubt: half done"
     } else {
         return violate(

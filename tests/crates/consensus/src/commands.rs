@@ -8,7 +8,7 @@ use causeway_checker::linearizability::{Command, Keys, Reply};
 use causeway_consensus::{Proposal, RunMode};
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ForwardedBatch, ForwardedStep};
-use causeway_protocol::replica::{EntryDraft, Write};
+use causeway_protocol::replica::{TentativeEntry, Write};
 use causeway_protocol::types::CollectionType::List;
 use causeway_protocol::types::{
     End, ExpiryChange, Keyspace, KeyspaceError, KeyspaceLimits, NameRange, Ttl, whole_number,
@@ -67,7 +67,7 @@ pub(crate) async fn run(process: Arc<Process>, batch: ForwardedBatch, mode: RunM
     for command in request.commands.clone() {
         let is_first = result.replies.is_empty();
         let step = match &mode {
-            RunMode::Proposed(proposal) => on_draft(&process, proposal, &request, command).await,
+            RunMode::Proposed(proposal) => on_entry(&process, proposal, &request, command).await,
             RunMode::Direct | RunMode::Unordered => {
                 let request = request.clone();
                 let is_ordered = matches!(mode, RunMode::Direct);
@@ -99,31 +99,31 @@ fn outcome_of(process: &Process, request: &Request, result: RunResult) -> BatchO
 }
 
 /// Like the Redis port's `DraftedSteps`: a command of one op has its outcome in the same entry, and others in a later one.
-pub(crate) async fn on_draft(
+pub(crate) async fn on_entry(
     process: &Arc<Process>,
     proposal: &Proposal,
     request: &Request,
     command: Command,
 ) -> Result<(Reply, u64), BatchOutcome> {
     let (process, request) = (process.clone(), request.clone());
-    let step = move |draft: &mut EntryDraft<'_>| {
+    let step = move |entry: &mut TentativeEntry<'_>| {
         let volume = process.disk.volume.read();
-        let [staged, drafted] = draft.layers();
+        let [staged, tentative] = entry.layers();
         edges::judge_time(&process, staged.cluster_time);
         let below = staged.over(&*volume);
-        let records = drafted.over(&below);
-        let mut keys = Keyspace::new(&records, LIMITS, staged.cluster_time).for_op(drafted.op());
+        let records = tentative.over(&below);
+        let mut keys = Keyspace::new(&records, LIMITS, staged.cluster_time).for_op(tentative.op());
         let (reply, local_sum) = execute(&mut keys, &request, command);
         let write = Write { is_ordered: true, ..Write::new(keys.into_changes().expect(VALID)) };
-        if !write.is_empty() && (!process.takes_ops() || draft.write(write).is_err()) {
+        if !write.is_empty() && (!process.takes_ops() || entry.write(write).is_err()) {
             return (Err(BatchOutcome::Declined), None);
         }
         say(|| format!("drafts request {}: {command:?} {reply:?}", request.number));
-        process.history.lock().note_draft(request.number);
+        process.history.lock().note_proposal(request.number);
         let result = RunResult { replies: vec![reply], local_sum };
         (Ok((reply, local_sum)), (request.commands.len() == 1).then(|| outcome_of(&process, &request, result)))
     };
-    proposal.draft(step).await.unwrap_or(Err(BatchOutcome::InDoubt))
+    proposal.run(step).await.unwrap_or(Err(BatchOutcome::InDoubt))
 }
 
 /// Makes one op of this node, and returns when that and all that it could read are durable.

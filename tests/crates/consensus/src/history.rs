@@ -29,7 +29,7 @@ pub(crate) struct Request {
     place: Option<usize>,
     /// The node that has last begun to run it, and whether a part of it has been in a draft.
     pub(crate) runner: Option<usize>,
-    pub(crate) is_drafted: bool,
+    pub(crate) is_proposed: bool,
 }
 
 #[derive(Clone, Default)]
@@ -134,7 +134,7 @@ impl History {
             local_sum,
             place: None,
             runner: None,
-            is_drafted: false,
+            is_proposed: false,
         }
     }
 
@@ -177,8 +177,8 @@ impl History {
         request.clone()
     }
 
-    pub(crate) fn note_draft(&mut self, number: usize) {
-        self.requests[number].is_drafted = true;
+    pub(crate) fn note_proposal(&mut self, number: usize) {
+        self.requests[number].is_proposed = true;
     }
 
     pub(crate) fn keep_result(&mut self, result: RunResult) -> usize {

@@ -37,7 +37,7 @@ pub(crate) type Transaction = Box<dyn FnOnce(&mut Keyspace<'_>) + Send>;
 
 pub(crate) enum OwnerCommand {
     Input(Input),
-    Draft(ReplicaTask),
+    ComputeEntry(ReplicaTask),
     /// The sender gets the log position that must be durable before a reply.
     Transact {
         transaction: Transaction,
@@ -137,7 +137,7 @@ impl Owner {
         let request = RequestId(self.requests);
         match command {
             OwnerCommand::Input(input) => self.feed(input),
-            OwnerCommand::Draft(task) => {
+            OwnerCommand::ComputeEntry(task) => {
                 self.replica.set_time(self.clocks());
                 task(&mut self.replica, &*self.process.disk.volume.read());
             }

@@ -331,7 +331,7 @@ impl GroupHost for SimulatedHost {
     }
 
     fn with_replica(&self, task: ReplicaTask) {
-        self.process().command(OwnerCommand::Draft(task));
+        self.process().command(OwnerCommand::ComputeEntry(task));
     }
 
     fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use causeway_protocol::causality::Dot;
-use causeway_storage::backup::archive::{Archive, ArchiveStep, RestorePoint};
+use causeway_storage::backup::archive::{Archive, ArchiveEvent, RestorePoint};
 use causeway_testkit::redis::{
     Client, LAYOUT, RealRedis, SHORT_LOG, assert_same_contents, cluster, contents_of, heal_by_state_transfer, number,
 };
@@ -101,11 +101,11 @@ fn moments(archive: &Archive, first: Dot) -> BTreeMap<Dot, BTreeMap<usize, u64>>
     let mut moments = BTreeMap::new();
     let mut steps = BTreeMap::new();
     let mut walk = archive.walk(archive.chain_to(RestorePoint::Before(first)).unwrap().place);
-    while let Some(step) = walk.step().unwrap() {
+    while let Some(step) = walk.advance().unwrap() {
         match step {
-            ArchiveStep::File { is_after_gap: true, .. } => steps.clear(),
-            ArchiveStep::File { .. } => {}
-            ArchiveStep::Batch(batch) => {
+            ArchiveEvent::File { is_after_gap: true, .. } => steps.clear(),
+            ArchiveEvent::File { .. } => {}
+            ArchiveEvent::Batch(batch) => {
                 for op in walk.ops(&batch).unwrap() {
                     let made = BTreeMap::<usize, u64>::from_iter(op.entries.iter().filter_map(|entry| {
                         let step = str::from_utf8(entry.value.as_ref()?.string()?.as_bytes()).ok()?;

@@ -71,7 +71,7 @@ impl JsonDecoder<'_, '_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<()> {
-        self.meter.step(self.stack, &[], 0)?;
+        self.meter.count(self.stack, &[], 0)?;
         let Some(opening @ (b'{' | b'[')) = self.peek() else { return self.scalar("value") };
         self.at += 1;
         if depth > self.settings.decode_max_depth.min(MAX_NESTING) {
@@ -149,7 +149,7 @@ impl JsonDecoder<'_, '_> {
             let rest = &self.text[self.at..];
             let (plain, rest) = rest.split_at(memchr2(b'"', b'\\', rest).unwrap_or(rest.len()));
             self.at += plain.len();
-            self.meter.step(self.stack, &unescaped, plain.len())?;
+            self.meter.count(self.stack, &unescaped, plain.len())?;
             if rest.starts_with(b"\"") {
                 self.at += 1;
                 if unescaped.is_empty() {

@@ -39,7 +39,7 @@ struct JsonEncoder<'a> {
 
 impl JsonEncoder<'_> {
     fn value(&mut self, value: StackValue, depth: usize) -> Result<()> {
-        self.meter.step(self.stack, &self.output, 0)?;
+        self.meter.count(self.stack, &self.output, 0)?;
         let word: &[u8] = match value {
             StackValue::String(text) => return self.string(text),
             StackValue::Number(number) => return self.number(number),
@@ -56,7 +56,7 @@ impl JsonEncoder<'_> {
     fn string(&mut self, text: &[u8]) -> Result<()> {
         self.output.push(b'"');
         for mut piece in text.chunks(PIECE_BYTES) {
-            self.meter.step(self.stack, &self.output, piece.len())?;
+            self.meter.count(self.stack, &self.output, piece.len())?;
             while let Some(at) = piece.iter().position(|byte| ESCAPES[usize::from(*byte)] != 0) {
                 let byte = usize::from(piece[at]);
                 self.output.extend_from_slice(&piece[..at]);

@@ -46,7 +46,7 @@ impl CheckedTree {
     }
 
     /// Returns the plan for a low disk with so much free space, once no reader has old tables.
-    fn plan(&mut self, free: u64) -> Option<GcStep> {
+    fn plan(&mut self, free: u64) -> Option<GcAction> {
         self.tree.get_version_history_lock().maintenance(&self.tree.tree_config().path, SeqNo::MAX).unwrap();
         self.table_gc.plan(&self.tree, &[], DiskRoom { free, is_low: true, is_level_0_full: false }).unwrap()
     }
@@ -90,7 +90,7 @@ fn garbage_counts_by_bytes() {
     subject.flush((1..4_000).step_by(40).map(|key| (key, None)));
     assert_eq!(subject.plan(u64::MAX), None, "100 small values are gone");
     subject.flush((0..4_000).step_by(1_000).map(|key| (key, Some(1))));
-    assert_eq!(subject.plan(u64::MAX), Some(GcStep::CompactAll), "4 large values are replaced");
+    assert_eq!(subject.plan(u64::MAX), Some(GcAction::CompactAll), "4 large values are replaced");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn tables_are_rewritten_one_by_one_if_a_copy_of_all_does_not_fit() {
     subject.flush((0..2_048).filter(|key| key % 4 != 0).map(|key| (key, None)));
     assert_eq!(subject.plan(0), None);
     let mut rewrites = 0;
-    while let Some(GcStep::Rewrite(range)) = subject.plan(subject.table_gc.usage.live().min(4 * MIB)) {
+    while let Some(GcAction::Rewrite(range)) = subject.plan(subject.table_gc.usage.live().min(4 * MIB)) {
         rewrite(&subject.tree, &range, 0).unwrap();
         rewrites += 1;
         assert!(rewrites <= 4);
@@ -117,5 +117,5 @@ fn versions_that_a_compaction_kept_for_a_reader_are_garbage() {
     subject.flush((0..4).map(|key| (key, Some(MIB as usize))));
     subject.flush((0..4).map(|key| (key, None)));
     subject.tree.major_compact(64 * MIB, 0).unwrap();
-    assert_eq!(subject.plan(u64::MAX), Some(GcStep::CompactAll));
+    assert_eq!(subject.plan(u64::MAX), Some(GcAction::CompactAll));
 }

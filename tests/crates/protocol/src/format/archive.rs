@@ -2,7 +2,7 @@
 
 use causeway_protocol::causality::{NodeId, VersionVector, WallMs};
 use causeway_protocol::format::archive::{
-    ArchivedBatch, ArchivedMoment, KeyDeletes, OpFileHead, OpFilePart, PREFIX_BYTES,
+    ArchivedBatch, ArchivedMoment, KeyDeletes, OpFileFrame, OpFileHead, PREFIX_BYTES,
 };
 use causeway_protocol::format::fetched_ops::{EncodedOps, FetchedOps, OpSupply};
 use causeway_protocol::format::undo::UndoRequest;
@@ -15,7 +15,7 @@ fn vector() -> VersionVector {
     [plain_op().dot].into_iter().collect()
 }
 
-pub(super) fn op_file() -> Vec<OpFilePart> {
+pub(super) fn op_file() -> Vec<OpFileFrame> {
     let dot = plain_op().dot;
     let moment = ArchivedMoment { vector: vector(), time: WallMs(9), horizon: WallMs(8) };
     let head =
@@ -23,18 +23,18 @@ pub(super) fn op_file() -> Vec<OpFilePart> {
     let flush =
         KeyDeletes { dot, times: (WallMs(5), WallMs(6)), databases: 3, keys: 2, bounds: ("a".into(), "db1/b".into()) };
     let batch = ArchivedBatch { end: moment, ranges: vec![(dot, 99)], flushes: vec![flush], compressed: vec![1, 2] };
-    vec![OpFilePart::Head(head), OpFilePart::Batch(batch), OpFilePart::End]
+    vec![OpFileFrame::Head(head), OpFileFrame::Batch(batch), OpFileFrame::End]
 }
 
-pub(super) fn write_parts(parts: &[OpFilePart]) -> Vec<u8> {
-    parts.iter().flat_map(OpFilePart::encode).collect()
+pub(super) fn write_parts(parts: &[OpFileFrame]) -> Vec<u8> {
+    parts.iter().flat_map(OpFileFrame::encode).collect()
 }
 
-pub(super) fn read_parts(mut bytes: &[u8]) -> Result<Vec<OpFilePart>, FormatError> {
+pub(super) fn read_parts(mut bytes: &[u8]) -> Result<Vec<OpFileFrame>, FormatError> {
     let mut parts = Vec::new();
     while let Some((prefix, behind)) = bytes.split_first_chunk::<PREFIX_BYTES>() {
-        let (frame, rest) = behind.split_at(OpFilePart::length(*prefix)? as usize);
-        parts.push(OpFilePart::decode(frame)?);
+        let (frame, rest) = behind.split_at(OpFileFrame::length(*prefix)? as usize);
+        parts.push(OpFileFrame::decode(frame)?);
         bytes = rest;
     }
     Ok(parts)

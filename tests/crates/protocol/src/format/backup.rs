@@ -1,7 +1,8 @@
 //! Backups are read as written, however their bytes arrive. Damaged ones are refused.
 
 use causeway_protocol::format::backup::{
-    BackupEnd, BackupHead, BackupPart, BackupReader, BackupWriter, MAX_PART_BYTES, count_keys, decode_part, encode_part,
+    BackupEnd, BackupFrame, BackupHead, BackupReader, BackupWriter, MAX_PART_BYTES, count_keys, decode_part,
+    encode_part,
 };
 use causeway_protocol::format::op::MAX_KEY_BYTES;
 use causeway_protocol::format::{FormatError, siblings};
@@ -33,9 +34,9 @@ pub(super) fn read(bytes: &[u8], at_a_time: usize) -> Result<(BackupHead, Keys),
         reader.add(chunk);
         while let Some(part) = reader.next_part()? {
             match part {
-                BackupPart::Head(first) => head = Some(*first),
-                BackupPart::Keys(keys) => found.extend(keys),
-                BackupPart::End(end) => assert_eq!(end.keys, count_keys(&found)),
+                BackupFrame::Head(first) => head = Some(*first),
+                BackupFrame::Keys(keys) => found.extend(keys),
+                BackupFrame::End(end) => assert_eq!(end.keys, count_keys(&found)),
             }
         }
     }
@@ -55,8 +56,8 @@ proptest! {
 
     #[test]
     fn a_part_is_read_as_written(head in any_backup_head(), keys in any_keys(), hash: u128) {
-        let mut parts = vec![BackupPart::Head(Box::new(head)), BackupPart::End(BackupEnd { keys: keys.len() as u64, hash })];
-        parts.extend((!keys.is_empty()).then_some(BackupPart::Keys(keys)));
+        let mut parts = vec![BackupFrame::Head(Box::new(head)), BackupFrame::End(BackupEnd { keys: keys.len() as u64, hash })];
+        parts.extend((!keys.is_empty()).then_some(BackupFrame::Keys(keys)));
         for part in parts {
             prop_assert_eq!(decode_part(&encode_part(&part)), Ok(part));
         }
@@ -136,7 +137,7 @@ fn invalid_backup_keys_are_refused() {
     let problem_of = |change: &dyn Fn(&mut Keys)| {
         let (_, mut keys) = examples::backup();
         change(&mut keys);
-        malformed(decode_part(&encode_part(&BackupPart::Keys(keys))))
+        malformed(decode_part(&encode_part(&BackupFrame::Keys(keys))))
     };
     assert_eq!(problem_of(&|keys| keys.reverse()), "its keys are not in order");
     assert_eq!(problem_of(&|keys| keys[1] = keys[0].clone()), "its keys are not in order");

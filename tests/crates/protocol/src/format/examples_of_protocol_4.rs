@@ -18,7 +18,7 @@ pub(super) fn times() -> Meta {
 
 fn full_meta() -> Meta {
     let resets = vec![Reset { part: dot(1, 2, 3), run: 2, total: (-5).into(), at: WallMs(1_500) }];
-    Meta { resets, name: Some(b"long"[..].into()), is_apart: true, over: Hlc(98), ..times() }
+    Meta { resets, name: Some(b"long"[..].into()), ignores_parts: true, over: Hlc(98), ..times() }
 }
 
 /// Every new kind of value but scores.

@@ -95,8 +95,8 @@ fn any_meta() -> impl Strategy<Value = Option<Arc<Meta>>> {
     let name = option::of(vec(any::<u8>(), 0..4).prop_map(Arc::<[u8]>::from));
     let ordinal = any::<Option<u64>>().prop_map(Option::unwrap_or_default);
     let fields = (any_time(), any_time(), resets, name, any::<bool>(), any_hlc(), ordinal, any::<bool>());
-    let meta = fields.prop_map(|(since, written, resets, name, is_apart, over, ordinal, is_hyperloglog)| {
-        Arc::new(Meta { since, written, resets, name, is_apart, over, ordinal, is_hyperloglog })
+    let meta = fields.prop_map(|(since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog)| {
+        Arc::new(Meta { since, written, resets, name, ignores_parts, over, ordinal, is_hyperloglog })
     });
     option::weighted(0.1, meta)
 }

@@ -1,7 +1,6 @@
 //! Tests of the replica as a whole: scripts that show every message and effect, and random schedules.
 
 mod crowd;
-mod drafts;
 mod duplicate_ids;
 mod faults;
 mod members;
@@ -13,6 +12,7 @@ mod script;
 mod single;
 mod state_requests;
 mod steps;
+mod tentative;
 mod two_primaries;
 mod window;
 mod world;

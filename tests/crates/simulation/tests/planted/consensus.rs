@@ -3,7 +3,7 @@
 use crate::bugs::{Bug, bug};
 
 const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
-const DRAFT: &str = "src/protocol/replica/draft.rs";
+const TENTATIVE: &str = "src/protocol/replica/tentative.rs";
 const DRIVER: &str = "src/consensus/driver.rs";
 const FORMING: &str = "src/consensus/rules/forming.rs";
 const GROUP: &str = "src/consensus/group.rs";
@@ -51,7 +51,7 @@ const FAULTS_BUGS: &[Bug] = &[
     ),
     // Origin.
     bug("terms-share-an-incarnation", PROPOSER).replace("random: «context.random()» }", "7"),
-    bug("ops-of-a-term-share-an-id", DRAFT).replace("position: «self.writer.ops»", "0"),
+    bug("ops-of-a-term-share-an-id", TENTATIVE).replace("position: «self.writer.ops»", "0"),
     // Dependencies.
     bug("entry-taken-without-its-dependencies", INBOUND).replace("«has_dependencies(writes, before, view)»", "true"),
     bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_on_disk(&writes.vector).await»", "()"),

@@ -66,7 +66,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("oldest-reset-counts", NUMBER).replace("max_by_key(|reset| «reset.part.counter»)", "!reset.part.counter"),
     bug("reset-leaves-a-carried-base", NUMBER)
         .replace("«resets.carried_base(member)»", "RecordResets::of(&Siblings::default()).carried_base(member)"),
-    bug("context-write-becomes-a-base", COUNTER).replace("«!number.meta().is_apart»", "true"),
+    bug("context-write-becomes-a-base", COUNTER).replace("«!number.meta().ignores_parts»", "true"),
     // Collections.
     bug("elements-of-earlier-lives-shown", COLLECTION).replace("«sibling.meta().since >= self.since»", "true"),
     bug("length-counts-earlier-lives", COLLECTION).replace("tally.values_since(kind, «since»)", "WallMs(0)"),

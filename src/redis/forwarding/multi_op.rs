@@ -1,4 +1,4 @@
-//! The *parts lock* keeps other ordered writes from running between the ops (the *parts*) of one command, such as `FLUSHDB`.
+//! The *multi-op lock* keeps other ordered writes from running between the ops of one command, such as `FLUSHDB`.
 //!
 //! The node learns only while a command runs that it needs several ops. The executor then drops the attempt, takes the lock,
 //! and runs the command again. Other batches only check the lock, on the node's owner thread, where all writes run one after
@@ -23,9 +23,9 @@ use crate::need::Need;
 
 const PATIENCE: Duration = Duration::from_millis(250);
 
-/// How a batch holds the parts lock.
+/// How a batch holds the multi-op lock.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum PartsRight {
+pub(crate) enum MultiOpRight {
     None,
     /// No command of several ops can run while the batch does.
     Shared,
@@ -34,9 +34,9 @@ pub(crate) enum PartsRight {
 }
 
 #[derive(Default)]
-pub(crate) struct PartsLock(Arc<RwLock<()>>);
+pub(crate) struct MultiOpLock(Arc<RwLock<()>>);
 
-impl PartsLock {
+impl MultiOpLock {
     /// Takes the lock exclusively. Returns `None` after [`PATIENCE`].
     pub(crate) async fn take(&self) -> Option<OwnedRwLockWriteGuard<()>> {
         timeout(PATIENCE, self.0.clone().write_owned()).await.ok()
@@ -54,19 +54,19 @@ impl PartsLock {
 }
 
 impl Forwarding {
-    pub(crate) fn parts_lock(&self, order: BatchOrder) -> &PartsLock {
-        if order == BatchOrder::Drafted { &self.drafted_parts } else { &self.parts }
+    pub(crate) fn multi_op_lock(&self, order: BatchOrder) -> &MultiOpLock {
+        if order == BatchOrder::Proposed { &self.proposed_multi_op } else { &self.multi_op }
     }
 
     /// Fails if a batch that has run on the owner would come between the ops of another command, or would let others come between its own.
-    pub(crate) fn check_parts(&self, batch: &CommandBatch, write: Option<&Write>) -> Result<(), Need> {
+    pub(crate) fn check_multi_op(&self, batch: &CommandBatch, write: Option<&Write>) -> Result<(), Need> {
         let is_local = batch.order == BatchOrder::Local;
-        if batch.parts == PartsRight::Exclusive || (is_local && !self.writes_unshared(batch, write)) {
+        if batch.multi_op == MultiOpRight::Exclusive || (is_local && !self.writes_unshared(batch, write)) {
             Ok(())
         } else if batch.result.session.is_half_done() {
-            Err(if is_local { Need::Primary } else { Need::PartsLock })
-        } else if batch.parts == PartsRight::None && self.parts_lock(batch.order).is_taken() {
-            Err(Need::EndOfParts)
+            Err(if is_local { Need::Primary } else { Need::MultiOpLock })
+        } else if batch.multi_op == MultiOpRight::None && self.multi_op_lock(batch.order).is_taken() {
+            Err(Need::EndOfMultiOp)
         } else {
             Ok(())
         }

@@ -5,7 +5,7 @@
 //! resources. Otherwise, the client's node sends them again in its next batch.
 //!
 //! A command that takes several ops is the exception. Each op has an entry of its own, and the replies follow in a last one.
-//! Other batches [wait meanwhile](super::parts).
+//! Other batches [wait meanwhile](super::multi_op).
 
 use std::mem::take;
 use std::pin::pin;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use causeway_net::security::auth::Scope;
 use causeway_node::{Proposal, SubmitError};
 use causeway_protocol::format::forwarding::BatchOutcome;
-use causeway_protocol::replica::EntryDraft;
+use causeway_protocol::replica::TentativeEntry;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -34,7 +34,7 @@ use crate::turn::TurnPermits;
 const LARGE_TURN_KEPT: Duration = Duration::from_secs(1);
 
 /// Runs the batch on the next draft, and returns when that entry is applied. If the entry carries the replies, the result has none.
-pub(crate) async fn write_to_draft(
+pub(crate) async fn write_to_entry(
     proposal: &Proposal,
     mut batch: Box<CommandBatch>,
     plan: Plan,
@@ -42,9 +42,9 @@ pub(crate) async fn write_to_draft(
     let parent = plan.trace.filter(|_| batch.server.options.sampler.is_some());
     let large_turn = plan.is_large.then(|| Arc::new(Mutex::new(take(&mut batch.permits.large))));
     let kept_turn = large_turn.clone();
-    let mut drafting = pin!(proposal.draft(move |draft| {
+    let mut proposing = pin!(proposal.run(move |entry| {
         batch.permits.large = kept_turn.map(|turn| take(&mut *turn.lock())).unwrap_or_default();
-        match run(draft, &mut batch, plan) {
+        match run(entry, &mut batch, plan) {
             Ok(outcome) => {
                 // Only one entry is under way, which bounds the memory. Local databases must not wait for its commit.
                 batch.permits = TurnPermits::default();
@@ -55,30 +55,30 @@ pub(crate) async fn write_to_draft(
             Err(error) => (Err(error), None),
         }
     }));
-    let mut drafted = None;
+    let mut applied = None;
     if let Some(turn) = large_turn {
-        drafted = timeout(LARGE_TURN_KEPT, &mut drafting).await.ok();
+        applied = timeout(LARGE_TURN_KEPT, &mut proposing).await.ok();
         turn.lock().take();
     }
-    let drafted = match drafted {
-        Some(drafted) => drafted,
-        None => drafting.await,
+    let applied = match applied {
+        Some(applied) => applied,
+        None => proposing.await,
     };
-    let (batch, commit) = drafted.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
+    let (batch, commit) = applied.unwrap_or_else(|| Err(SubmitError::Stopping.into()))?;
     commit.into_iter().for_each(CommitSpan::end);
     Ok(batch)
 }
 
 /// Returns the outcome of the forwarded batch, if it ends here.
-fn run(draft: &mut EntryDraft<'_>, first: &mut CommandBatch, mut plan: Plan) -> Result<Option<BatchOutcome>> {
+fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, mut plan: Plan) -> Result<Option<BatchOutcome>> {
     let began = Instant::now();
     let continues_command = first.result.session.is_half_done();
-    write(draft, first, &plan)?;
+    write(entry, first, &plan)?;
     if continues_command || first.result.session.is_half_done() {
         return Ok(None);
     }
     while let Some(mut next) = follower(first, &plan, began) {
-        match write(draft, &mut next, &plan).map_err(|error| Attempt::failed(error, 1)) {
+        match write(entry, &mut next, &plan).map_err(|error| Attempt::failed(error, 1)) {
             Ok(()) => first.result.append(next.end()),
             // Discard the overdue transaction now. The next batch would run it again, up to the same time limit.
             Err(Attempt::Needs(need @ Need::Discard(_))) => plan.provide(need, &first.steps, &first.server),
@@ -91,9 +91,9 @@ fn run(draft: &mut EntryDraft<'_>, first: &mut CommandBatch, mut plan: Plan) -> 
     Ok(Some(outcome_of(&first.server, std::mem::replace(total, without_replies))))
 }
 
-fn write(draft: &mut EntryDraft<'_>, batch: &mut CommandBatch, plan: &Plan) -> Result<()> {
+fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) -> Result<()> {
     let node = batch.server.node.clone();
-    let ((), op) = node.transact_on(draft, plan.trace, |reader| batch.write(reader).map(|write| ((), write)))?;
+    let ((), op) = node.transact_on(entry, plan.trace, |reader| batch.write(reader).map(|write| ((), write)))?;
     batch.note_op(op, true);
     Ok(())
 }
@@ -116,7 +116,7 @@ fn follower(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<Command
     let result =
         BatchResult { reply_memory: ReplyMemory::prepaid(reply_bytes), ..BatchResult::empty(total.session.clone()) };
     let mut next = CommandBatch::new(&first.server, &first.steps, range, result);
-    next.order = BatchOrder::Drafted;
+    next.order = BatchOrder::Proposed;
     next.overdue = plan.lessons.overdue;
     Some(next)
 }

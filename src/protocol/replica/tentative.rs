@@ -43,7 +43,7 @@ impl TermWriter {
 }
 
 /// The ops of the group's next entry.
-pub struct EntryDraft<'a> {
+pub struct TentativeEntry<'a> {
     replica: &'a mut Replica,
     stored: &'a dyn KeyStates,
     writer: &'a mut TermWriter,
@@ -53,13 +53,13 @@ pub struct EntryDraft<'a> {
 }
 
 #[derive(Debug)]
-pub struct DraftedOp {
+pub struct TentativeOp {
     pub dot: Dot,
     /// See [`Effect::ResetsLeftOut`](super::Effect::ResetsLeftOut).
     pub keys_without_resets: Vec<Key>,
 }
 
-impl<'a> EntryDraft<'a> {
+impl<'a> TentativeEntry<'a> {
     /// Begins a draft at the replica's [time](Replica::set_time). `stored` is what [`Replica::handle`] would get.
     pub fn new(replica: &'a mut Replica, stored: &'a dyn KeyStates, writer: &'a mut TermWriter) -> Self {
         writer.own.clock = replica.own.clock.clone();
@@ -80,7 +80,7 @@ impl<'a> EntryDraft<'a> {
     }
 
     /// Adds a write as one op, or refuses it and changes nothing. The write has no context and no idempotency key.
-    pub fn write(&mut self, mut write: Write) -> Result<DraftedOp, WriteError> {
+    pub fn write(&mut self, mut write: Write) -> Result<TentativeOp, WriteError> {
         debug_assert!(matches!(write.replaces, Replaces::Held) && write.once.is_none());
         let Self { replica, stored, writer, log, keys, .. } = self;
         let states = &replica.keys.over(*stored);
@@ -109,7 +109,7 @@ impl<'a> EntryDraft<'a> {
         log.stage(&Append { position, op: op.clone(), states }, source, replica.now.wall, 0);
         self.ops.push(op);
         let without_resets = notes.into_iter().filter(|(_, notes)| notes.lacks_resets);
-        Ok(DraftedOp { dot, keys_without_resets: without_resets.map(|(key, _)| key).collect() })
+        Ok(TentativeOp { dot, keys_without_resets: without_resets.map(|(key, _)| key).collect() })
     }
 
     /// Returns the ops that were written since the last call.

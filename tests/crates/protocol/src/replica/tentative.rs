@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{EntryDraft, Input, Op, Seed, TermWriter, Write};
+use causeway_protocol::replica::{Input, Op, Seed, TentativeEntry, TermWriter, Write};
 use causeway_protocol::types::{Add, Change, Key};
 
 use crate::builders::options;
@@ -20,7 +20,7 @@ fn add(amount: i64) -> Write {
 /// Returns the ops of a draft with so many increments, and their [ids](causeway_protocol::types::OpSettings::id).
 fn draft(node: &mut TestNode, writer: &mut TermWriter, increments: usize) -> (Vec<Arc<Op>>, Vec<u64>) {
     node.replica.set_time(node.now);
-    let mut draft = EntryDraft::new(&mut node.replica, &node.records, writer);
+    let mut draft = TentativeEntry::new(&mut node.replica, &node.records, writer);
     let mut ids = Vec::new();
     for _ in 0..increments {
         ids.push(draft.layers()[1].op().id);
@@ -63,7 +63,7 @@ fn ops_of_two_groups_count_as_concurrent_after_a_restart() {
     let [mut here, mut other] = [0, 1].map(|id| TestNode::new(options(id, 2), id.into()));
     let write_in_term = |node: &mut TestNode, seed| {
         let writer = &mut term(seed);
-        let mut draft = EntryDraft::new(&mut node.replica, &node.records, writer);
+        let mut draft = TentativeEntry::new(&mut node.replica, &node.records, writer);
         draft.write(Write { is_ordered: true, ..add(1) }).unwrap();
         let ops = draft.take_ops();
         commit(node, &ops);

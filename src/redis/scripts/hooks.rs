@@ -13,15 +13,15 @@ use mlua::{Lua, Result, VmState, ffi};
 use super::limits::{check_time, collect_if_short};
 
 /// The time of an instruction is bounded, because the memory of a script is limited.
-const STEPS_PER_CHECK: u8 = 16;
+const INSTRUCTIONS_PER_CHECK: u8 = 16;
 /// An interrupt checks all limits when the size of the heap has changed by so much.
 const HEAP_BYTES_PER_CHECK: usize = 4 << 10;
 
 type InterruptHook = unsafe extern "C-unwind" fn(*mut ffi::lua_State, c_int);
 
 thread_local! {
-    static STEPS: Cell<u8> = const { Cell::new(0) };
-    static STEPS_AT_INTERRUPT: Cell<u8> = const { Cell::new(0) };
+    static INSTRUCTIONS: Cell<u8> = const { Cell::new(0) };
+    static INSTRUCTIONS_AT_INTERRUPT: Cell<u8> = const { Cell::new(0) };
     static CHECKED_HEAP_BYTES: Cell<usize> = const { Cell::new(0) };
     /// The hook of mlua, which checks all limits.
     static FULL_CHECK: Cell<Option<InterruptHook>> = const { Cell::new(None) };
@@ -35,7 +35,7 @@ pub(super) fn watch(lua: &Lua) -> Result<()> {
         lua.exec_raw((), |state| {
             let callbacks = ffi::lua_callbacks(state);
             FULL_CHECK.set((*callbacks).interrupt.replace(interrupt));
-            (*callbacks).debugstep = Some(step);
+            (*callbacks).debugstep = Some(count_instruction);
             ffi::lua_singlestep(state, 1);
         })
     }
@@ -47,7 +47,7 @@ unsafe extern "C-unwind" fn interrupt(state: *mut ffi::lua_State, collector_phas
         return;
     }
     // No instruction runs between the steps of a pattern match.
-    let is_matching = STEPS_AT_INTERRUPT.replace(STEPS.get()) == STEPS.get();
+    let is_matching = INSTRUCTIONS_AT_INTERRUPT.replace(INSTRUCTIONS.get()) == INSTRUCTIONS.get();
     // SAFETY: Luau passes a valid state. -1 stands for all categories of memory.
     let heap_bytes = unsafe { ffi::lua_totalbytes(state, -1) };
     let has_heap_changed = heap_bytes.abs_diff(CHECKED_HEAP_BYTES.get()) > HEAP_BYTES_PER_CHECK;
@@ -62,10 +62,10 @@ unsafe extern "C-unwind" fn interrupt(state: *mut ffi::lua_State, collector_phas
     }
 }
 
-unsafe extern "C-unwind" fn step(state: *mut ffi::lua_State, _: *mut ffi::lua_Debug) {
-    let steps = STEPS.get().wrapping_add(1);
-    STEPS.set(steps);
-    if steps.is_multiple_of(STEPS_PER_CHECK) && check_time().is_err() {
+unsafe extern "C-unwind" fn count_instruction(state: *mut ffi::lua_State, _: *mut ffi::lua_Debug) {
+    let instructions = INSTRUCTIONS.get().wrapping_add(1);
+    INSTRUCTIONS.set(instructions);
+    if instructions.is_multiple_of(INSTRUCTIONS_PER_CHECK) && check_time().is_err() {
         // SAFETY: Luau gives a hook room on the stack, and lets it raise an error. This frame owns nothing that unwinding
         // would have to drop. The limits remember why the script ends, so the error needs no text.
         unsafe {
