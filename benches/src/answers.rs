@@ -17,7 +17,7 @@ pub(crate) enum AnswerCheck {
     NodeOnly,
 }
 
-/// Stands for the replies to a pipeline, which may be large.
+/// A summary of the replies to a pipeline, which may be too large to keep: their first bytes, a count, and hashes.
 #[derive(Debug, Default)]
 pub(crate) struct AnswerDigest {
     beginning: String,
@@ -33,8 +33,8 @@ impl AnswerDigest {
         Self::read(client, commands.split("; ").count())
     }
 
-    /// Reads all `count` outstanding replies, and adds each string, number and length of an array in them. The kit's client
-    /// would keep a whole reply, and parse it again after each read.
+    /// Reads all `count` outstanding replies, and adds each of their strings, numbers and array lengths to the digest. This
+    /// parses the replies itself, because the kit's client would keep a whole reply, and parse it again after each read.
     pub(crate) fn read(client: &Client, count: usize) -> io::Result<Self> {
         let mut replies = BufReader::new(&client.stream);
         let mut digest = Self::default();

@@ -54,7 +54,7 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    /// Creates the only run of this process. All temporary directories, also those of the kit, are then on its disk.
+    /// Creates the only run of this process. All temporary directories, also the kit's, are then on the disk of `--directory`.
     pub(crate) fn new(mut options: Options) -> Self {
         const TMPFS: i64 = 0x0102_1994;
         let disk = options.directory.canonicalize().expect("--directory must exist");
@@ -138,6 +138,6 @@ impl Bench {
 }
 
 fn build(name: &'static str, binary: &Path) -> Build {
-    // A node has another working directory.
+    // The path must be absolute, because a node runs in another working directory.
     Build { name, binary: binary.canonicalize().unwrap() }
 }

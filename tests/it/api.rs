@@ -195,7 +195,7 @@ async fn restart_keeps_the_data_and_begins_an_incarnation() {
 
     node.put("key", "once more").await;
     let status = node.get("/status").await.json();
-    // The only op of the second start implies the two ops of the first.
+    // The vector names only the second incarnation, whose op implies the two ops of the first incarnation.
     let first = causeway_protocol::format::context::decode(&first).unwrap().wait.entries().next().unwrap();
     let [second] = &status["vector"].as_object().unwrap().keys().collect::<Vec<_>>()[..] else { panic!("{status}") };
     assert_eq!(status["incarnations"], json!({"0": 2}));

@@ -91,7 +91,8 @@ fn later_writes(release: Release) -> (String, String, Vec<serde_json::Value>) {
     (writes, reads, steps().map(|(.., reply)| reply.clone()).collect())
 }
 
-/// The ops in the two logs reach each other's node and a new one. A context still holds.
+/// Starts two nodes on a release's data directories, and a new third node. All must get the ops of both logs, and a causal
+/// context of that release must still work.
 async fn check_directories(release: Release, fixture: &TempDir) {
     let (mut cluster, ports) = cluster_on(fixture, &[]).await;
     cluster.until_converged().await;
@@ -110,7 +111,7 @@ async fn check_directories(release: Release, fixture: &TempDir) {
     expect_everywhere(&cluster, ports, &reads, replies.into()).await;
 }
 
-/// The node's peers are away, so its log keeps all ops.
+/// Checks that a release's watch cursor still works. The node's peers are away, so its log keeps all ops.
 async fn check_cursor(fixture: &TempDir) {
     let [launch, _absent] = Launch::pair();
     let node = launch.with_path("CAUSEWAY_DATA_DIR", &fixture.path().join("0")).start_ready().await;

@@ -1,4 +1,4 @@
-//! A continuous backup: what it costs a node beside a peer, and how long its restore takes.
+//! A continuous backup: its cost for a node, compared with the cost of a peer, and the time that a restore takes.
 
 use std::fs;
 use std::path::Path;

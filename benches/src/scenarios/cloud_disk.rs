@@ -58,7 +58,7 @@ fn compare_writers(bench: &Bench, name: &str, loads: &[Workload]) {
     for (writers, clients, pace) in closed.into_iter().chain(open) {
         let case = format!("{name} {writers}, with syncs delayed by {SYNC_DELAY:?}");
         bench.compare(&case, loads.iter().map(|load| (load.target.name, load)), |load, row| {
-            // A single client waits for exactly one sync.
+            // A single client waits for exactly one sync, so its shortest latency gives the time of a sync.
             let alone = load.run(1, Pace::For(time / 5));
             let sync_ms = alone.latencies_ms.iter().copied().fold(f64::INFINITY, f64::min);
             let written = load.run(clients, pace);

@@ -93,7 +93,7 @@ fn write_random(client: &mut Client, count: usize) {
     }
 }
 
-/// A client at each node makes so many writes.
+/// Measures a cluster without a delay between its nodes. At each node, `write` makes `writes` writes with one client.
 fn on_loopback(bench: &Bench, case: &str, writes: usize, write: fn(&mut Client, usize)) {
     bench.compare(case, clusters(bench, Duration::ZERO, &[]), |nodes, row| {
         let before = total_cpu_time(&nodes.target.processes);

@@ -17,7 +17,7 @@ async fn paths_allow_exactly_the_documented_methods() {
         if methods.contains(&"GET".to_owned()) {
             methods.push("HEAD".to_owned());
         }
-        // It also omits HAProxy's way to ask a health check, which no generated client needs.
+        // The document also omits `OPTIONS`, which HAProxy sends as a health check, and which no generated client needs.
         if path == "/livez" || path.starts_with("/readyz") {
             methods.push("OPTIONS".to_owned());
         }

@@ -61,7 +61,8 @@ async fn state_is_compressed() {
     assert!(carried < unpacked * 3 / 4, "{carried} of {unpacked} bytes");
 }
 
-/// Returns a frame of Zstandard with so many blocks of 128 KiB of zeros, which may state any size (RFC 8878, section 3.1.1).
+/// Returns a Zstandard frame with `blocks` blocks of 128 KiB of zeros. Its header claims the content size `stated`, which need
+/// not be true (RFC 8878, section 3.1.1).
 fn zeros(blocks: usize, stated: Option<u64>) -> Vec<u8> {
     const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     const WINDOW: u8 = 0x58;

@@ -62,7 +62,7 @@ async fn drain_lists_peers_with_missing_ops() {
     assert_eq!(ask(port, &["drain", "--undo"]).printed(), "node 0 takes writes\n");
     group.api(0).set("after", "value").await;
 
-    // A peer that had everything and then went away may have lost its disk.
+    // A drain also waits for a peer that had all writes and then went away, because that peer may have lost its disk.
     group.until_equal(&BTreeSet::from(["after".to_owned()])).await;
     group.stop(1).await;
     let away = async || {
@@ -166,7 +166,7 @@ async fn removed_node_leaves_the_service_until_its_peers_list_it_again() {
         cluster.restart(node).await;
     }
     cluster.heal();
-    // At its second start, it reaches nobody.
+    // Node 2 starts twice. At its second start it reaches no peer, so it must remember its removal.
     for _ in 0..2 {
         let node = listing[2].start();
         node.until_logged("this node is REMOVED").await;
@@ -212,7 +212,7 @@ async fn removed_node_names_the_peer_that_has_not_undone_its_removal() {
         assert_eq!(group.api(id).findings().await.iter().filter(|finding| finding["kind"] == "removed").count(), 1);
     }
 
-    // The finding's remedy for a node that is gone for good.
+    // Applies the finding's remedy for a node that is gone for good: the others remove node 0.
     for id in [1, 2] {
         group.run(id, &Config::without(&[1, 2], &[0])).await;
     }

@@ -1,4 +1,5 @@
-//! Findings come with their causes, and go with them. A cause that is hard to provoke has its finding in the test of that cause.
+//! Each finding appears with its cause, and disappears with it. If a cause is hard to provoke, the test that provokes it
+//! elsewhere also checks its finding.
 
 mod conflicts;
 
@@ -171,7 +172,7 @@ async fn peer_that_fails_and_keeps_restarting_is_named() {
     let [launch, failing] = Launch::pair();
     let node = launch.start_ready().await;
     let mut peer = failing.start_ready().await;
-    // A node notices a restart by the answer to a push.
+    // A node notices a peer's restart only in the answer to a push, so the test causes a push after each restart.
     let until_peer_answers = async || {
         let dot = node.api.set("key", "value").await.dot();
         node.api.until_shows(&format!("/writes/{dot}"), |receipt| receipt["nodes"][1]["has"] == true).await;

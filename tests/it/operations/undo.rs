@@ -13,9 +13,9 @@ use causeway_testkit::{Api, BackupFollower, Cluster, ask, send, send_ok};
 use reqwest::{Method, RequestBuilder};
 use serde_json::json;
 
-/// In the year 2100.
+/// An expiry in the year 2100, in Unix milliseconds.
 const END: u64 = 4_102_444_800_123;
-/// A collection of so many elements has two pages.
+/// A number of elements for which the undo of a collection needs two pages.
 const LARGE: usize = 4_500;
 
 async fn followed(settings: &[(&str, &str)]) -> (RedisNode, BackupFollower) {

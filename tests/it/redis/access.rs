@@ -109,7 +109,7 @@ async fn set_commands_need_all_their_keys_and_scopes() {
     let updates = "SPOP #, SMOVE # # x, SINTERSTORE # # #, SUNIONSTORE # # #, SDIFFSTORE # # #";
     let writes = "SADD # new, SREM # x";
     for form in [reads, updates, writes].iter().flat_map(|forms| forms.split(", ")) {
-        // A missing key must not end a command before it has checked the others.
+        // A command must check the access to all its keys, even if one key is missing and the command could end early.
         for inside in ["in/a", "in/missing"] {
             for place in 0..form.matches('#').count() {
                 let command = form.replacen('#', inside, place).replacen('#', "out", 1).replace('#', inside);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const INCREMENTS: &str = "INCR n; INCRBYFLOAT f 0.1; HINCRBY h f 1; ZINCRBY z 1 m";
 const READS: &str = "GET n; GET f; HGET h f; ZSCORE z m";
 
-/// It covers tombstones, too.
+/// Returns the fingerprint of a node's data, which also covers tombstones.
 async fn fingerprint(api: &Api) -> Value {
     api.get("/fingerprint").await.json()["fingerprint"].clone()
 }
@@ -61,7 +61,7 @@ async fn tombstones_wait_for_a_member_that_is_away_however_many_they_are() {
     let (cluster, ports) = cluster(&[]).await;
     let empty = fingerprint(cluster.api(0)).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
-    // These overfill the queue of tombstones.
+    // The tombstones of these counters with long names will overfill the node's queue of tombstones.
     let long = "k".repeat(1_000);
     for hundred in 0..50 {
         let increment = |number| format!("INCR {long}{number}; HINCRBY {long}h {number} 1");
@@ -111,7 +111,7 @@ async fn watch_of_an_ordered_counter_does_not_depend_on_how_nodes_pack() {
         nodes.follower().call("INCR n; WAIT 2 0");
     }
     nodes.cluster.nodes[nodes.primary].until_logged(r#""to":11"#).await;
-    // A backup has the parts unpacked.
+    // A backup stores the parts of a counter unpacked, so a restored node starts with another packing than its peers.
     let restored = (nodes.primary + 1) % 3;
     let backup = nodes.cluster.directory.path().join("backup");
     back_up(nodes.cluster.launches[nodes.primary].port, &backup);

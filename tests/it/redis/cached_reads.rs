@@ -19,7 +19,7 @@ use self::ElementChange::{Append, Delete, Expire, Fill, Overwrite, RemoveFirst, 
 const SIZES: [usize; 3] = [10, 100, 2_000];
 const EXPIRY_MS: u64 = 50;
 const MAX_READER_ROUNDS: usize = 1_000_000;
-/// Each entry is one transaction. Some keep the length, so that a cache can't rely on it.
+/// Each entry is one transaction. Some keep the length of the collections, so that a cache can't detect a change by the length.
 const TRANSACTIONS: [&[ElementChange]; 10] = [
     &[Fill],
     &[Overwrite],
@@ -54,7 +54,7 @@ struct ElementModel {
 const FIRST_NUMBER: usize = 10_000;
 
 impl ElementModel {
-    /// Returns the commands that make the same change.
+    /// Applies a change to the model, and returns the commands that make the same change at a node.
     fn change(&mut self, change: ElementChange, size: usize) -> String {
         self.version += 1;
         let numbers = Vec::from_iter(self.elements.keys().copied());
@@ -86,7 +86,7 @@ impl ElementModel {
         format!("HSET h {fields}; SADD s {}; {list_command} {items}; ZADD z {scores}", names(numbers()))
     }
 
-    /// Returns the commands for the hash and the set.
+    /// Removes elements from the model, and returns the commands that remove them from the hash and the set.
     fn remove(&mut self, numbers: &[usize]) -> String {
         self.elements.retain(|number, _| numbers.binary_search(number).is_err());
         format!("HDEL h {0}; SREM s {0}", names(numbers.iter().copied()))
@@ -112,7 +112,7 @@ impl ElementModel {
     }
 }
 
-/// Returns the value of a field, the item of the list, and the score. Scores have the order of the numbers.
+/// Returns the text that serves as an element's hash value, list item and score. Scores sort like the numbers of the elements.
 fn value(number: usize, version: usize) -> String {
     format!("{number}{version:04}")
 }
@@ -177,7 +177,7 @@ impl ReadCollections {
         Self { size, history, writer, reader, running, thread }
     }
 
-    /// Makes changes in one transaction, and waits until so many peers have them.
+    /// Makes changes in one transaction, and waits until `peers` peers have them.
     fn write(&mut self, changes: &[ElementChange], peers: usize) {
         let mut model = ElementModel::clone(self.history.lock().states.last().unwrap());
         let commands = changes.iter().map(|change| model.change(*change, self.size)).join("; ");

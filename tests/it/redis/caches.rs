@@ -156,7 +156,7 @@ async fn expired_keys_make_room_before_any_other_goes() {
     let value = "v".repeat(VALUE_BYTES);
     write(&mut client, 0..440);
     for round in 0..30 {
-        // Some sort before the live keys, and some after them. A collection has its bytes in its elements.
+        // Some short-lived keys sort before the live keys, and some after them. Some are hashes, whose bytes are in their elements.
         let short_lived = |number| match round % 3 {
             0 => format!("SET a{round}-{number} {value} PX 1"),
             1 => format!("SET z{round}-{number} {value} PX 1"),
@@ -241,7 +241,7 @@ async fn writes_of_a_node_without_the_cache_stay_although_the_evicting_node_cann
     until_size(ports[2], |bytes| (1..=LIMIT / 10 * 11).contains(&bytes)).await;
 }
 
-/// If each of these writes waited for room, the test would give up.
+/// If each refused write first waited for disk space, the test would time out.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_are_refused_at_once_while_a_peer_is_at_its_disk_reserve() {
     let (mut cluster, ports) = cluster(&[CACHE]).await;

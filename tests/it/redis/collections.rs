@@ -240,7 +240,8 @@ async fn only_small_collections_are_sorted() {
     assert_eq!(client.call("HSET long a vv; HKEYS long"), json!(["a", "z"]));
 }
 
-/// An operand of up to four times the size of the first is walked, and a larger one gets lookups. So do all after the ninth.
+/// The node walks an operand of up to four times the size of the first operand. It looks members up in a larger operand, and in
+/// each operand after the ninth. The sizes here are on both sides of these limits.
 #[tokio::test]
 async fn combinations_agree_with_a_model_by_walks_and_by_lookups() {
     let node = RedisNode::start(&[]).await;

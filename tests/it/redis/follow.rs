@@ -152,7 +152,7 @@ async fn search_for_surplus_keys_shows_its_progress() {
     for node in [&from, &to] {
         fill(&mut node.client(), "MSET", "k# v", 5_000);
     }
-    // With this delay, the target's keys take more than one turn.
+    // With this delay, the search for surplus keys in the target takes more than one time slice, so the command prints its progress.
     let link = Link::distant(from.port, Duration::from_millis(100)).await;
     let command = RunningCommand::start(&["copy", "--follow", "--take-over", &url(link.port), &url(to.port)]);
     command.until_noted("let the writers go on").await;

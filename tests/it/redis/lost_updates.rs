@@ -6,7 +6,7 @@ use causeway_testkit::{Cluster, until};
 
 const WARNING: &str = "an update was lost";
 
-/// Returns a node's count, and the keys in its log once these are at least so many.
+/// Waits until a node has logged at least `keys` warnings of lost updates. Returns its count of lost updates, and the logged keys.
 async fn noticed(cluster: &Cluster, node: usize, keys: usize) -> (f64, Vec<String>) {
     let has_keys = async || Some(cluster.nodes[node].log()).filter(|log| log.matches(WARNING).count() >= keys);
     let log = until(has_keys, async || format!("node {node} has not logged {keys} keys")).await;
@@ -16,7 +16,7 @@ async fn noticed(cluster: &Cluster, node: usize, keys: usize) -> (f64, Vec<Strin
     (cluster.api(node).metric("causeway_lost_updates_total").await.unwrap(), warnings.map(key_of).collect())
 }
 
-/// Runs commands at the nodes 0 and 2 while these are apart.
+/// Runs commands at the nodes 0 and 2 while node 2 is cut off.
 async fn run_concurrently(cluster: &Cluster, ports: [u16; 3], at_first: &str, at_last: &str) {
     cluster.until_converged().await;
     cluster.cut_off(2);
@@ -33,7 +33,7 @@ async fn computed_writes_are_counted_and_logged_once_for_a_key() {
         XADD key:sequence 0-* f #; XADD key:id 5 f v; INCRBYFLOAT key:float 1e30; HINCRBYFLOAT key:hash f 1e30; \
         MULTI; SETBIT key:renewed # 1; EXPIRE key:renewed 3600; APPEND key:renewed x; EXEC";
     let keys = ["bit", "field", "append", "range", "sequence", "id", "float", "hash", "renewed"];
-    // Node 0 goes on in the numbers of node 2.
+    // Node 2 adds the first entry, so that both nodes continue from its sequence number, and their next ids collide.
     Client::connect(ports[2]).call("XADD key:sequence 0-* f first");
     run_concurrently(&cluster, ports, &writes.replace('#', "1"), &writes.replace('#', "2")).await;
     run_concurrently(&cluster, ports, "SETBIT key:bit 3 1", "SETBIT key:bit 4 1").await;
@@ -77,7 +77,7 @@ async fn collections_that_two_nodes_replace_are_counted() {
         SADD s# a #; SUNIONSTORE key:set s#; ZADD z# # a; ZUNIONSTORE key:scores 1 z#; \
         MULTI; DEL key:renewed; ZRANGESTORE key:renewed z# 0 -1; EXPIRE key:renewed 3600; EXEC";
     let keys = ["sorted", "list", "hash", "set", "scores", "renewed"].map(String::from);
-    // The first round meets no key, but for one that a bulk removal takes.
+    // In the first round, only the destination `key:set` exists. It is so large that replacing it takes a bulk removal.
     Client::connect(ports[0]).call_in_batches("SADD key:set", (0..2_000).map(|member| member.to_string()));
     for count in [6.0, 12.0] {
         run_concurrently(&cluster, ports, &writes.replace('#', "1"), &writes.replace('#', "2")).await;

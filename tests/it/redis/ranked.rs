@@ -32,7 +32,7 @@ async fn long_walks_and_trims_of_several_ops_are_exact() {
     client.expect(list_trims, json!(["+OK", "+OK", 7_000, ["500"], ["499"], 2, 7]));
     let set_trims = "ZREMRANGEBYRANK z 1 2000; ZREMRANGEBYSCORE z (7000 +inf; ZREMRANGEBYLEX z [02002 (07000";
     client.expect(set_trims, json!([2_000, 2_999, 4_998]));
-    // The start derives the order by score from the log.
+    // After a crash, the node must rebuild the order by score from its log.
     node.process.crash();
     node.process = node.launch.start_ready().await;
     node.client().expect("ZREVRANGE z 0 -1; LLEN l", json!([["07000", "02001", "00000"], 6_991]));
@@ -63,7 +63,7 @@ async fn long_members_with_one_beginning_are_in_order() {
     assert_eq!(strings(&client.call("ZRANGE z 0 -1")), members[..256]);
     assert_eq!(strings(&client.call(&format!("ZRANGE z ({} [{} BYLEX", members[7], members[9]))), members[8..10]);
     client.expect(&format!("ZRANK z {}; ZPOPMAX z", members[200]), json!([200, [members[255], "1"]]));
-    // More of them have another order, which is the same in both directions.
+    // If more than 256 members share their first 256 bytes, they are not sorted by name. But `ZREVRANGE` still mirrors `ZRANGE`.
     client.call(&add(&members));
     let (all, mut reversed) = (strings(&client.call("ZRANGE z 0 -1")), strings(&client.call("ZREVRANGE z 0 -1")));
     reversed.reverse();

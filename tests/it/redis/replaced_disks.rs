@@ -40,7 +40,7 @@ async fn check_disputed_cache(gets_state: bool) {
     assert_eq!(cluster.api(0).metric("causeway_state_transfer_adoptions_total").await > Some(0.0), gets_state);
     expect_everywhere(&cluster, ports, "SELECT 1; DBSIZE", json!(["+OK", 100])).await;
 
-    // The clean-up stays due, but holds up no drain.
+    // Node 0 has postponed the clean-up of its cache. That must not block a drain.
     cluster.nodes[0].drain();
     assert_eq!(connect(ports[0]).call("DBSIZE"), 100);
     cluster.launches[2] = with_all(cluster.launches[2].clone(), &[CACHE]);
@@ -85,7 +85,7 @@ async fn new_disk_does_not_vouch_for_the_increments_of_the_old_one() {
     meet(&cluster, 1, 2).await;
     cluster.cut_all();
     cluster.wipe(1);
-    // A link that heals would still deliver the last push of the old process.
+    // Breaks the connections, or the healed link would still deliver the last push of the old process.
     cluster.links[&(1, 0)].break_connections();
     cluster.restart(1).await;
     meet(&cluster, 0, 1).await;

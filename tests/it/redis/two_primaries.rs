@@ -35,7 +35,7 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     until_group(&cluster, 0, "led", &[]).await;
     split(&cluster).await;
     let [mut here, _, mut there] = ports.map(Client::connect);
-    // Timestamps have whole milliseconds.
+    // Reported times are rounded down to milliseconds, so the lower bound needs a margin.
     let began = SystemTime::now() - Duration::from_millis(1);
     here.call(&(0..150).fold("MSET".to_owned(), |command, number| format!("{command} many{number} 1")));
     for command in ["SELECT 2", "INCR invoice", "INCR invoice", "SELECT 1", "INCR local"] {
@@ -61,7 +61,7 @@ async fn each_side_of_a_partition_reports_the_ordered_writes_of_the_other() {
     expect_times(&cluster.api(2).status().await["ordered"]["apart"]);
     expect_one_alarm(&cluster.nodes[0], "two primaries have written", r#""key":"invoice","database":2"#).await;
     cluster.nodes[2].until_logged("no more than 100 keys").await;
-    // The key that the node has written apart counts towards the limit of its minute.
+    // A node logs at most 100 keys a minute. The key that it has written apart counts, too, if it falls into the same minute.
     assert!((99..=100).contains(&cluster.nodes[2].times_logged("wrote this key")));
     until_status_prints(&cluster, 0, "wrote-apart, 2 times").await;
     until_status_prints(&cluster, 0, "concurrent-ordered-writes, 2 times").await;

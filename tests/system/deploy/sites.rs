@@ -96,7 +96,7 @@ fn run_on_hosts(directory: &Path, script: &str) {
     fs::write(directory.join("hosts.sh"), include_str!("sites/hosts.sh")).unwrap();
     fs::write(directory.join("script.sh"), script).unwrap();
     let mut shell = Command::new("unshare");
-    // The hosts end with the namespace of process ids.
+    // The script gets its own PID namespace, so that the processes of all hosts end with it.
     shell.args(["--net", "--mount", "--cgroup", "--pid", "--mount-proc", "--kill-child", "bash", "script.sh"]);
     shell.arg(std::path::absolute(causeway().get_program()).unwrap()).arg(HANG_TIMEOUT.as_secs().to_string());
     let output = shell.current_dir(directory).env_clear().env("PATH", "/usr/sbin:/usr/bin").output().unwrap();

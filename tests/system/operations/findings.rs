@@ -41,7 +41,7 @@ async fn frozen_node_does_not_blame_its_peers() {
     let before = frozen.log().len();
     for _ in 0..3 {
         frozen.freeze().await;
-        // The peers wait for an answer as long as the frozen node does.
+        // All nodes have the same timeout. So once the peers report the frozen node, its own pushes are overdue, too.
         for peer in [1, 2] {
             cluster.api(peer).until_finding_at("unreachable", &[0]).await;
         }

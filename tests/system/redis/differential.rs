@@ -44,7 +44,7 @@ fn name_of(command: &str) -> String {
     command.split(' ').next().unwrap().to_lowercase()
 }
 
-/// Sorts an array in groups of so many elements.
+/// Sorts an array in chunks of `group` elements, such as pairs of a field and its value.
 fn sorted(reply: &Value, group: usize) -> Value {
     let Some(items) = reply.as_array() else { return reply.clone() };
     json!(items.chunks(group).map(|group| json!(group).to_string()).collect::<BTreeSet<_>>())
@@ -61,7 +61,7 @@ fn shape(reply: &Value) -> Value {
     }
 }
 
-/// Redis keeps a score of -0 only in a sorted set that has outgrown its compact encoding.
+/// Replaces -0 by 0, because Redis keeps a score of -0 only in a sorted set that has outgrown its compact encoding.
 fn without_negative_zero(reply: &Value) -> Value {
     match reply {
         Value::Array(items) => items.iter().map(without_negative_zero).collect(),
@@ -70,7 +70,7 @@ fn without_negative_zero(reply: &Value) -> Value {
     }
 }
 
-/// `ZSCAN` of Redis prints a score with the fewest digits or with 17, by the encoding of its sorted set.
+/// Gives the scores of a `ZSCAN` page one format. Redis prints the fewest digits or 17, depending on the encoding of the sorted set.
 fn with_uniform_scores(page: &Value) -> Value {
     let uniform = |(index, item): (usize, &Value)| match item.as_str().map(str::parse::<f64>) {
         Some(Ok(score)) if index % 2 == 1 && score.is_finite() => json!(score),
@@ -79,7 +79,8 @@ fn with_uniform_scores(page: &Value) -> Value {
     page.as_array().into_iter().flatten().enumerate().map(uniform).collect()
 }
 
-/// Removes from a reply what Redis does not promise. These collections may outgrow their order; see [`small_collections`].
+/// Removes from a reply what Redis does not promise. That includes the order of elements, which only small collections keep;
+/// [`small_collections`] compares that order.
 fn normalized(command: &str, reply: &Value) -> Value {
     let name = name_of(command);
     let reply =
@@ -110,7 +111,7 @@ fn normalized(command: &str, reply: &Value) -> Value {
 }
 
 fn agree(command: &str, ours: &Value, theirs: &Value) -> bool {
-    /// Only ends before this Unix second come from a time to live, and so depend on when the command ran.
+    /// Only expiries before this Unix second come from a time to live, and so depend on when the command ran.
     const FIXED_ENDS: u64 = 9_000_000_000;
     let name = name_of(command);
     let per_second = if name.starts_with('p') { 1_000 } else { 1 };
@@ -178,7 +179,7 @@ async fn endurance_run_of_forwarded_commands_gets_the_replies_of_redis() {
     compare_at_follower(COMMANDS).await;
 }
 
-/// These need a Redis of their own: after any float out of range, it refuses to sort numbers until it has parsed another.
+/// This test needs a Redis of its own: after any float out of range, Redis refuses to sort numbers until it has parsed another float.
 #[tokio::test]
 #[ignore = "needs redis-server 7.2"]
 async fn numbers_are_sorted_as_in_redis() {
@@ -202,7 +203,7 @@ async fn compare_at_follower(commands: usize) {
             // A transaction with `AUTH` and an ordered write is refused, unlike in Redis.
             round.retain(|command| name_of(command) != "auth");
         }
-        // Only node 0 chooses the sequence numbers of Redis, and any node may be the primary.
+        // The ids get explicit sequence numbers: only node 0 generates the same ones as Redis, and any node may be the primary.
         for command in round.iter_mut().filter(|command| name_of(command) == "xadd") {
             *command = command.replace("-*", "-0");
         }

@@ -1,10 +1,10 @@
-//! The data of the uses, and the options that vary it.
+//! The data on which the measured commands run, and the options that vary that data.
 
 use clap::{Args, ValueEnum, value_parser};
 use fastrand::Rng;
 use serde::Serialize;
 
-/// Small writes take turns at so many keys.
+/// The number of keys over which small writes rotate.
 pub(super) const WRITTEN_KEYS: u64 = 100;
 
 #[derive(Args, Serialize)]
@@ -93,14 +93,14 @@ impl Dataset {
                 CopyCount::One => 1,
                 CopyCount::ForReads => self.copies,
                 CopyCount::ForWrites => WRITTEN_KEYS,
-                // The check of the answers deletes one, and each round two.
+                // The check of the answers deletes one copy, and each round deletes two copies.
                 CopyCount::ForDeletes => 1 + 2 * rounds,
             };
             let indexes = self.scaled(first)..self.scaled(first + elements);
             let arguments = Vec::from_iter(indexes.map(|index| self.arguments(command, key, index)));
             for copy in 0..copies {
                 let head = if command == "MSET" { command.to_owned() } else { format!("{command} {key}{copy}") };
-                // Each of three nodes gets a part.
+                // A batch has at most a third of the elements, so that each node of a cluster writes some of them.
                 for batch in arguments.chunks(arguments.len().div_ceil(3).min(1_000)) {
                     write(&format!("{head} {}", batch.join(" ")));
                 }

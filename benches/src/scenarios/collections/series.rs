@@ -41,7 +41,7 @@ impl<'a> UseSeries<'a> {
         AnswerDigest::of(&self.clients[0], &commands).expect(self.target.name)
     }
 
-    /// Adds a round to a row.
+    /// Measures one round, and adds its results to `row`.
     pub(super) fn measure(&mut self, row: &mut Row) {
         let time = self.bench.round_time();
         if matches!(self.case.kind, UseKind::Delete | UseKind::Rename) {
@@ -97,7 +97,8 @@ impl<'a> UseSeries<'a> {
         }
     }
 
-    /// Keeps a pipeline of `uses` under way on each connection, until `end` or the last pipeline.
+    /// Keeps one pipeline in flight on each connection, until `end` or until `max_pipelines` are sent. Each pipeline repeats
+    /// the use `uses` times.
     fn repeat(&mut self, uses: usize, max_pipelines: u64, end: Instant) {
         let name = self.target.name;
         let replies = uses * self.case.template.split("; ").count();

@@ -22,7 +22,7 @@ pub(super) enum ComparedSystem {
 }
 
 impl ComparedSystem {
-    /// Returns the measured build first.
+    /// Starts all compared systems. The measured build is the first in the result.
     pub(super) fn start_all(bench: &Bench) -> Vec<Self> {
         let start = |build| match bench.options.dataset.history {
             DataHistory::ThreeNodes => RespCluster::start(&build, Duration::ZERO, &[]),

@@ -28,10 +28,10 @@ const NEAREST: &str = "GEOSEARCH places:{copy} FROMLONLAT {point} BYRADIUS 2 km 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum UseKind {
     Read,
-    /// All pages of a `SCAN`, whose options the template has.
+    /// A whole `SCAN`, page by page. The template holds only the options of the command.
     Scan,
     SmallWrite,
-    /// A small write that must leave most of its set.
+    /// A small write that removes members. Its repetitions are limited, so that most of the set stays.
     Pop,
     LargeWrite,
     Delete,
@@ -55,7 +55,7 @@ const USES: [(&str, UseKind, AnswerCheck, &str); 23] = [
     ("ZREVRANGE, the top 100 of 100000", Read, Same, "ZREVRANGE scores:{copy} 0 {99} WITHSCORES"),
     ("GEOSEARCH, the nearest 20 of 50000", Read, Same, NEAREST),
     ("SINTER of two times 1000", Read, Unordered, "SINTER friends:{copy} followers:{copy}"),
-    // Kvrocks puts the member into an array.
+    // Kvrocks puts the member into an array, so these two uses check only that the answer is no error.
     ("SRANDMEMBER of 100", Read, Success, "SRANDMEMBER tags:{copy}"),
     ("SRANDMEMBER of 50000", Read, Success, "SRANDMEMBER users:{copy}"),
     ("ZRANK among 100000", Read, Same, "ZRANK scores:{copy} {1 of 100000}"),
@@ -78,7 +78,7 @@ impl CollectionUse {
         USES.into_iter().map(|(name, kind, check, template)| Self { name, kind, check, template })
     }
 
-    /// Returns the commands of a server's use with this number. They are the same for all servers.
+    /// Returns the commands for repetition `number` of this use. All servers get the same commands.
     pub(super) fn commands(&self, data: &Dataset, number: u64) -> String {
         let fill = |part: &str| match part.split_once('}') {
             Some((name, rest)) => placeholder(name, data, number) + rest,
@@ -96,7 +96,7 @@ fn placeholder(name: &str, data: &Dataset, number: u64) -> String {
         "n+1" => (number + 1).to_string(),
         "copy" => (number % data.copies).to_string(),
         "key" => (number % WRITTEN_KEYS).to_string(),
-        // Each key of the limiter keeps ten hits.
+        // The start of the rate limiter's sliding window, chosen so that each key keeps ten hits.
         "window" => number.saturating_sub(10 * WRITTEN_KEYS).to_string(),
         "99" => (hundred.end - 1).to_string(),
         "value" => data.value(number),

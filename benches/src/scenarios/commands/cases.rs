@@ -87,7 +87,7 @@ impl CommandCase {
         self.name.split([' ', ';']).any(|word| word == key)
     }
 
-    /// `index` is that of an element near the middle.
+    /// Returns the commands of one run, with the placeholders filled in. `index` selects an element near the middle.
     pub(super) fn commands(&self, size: u64, index: u64) -> CaseCommands {
         let pipeline =
             |text| Vec::from_iter(repeated(text, "; ", " times ").map(|it| expanded(it, size, index))).join("; ");
@@ -96,7 +96,7 @@ impl CommandCase {
     }
 }
 
-/// Splits a text, and repeats each part that begins with a number and `unit`.
+/// Splits `text` at `separator`. A piece that begins with a count and `unit` is returned that many times, without this prefix.
 fn repeated<'a>(text: &'a str, separator: &'a str, unit: &'a str) -> impl Iterator<Item = &'a str> {
     text.split_terminator(separator).flat_map(move |part| {
         let counted = part.split_once(unit).and_then(|(count, rest)| Some((rest, count.parse().ok()?)));
@@ -114,7 +114,7 @@ fn expanded(command: &str, size: u64, index: u64) -> String {
         ("{m+9}", data::name(index + 9)),
         ("{sha}", GET_SHA.to_owned()),
     ];
-    // Spaces would end the word.
+    // The kit's client splits arguments at spaces, so scripts use tabs instead.
     let scripts = SCRIPTS.map(|(name, script)| (name, script.replace(' ', "\t")));
     values.iter().chain(&scripts).fold(command.to_owned(), |text, (name, value)| text.replace(name, value))
 }

@@ -24,7 +24,7 @@ use self::summary::CaseResult;
 use crate::answers::AnswerCheck;
 use crate::bench::Bench;
 
-/// A case that has run for so long is not repeated, and may leave work in the background.
+/// A case that has run for this long is not repeated, and may leave work in the background.
 const LONG_CASE: Duration = Duration::from_millis(200);
 
 pub(super) fn run(bench: &Bench) {
@@ -35,7 +35,7 @@ pub(super) fn run(bench: &Bench) {
     }
     let sizes = [bench.size(1_000, 100), bench.options.keys.clamp(1_000, 1_000_000)];
     let mut results = [Vec::new(), Vec::new()];
-    // A node that runs out of memory must not cost the results so far.
+    // Catches a panic, so that the results so far are reported even if a node runs out of memory.
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         for (size, results) in sizes.into_iter().zip(&mut results) {
             let mut servers = ComparedServers::start(&bench.build());
@@ -70,7 +70,7 @@ fn measure(
 ) -> CaseResult {
     let mut result = CaseResult::default();
     let mut bystanders = Bystanders::connect(servers.node, servers.api().clone());
-    // This lets the peak of memory begin again.
+    // Resets the kernel's record of the node's peak resident memory.
     std::fs::write(format!("/proc/{}/clear_refs", servers.node.process), "5").unwrap();
     let began = Instant::now();
     for _ in 0..if case.is_repeatable { rounds } else { 1 } {

@@ -14,7 +14,7 @@ use super::servers::RespServer;
 use crate::answers::AnswerDigest;
 use crate::waiting::{block_on, with_cpu_time};
 
-/// A bystander pauses for so long before each request. So it adds nothing to the CPU time of a shorter command.
+/// The pause of a bystander before each request. If a command ends within this time, bystanders add nothing to its CPU time.
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) const BYSTANDER_ROLES: [&str; 3] = ["reader", "writer", "/livez"];
@@ -35,7 +35,7 @@ impl CommandSample {
         let (answer, cpu_time) = with_cpu_time(server.process, run);
         let cpu_micros = cpu_time.as_secs_f64() * 1e6;
         if answer.is_ok() && !commands.after.is_empty() {
-            // A node closes its connections when the primary moves.
+            // This needs a new connection, because a node closes its connections when the primary moves.
             server.connect().call(&commands.after);
         }
         Self { cpu_micros, answer }
@@ -65,7 +65,7 @@ struct Bystander {
 impl Bystanders {
     pub(super) fn connect(node: RespServer, api: Api) -> Self {
         let [reader, writer, prober] = BYSTANDER_ROLES;
-        // The node has at most one serving thread for each processor.
+        // One reader for each processor, to cover all serving threads: the node has at most that many.
         let readers = std::iter::repeat_n((reader, "GET bystander"), thread::available_parallelism().unwrap().get());
         let mut all = Vec::new();
         for (role, command) in readers.chain([(writer, "SET bystander 1")]) {
@@ -82,7 +82,7 @@ impl Bystanders {
 
     fn during<T>(&mut self, work: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
-            // Dropping these stops the bystanders.
+            // Dropping the senders stops the bystanders.
             let _senders = Vec::from_iter(self.0.iter_mut().map(|bystander| {
                 let (sender, stop) = mpsc::channel();
                 scope.spawn(move || bystander.run(&stop));

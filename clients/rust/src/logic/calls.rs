@@ -129,8 +129,8 @@ impl Call {
                     nodes.works(node, write);
                     return Ok((node, answer));
                 }
-                // If an earlier attempt had been made, the node would have recognized its key instead. After other
-                // refusals, this stays unknown.
+                // `TooManySiblings` proves that no earlier attempt has made the write: the node would have recognized the
+                // idempotency key, and not refused. After any other refusal, the outcome of an earlier attempt stays unknown.
                 Verdict::Refused if problem.kind() == ProblemKind::TooManySiblings => return Err(problem.into()),
                 Verdict::Refused => return Err(self.unknown(nodes, &tries, Some(&problem)).unwrap_or(problem.into())),
                 Verdict::Unknown => tries.pinned = Some(node),
@@ -194,7 +194,7 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
-/// Returns the problem in an answer; without a type if it is no problem document.
+/// Returns the problem in an answer. If the body is not a problem document, the problem has no type.
 pub(crate) fn problem_of(url: &str, answer: &Answer) -> Problem {
     let media_type = answer.header("content-type").and_then(|text| text.split(';').next()).map(str::trim);
     let members = match media_type {

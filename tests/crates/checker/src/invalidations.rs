@@ -1,16 +1,18 @@
-//! Judges what a cache holds when its nodes have met. Each write leaves a *token* of its own, so the values tell which writes have
-//! survived.
+//! Judges what a cache holds after its nodes have exchanged all ops. Each write leaves a unique *token* in its value, so the
+//! values tell which writes have survived.
 //!
 //! | property | what must hold |
 //! |---|---|
 //! | `delete-wins` | No token stays that was written without knowing of a client's delete of its key, or of a flush. |
 //! | `write-stays` | Any other token stays, unless a later request has overwritten, deleted or evicted it. |
 //!
-//! The nodes may remove a key as a whole if any write to it was concurrent with such a delete. They may also remove the keys that a
-//! node has written, if that node then installs a state or loses ops. A request that rewrites another node's string has read it,
-//! like a client that gets a value and sets it again: it answers only for its own token.
+//! The nodes may remove a key as a whole if any write to it was concurrent with a client's delete or a flush. They may also
+//! remove the keys that a node has written, if that node then installs a state or loses ops. A request that rewrites another
+//! node's string is like a client that gets a value and sets it again: `delete-wins` does not apply to the tokens that the
+//! request has copied.
 //!
-//! If a node does not name the cache, a delete at another node may win, but need not. Nothing else may then remove a token.
+//! If one node's settings lack the cache, a delete at another node may win, but need not. An installed state or lost ops then
+//! excuse no missing token.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +27,7 @@ pub enum CacheStep {
     Extend(Token),
     /// A client's delete, or a flush that has deleted the key.
     Delete,
-    /// A flush that has passed the key in an earlier op.
+    /// The last op of a flush. It does not delete the key, because an earlier op of the flush has already scanned past the key.
     LateFlush,
     Evict,
 }
@@ -34,9 +36,9 @@ pub enum CacheStep {
 #[derive(Clone, Debug)]
 pub struct CacheRequest {
     pub node: usize,
-    /// With the number of each key.
+    /// What the request does to each key, with the number of that key.
     pub steps: Vec<(usize, CacheStep)>,
-    /// The numbers of the requests that its node had.
+    /// The numbers of the requests that the node had when it ran this request.
     pub past: BTreeSet<usize>,
 }
 
@@ -58,7 +60,7 @@ pub struct CacheOracle {
 #[derive(Clone, Copy)]
 struct KeyStep<'a> {
     number: usize,
-    /// Its place in the request.
+    /// The index of this step in its request.
     place: usize,
     request: &'a CacheRequest,
     step: CacheStep,
@@ -79,8 +81,8 @@ impl KeyStep<'_> {
 }
 
 impl CacheOracle {
-    /// `kept` has the numbers of the requests that the nodes have; a crash has taken the others. In a database that is no cache, a
-    /// delete takes only what it has seen.
+    /// Checks the tokens that a node shows for one key. `kept` has the numbers of the requests that the nodes have; the other
+    /// requests were lost in a crash. Unless `is_cache` is set, a delete may remove only the writes that it has seen.
     pub fn judge(
         &mut self,
         key: usize,

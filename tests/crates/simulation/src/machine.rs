@@ -31,7 +31,7 @@ pub struct Machine {
     pub unsure: Option<Commit>,
     /// For each commit that has skipped its sync, and that no sync has followed: its time, and the volume before it.
     pub unsynced: Vec<(Micros, Volume)>,
-    /// The time of the first commit that a power cut has taken since the last start.
+    /// The time of the first commit that was lost in a power cut since the last start.
     pub lost_since: Option<Micros>,
     pub slow: bool,
     /// How far its wall clock is off.
@@ -139,7 +139,7 @@ impl Machine {
         let seed = Seed { boot, random: self.rng.u64(..) };
         // The cache hides many reads of the store, so only some processes have it.
         options.dot_cache_bytes = (seed.random % 2) << 18;
-        // Few schedules would fill the whole window.
+        // Some processes get a small window of pushes in flight, because few schedules would fill the default window.
         if seed.random.is_multiple_of(3) {
             options.max_in_flight = 3;
         }
@@ -181,7 +181,7 @@ impl Machine {
         BEGIN_MS + now / 1_000 + self.skipped_ms
     }
 
-    /// Whether the volume has an op, also after a power cut.
+    /// Whether the volume has an op, and would still have it after a power cut.
     pub fn has_synced(&self, dot: Dot) -> bool {
         self.unsynced.first().map_or(&self.volume, |(_, before)| before).has_op(dot)
     }
@@ -199,7 +199,7 @@ impl Process {
     }
 }
 
-/// Returns the options for one of so many nodes. It packs parts as early as it can.
+/// Returns the options for one node in a cluster of `nodes`. The replica packs the parts of counters as early as it can.
 pub fn replica_options(node: NodeId, nodes: usize) -> ReplicaOptions {
     let peers = peers(node, nodes).map(|peer| Some(NodeId(peer as u32))).collect();
     ReplicaOptions { min_packed_parts: 2, ..ReplicaOptions::new("simulated", node, peers) }

@@ -232,7 +232,7 @@ fn edited_list_of_nodes_keeps_all_its_urls() {
 fn replaced_and_removed_hosts_leave_all_lists_and_keep_their_ids() {
     let place = InitDirectory::with(&["--ordered", "0", "--ordered-majority", "a", "b", "c"]);
     place.edit("a/causeway.toml", "removed = []", "# mine");
-    // The form of 0.4.0, after `--add`.
+    // Gives `client.env` the form that `init --add` of 0.4.0 left, with a line of the user's own.
     place.edit(
         "client.env",
         ",https://c:8000",
@@ -248,7 +248,7 @@ fn replaced_and_removed_hosts_leave_all_lists_and_keep_their_ids() {
     assert!(place.init(&["--remove", "d"]).failed(2).contains("needs 3 hosts: use --replace"));
 
     place.init_succeeds(&["--add", "c"]);
-    // Its user has deleted the folder of a dead host.
+    // The operator has deleted the folder of a dead host.
     fs::remove_dir_all(place.path("b")).unwrap();
     place.init_succeeds(&["--remove", "b"]);
     for config in ["a", "c", "d"].map(|host| place.read(&format!("{host}/causeway.toml"))) {

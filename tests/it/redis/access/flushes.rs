@@ -80,7 +80,7 @@ async fn only_admin_deletes_a_prefix_that_covers_a_database() {
         let request = node.process.api.request(Method::DELETE, &format!("/keys?prefix={query}"));
         send(request.bearer_auth(&token.token)).await.unwrap()
     };
-    // `db1` also begins the keys of the databases 10 to 15.
+    // The prefix `db1` also matches the keys of the databases 10 to 15.
     for query in ["d", "db", "db1", "db3", "db3/", "db2/", "d&database=2", "db3/&database=3"] {
         let refusal = delete(&tokens.app, query).await;
         assert!(refusal.status == 403 && refusal.body.contains(REFUSAL), "{query}: {}", refusal.body);

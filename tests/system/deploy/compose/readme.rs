@@ -33,7 +33,7 @@ struct Clone {
 
 impl Clone {
     fn fresh() -> Self {
-        // With its default, the commands would delete the data of a user's cluster.
+        // The project name must be set: with the default name, the commands would delete the data of a user's cluster.
         setting("COMPOSE_PROJECT_NAME");
         let directory = PathBuf::from(setting("CAUSEWAY_TEST_CLONE"));
         let mut shell = Shell::start(Command::new("bash").current_dir(&directory));
@@ -66,7 +66,7 @@ async fn pasted_readme_leads_to_the_trace_of_the_partition() {
 async fn one_command_in_a_fresh_clone_starts_the_cluster() {
     let mut clone = Clone::fresh();
     let image = setting("CAUSEWAY_IMAGE");
-    // The command has to build the image.
+    // Removes the image, so that the README's command has to build it.
     drop(Command::new("docker").args(["rmi", "--force", &image]).output());
     paste_readme(&mut clone).await;
     clone.shell.paste(TUTORIAL, &["### Containers", "## Write and read"]);
@@ -101,7 +101,8 @@ async fn paste_readme(clone: &mut Clone) {
     clone.shell.paste(README, &["## Try a partition", "## Connect a Redis client"]);
     until_jaeger_shows_the_partition().await;
     clone.shell.paste(README, &["## Ids, locks and queues"]);
-    // A local database would usually give the same replies. At most one of the two nodes is the primary.
+    // A local database would usually give the same replies, so a metric must prove that the writes were ordered. At least one
+    // of the two nodes is not the primary, and has forwarded its write.
     let metrics = clone.shell.run("curl -sS 'http://127.0.0.1:800[1-2]/metrics'");
     assert!(metrics.contains("causeway_redis_ordered_batches_total{outcome=\"forwarded\"} 1"), "{metrics}");
     let ordered = containers();
@@ -124,7 +125,7 @@ async fn until_jaeger_shows_the_partition() {
         let spans = newest()?;
         let named = |name| spans.iter().filter(move |span| span["operationName"] == name);
         let has_failed = |name| named(name).any(|span| span["tags"].to_string().contains("error.type"));
-        // The README's `sleep` is a lower bound, in microseconds.
+        // A span that covers the cut lasts at least as long as the README's `sleep`. Durations are in microseconds.
         let covers_cut = |name| named(name).any(|span| span["duration"].as_u64() >= Some(3_000_000));
         let is_whole = ["replicate node1", "replicate node2"].into_iter().all(covers_cut)
             && ["push node1", "push node2"].into_iter().all(has_failed)

@@ -18,7 +18,7 @@ const LITTLE_MEMORY: (&str, &str) = ("CAUSEWAY_MEMORY_BYTES", "256Mi");
 struct CallFault(Child);
 
 impl CallFault {
-    /// Hits the thread with this name, or all threads if the name is empty.
+    /// Injects `fault` into the system calls `calls` of the named thread, or of all threads if `thread` is empty.
     async fn inject(node: &Process, thread: &str, calls: &str, fault: &str) -> Self {
         let mut strace = Command::new("strace");
         strace.args(["-q", "-o", "/dev/null", &format!("--trace={calls}"), &format!("--inject={calls}:{fault}")]);
@@ -83,7 +83,7 @@ async fn node_with_key(settings: &[(&str, &str)]) -> RedisNode {
     node
 }
 
-/// Fills one write buffer of a node with [`LITTLE_MEMORY`], but not so many that commits wait.
+/// Fills one write buffer of a node with [`LITTLE_MEMORY`]. That starts a flush, but is too little to make commits wait.
 fn cause_flush(port: u16) {
     let mut client = Client::connect(port);
     client.call("SELECT 3");
@@ -117,7 +117,7 @@ async fn hung_sync_of_a_cache_is_a_stall() {
 async fn hung_sync_of_the_identity_file_is_a_stall() {
     let node = node_with_key(&[]).await;
     let fault = CallFault::inject(&node.process, "", "fsync", HANG).await;
-    // The first collection raises the format of the directory.
+    // The first write of a collection raises the format of the directory, so the node syncs its identity file.
     let mut writer = sent(node.port, "HSET hash field value");
     expect_stall(&node, fault).await;
     assert_eq!(writer.reply(), 1);
@@ -191,7 +191,7 @@ async fn hung_sync_of_the_journal_is_a_stall() {
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let follower = (primary + 1) % 3;
     let fault = CallFault::inject(&cluster.nodes[follower], "", "fdatasync", HANG).await;
-    // This needs an entry in the journal, but no commit.
+    // The delete of a missing key makes the follower sync an entry to its journal, but commit no op.
     Client::connect(ports[primary]).call("DEL missing");
     cluster.api(primary).until_finding_at("disk-stalled", &[follower]).await;
     drop(fault);

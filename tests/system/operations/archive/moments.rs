@@ -18,7 +18,7 @@ const STEP: &str = include_str!("step.lua");
 const WRITERS: [(usize, usize); 6] = [(0, 0), (1, 0), (2, 0), (0, 2), (1, 2), (1, 1)];
 const STEPS_PER_PHASE: u64 = 40;
 
-/// The last step of each writer, and the one after which they wait.
+/// The last step that each writer has made, and the last step that the writers may make before they wait.
 #[derive(Default)]
 struct WriterSteps {
     done: [AtomicU64; WRITERS.len()],
@@ -96,7 +96,8 @@ async fn write_under_faults(cluster: &mut Cluster, ports: [u16; 3], follower: &m
     steps.settle(cluster).await;
 }
 
-/// Returns, for each op with a step, the last steps before it. A writer is missing if it has made none since the last gap.
+/// Returns, for each op that contains a writer's step, the last step of each writer before that op. A writer is missing if it
+/// has made no step since the last gap in the archive.
 fn moments(archive: &Archive, first: Dot) -> BTreeMap<Dot, BTreeMap<usize, u64>> {
     let mut moments = BTreeMap::new();
     let mut steps = BTreeMap::new();
@@ -158,7 +159,7 @@ async fn random_moments_are_those_of_an_oracle() {
     let archive = Archive::open(&follower.archive).unwrap();
     let mut moments = Vec::from_iter(moments(&archive, first));
     let all = moments.len();
-    // The first backup after a gap has the first ops of its chain.
+    // Drops the moments that can't be restored: the first backup after a gap already contains the first ops of its chain.
     moments.retain(|(dot, _)| archive.chain_to(RestorePoint::Before(*dot)).is_ok());
     assert!(all > 1_000 && moments.len() > all * 3 / 4, "{} of {all}", moments.len());
     let mut random = Random::new(Random::seed("random moments"));

@@ -36,11 +36,11 @@ fn typed(line: &str, directory: &Path, cluster: &Cluster) -> Command {
 /// A client's last change of a key.
 struct LastChange {
     value: Value,
-    /// Whether the key was flushed at the client's node when it came.
+    /// Whether the client's write found no value, because the key was flushed at the client's node.
     found_nothing: bool,
 }
 
-/// Writes and deletes random keys of one third, each at most once.
+/// Writes and deletes random keys whose number modulo 3 is `third`. Picks each key at most once.
 fn change_keys(port: u16, third: usize, running: &Weak<()>) -> BTreeMap<String, LastChange> {
     let mut client = Client::connect(port);
     let mut random = Random::new(third as u64);

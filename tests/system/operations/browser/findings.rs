@@ -1,4 +1,4 @@
-//! The page begins with the node's findings, and calls only that a conflict which needs a choice.
+//! The page begins with the node's findings. It shows concurrent values as a conflict only if a user must choose between them.
 
 use causeway_testkit::Cluster;
 use causeway_testkit::redis::caches::CACHE;
@@ -102,7 +102,7 @@ async fn caches_and_equal_values_are_no_conflicts() {
     cluster.cut_all();
     for node in [0, 2] {
         let mut client = Client::connect(ports[node]);
-        // More than one request for conflicts reads.
+        // These keys with equal values are more than the node reads for one request for conflicts.
         client.call_in_batches("MSET", (0..1_500).map(|number| format!("equal{number} 1")));
         client.call(&format!("SET user:a same; SET user:b of{node}; SELECT 1; SET page of{node}"));
     }

@@ -33,7 +33,7 @@ async fn settling_keeps_bytes_and_their_expiry() {
     let counter = browser.until(".card", "42 (sum of a counter)").await;
     assert!(counter.contains("Settling replaces the counter."), "{counter}");
     browser.click(".option label", BYTES_SHOWN).await;
-    // The form follows a renewal that comes after the choice.
+    // If the expiry is renewed after the user has chosen a value, the form keeps the choice and shows the new expiry.
     cluster.api(1).write(json!({ "touch": ["avatar"], "ttl": TTL })).await;
     browser.until(".option:has(:checked)", TIME_LEFT).await;
     browser.pictures("values").await;

@@ -106,7 +106,7 @@ async fn removal_that_is_undone_loses_no_acknowledged_write() {
     assert_eq!(bed.client(2).call("GET id"), json!(null));
     bed.kill(&[0, 2]);
 
-    // The operator means to replace node 0.
+    // The operator means to replace node 0, but names node 2 as removed by mistake.
     configure(&mut bed, &[0, 1, 3], &[2]);
     bed.run(&[1, 3]).await;
     bed.node(1).until_logged("most nodes name node 2 as removed").await;

@@ -21,7 +21,7 @@ use crate::session::dot;
 pub(super) struct Submission {
     pub(super) entries: Vec<(Key, Change)>,
     pub(super) replaces: Replaces,
-    /// For each key, by its number. The answers to adds and touches are not filled in yet.
+    /// The request for each key, with the number of that key. The answers to adds and touches are not filled in yet.
     pub(super) requests: Vec<(usize, KeyRequest)>,
 }
 
@@ -43,7 +43,8 @@ impl SmallCluster {
             self.finish_deferred(node)?;
             self.commit(node)?;
         }
-        // Such a write may be deferred, too. No other op must overtake it, because the oracle needs to know its past.
+        // The replica may defer a write with a context behind its other deferred work, so that work is finished first. No other
+        // op may overtake the write, because the oracle must know which ops precede it.
         if let KeyCall::Put { has_context: true, .. } | KeyCall::Delete { has_context: true, .. } = call {
             self.finish_deferred(node)?;
         }
@@ -101,7 +102,7 @@ impl SmallCluster {
         Ok(submission)
     }
 
-    /// A client whose context the node does not include writes without one.
+    /// Prepares a write over HTTP. If the node lacks ops of the client's context, the client writes without a context.
     fn on_http(
         &mut self,
         node: usize,
@@ -133,7 +134,7 @@ impl SmallCluster {
         if append.is_some() && !is_old {
             rare_paths::count_last_op(&mut self.record.coverage, &self.nodes[node].staged);
         }
-        // A client of HTTP gets its results with the commit.
+        // The results of an HTTP touch or add come only with the commit, so the node commits these requests at once.
         let has_results = matches!(requests[..], [(_, KeyRequest::Touch { .. } | KeyRequest::Add { .. })]);
         let answers = if has_results || is_old { self.make_durable(node) } else { Vec::new() };
         if let Some(old_write) = old_write.filter(|_| append.is_some()) {

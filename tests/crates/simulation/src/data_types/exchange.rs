@@ -64,7 +64,8 @@ impl SmallCluster {
         Ok(())
     }
 
-    /// Gives a node an input that may let it stage ops of its peers, or make ops for a cache. Its appends tell which ops it then holds.
+    /// Gives a node an input that may let it stage ops of its peers, or make clean-up ops for a cache. Records the ops that the
+    /// replica appends as held by the node.
     pub(super) fn receive(&mut self, node: usize, input: Input) -> Judgement {
         let receiver = &mut self.nodes[node];
         let held = receiver.held;
@@ -74,7 +75,7 @@ impl SmallCluster {
         let mut ops: OpMask = 0;
         for append in &receiver.staged[staged..] {
             let past = held | ops;
-            // An earlier op with this dot was lost in a restart.
+            // Searches from the end: any earlier op with the same dot was lost in a restart.
             let number = self.ops.iter().rposition(|(op, _)| op.dot == append.op.dot);
             ops |= 1 << number.unwrap_or(self.ops.len());
             if number.is_none() {
@@ -101,7 +102,7 @@ impl SmallCluster {
         (1..self.nodes.len()).try_for_each(|node| self.deliver(node, 0, None))?;
         (1..self.nodes.len()).try_for_each(|node| self.deliver(0, node, None))?;
         if self.ops.len() > known {
-            // The deliveries have caused clean-ups.
+            // The deliveries have caused clean-up ops, which must reach all nodes, too.
             return self.deliver_everywhere();
         }
         assert!(self.nodes.iter().all(|node| node.durable == self.nodes[0].durable), "a node has not staged all ops");
@@ -118,7 +119,8 @@ impl SmallCluster {
         for _ in 0..2 {
             let Some((order, waits @ true)) = &mut self.nodes[node].pushes[link.0] else { return };
             *waits = false;
-            // The replica would pause after a push that carried none of its ops. For it, they are still under way.
+            // The push carries no ops, and the replica would pause the link if it knew that. So the answer reports the ordered
+            // ops as carried, and the replica takes them for still in flight.
             let carried = order.ops.iter().map(|range| range.origin.dot(range.last)).collect();
             let push = Push { echo: None, ..order.push.clone() };
             let answer = match self.nodes[peer].feed(Input::Push { request: RequestId(0), push }, self.time).pop() {
@@ -196,7 +198,7 @@ impl SmallCluster {
         self.nodes[to].incoming = Some((builder, sender.durable));
     }
 
-    /// Installs the state that a node has merged; if it has none, that of its neighbour.
+    /// Installs the state that a node has merged. If the node has merged none, it first gets the state of the next node.
     pub(super) fn install(&mut self, node: usize) -> Judgement {
         if self.nodes[node].incoming.is_none() {
             self.begin_transfer((node + 1) % self.nodes.len(), node);

@@ -15,10 +15,10 @@ use crate::volume::{Commit, StateBuilder, Volume};
 pub(super) struct SimulatedMember {
     pub(super) replica: Replica,
     pub(super) volume: Volume,
-    /// The ops on the volume, and those together with the staged ones.
+    /// `durable` has the ops on the volume. `held` has the durable and the staged ops.
     pub(super) durable: OpMask,
     pub(super) held: OpMask,
-    /// The ops that it has accepted since its start.
+    /// The ops of the writes that this node has accepted since its start.
     pub(super) own: OpMask,
     pub(super) staged: Vec<Append>,
     running: Option<RunningCommit>,
@@ -90,18 +90,18 @@ impl SimulatedMember {
         self.feed(Input::Tick, time);
     }
 
-    /// Returns what its clocks show at the true time.
+    /// Returns what the node's clocks show when the true time is `time`.
     pub(super) fn now(&self, time: Millis) -> Now {
         Now { mono: MonoMs(time - self.started), wall: WallMs(time.saturating_add_signed(self.skew_ms)) }
     }
 
-    /// Passes on its records, staged ones included, and its cluster time.
+    /// Calls `read` with the node's records, staged ones included, and with the node's cluster time.
     pub(super) fn with_staged<T>(&mut self, time: Millis, read: impl FnOnce(&dyn KeyStates, WallMs) -> T) -> T {
         let staged = self.replica.staged_state(self.now(time));
         read(&staged.over(&self.volume), staged.cluster_time)
     }
 
-    /// Passes on the keyspace of its next transaction.
+    /// Calls `run` with the keyspace that the node's next transaction would see.
     pub(super) fn transact<T>(&mut self, time: Millis, run: impl FnOnce(Keyspace<'_>) -> T) -> T {
         let staged = self.replica.staged_state(self.now(time));
         run(Keyspace::new(&staged.over(&self.volume), LIMITS, staged.cluster_time).for_op(staged.op()))
@@ -125,7 +125,7 @@ impl SimulatedMember {
         others
     }
 
-    /// Begins a commit of all staged ops. It takes the place of one that has begun before.
+    /// Begins a commit of all staged ops. The new commit replaces any unfinished one.
     pub(super) fn begin_commit(&mut self) {
         self.running = (!self.staged.is_empty()).then(|| RunningCommit {
             checkpoint: self.replica.checkpoint(),

@@ -221,7 +221,7 @@ impl SmallCluster {
         })
     }
 
-    /// Heals everything, deletes what has no end, and lets one node remove the rest.
+    /// Heals everything, deletes the keys without an expiry, and lets one node remove the rest once it has expired.
     fn finish(&mut self) -> Judgement {
         self.say(|| "--- everything is healed".to_owned());
         for node in &mut self.nodes {

@@ -17,20 +17,21 @@ use crate::schedule::{CacheNodes, other_than, pick};
 const MINUTE: Millis = 60_000;
 const DAY: Millis = 24 * 60 * MINUTE;
 
-/// Each increment has one of the bits below this one, and written numbers have only higher bits.
+/// Each increment is a different power of two below this bit, and numbers that clients set use only the bits from this one up.
+/// So a sum shows which writes it includes.
 const BASE_BIT: u32 = 48;
 
 /// Errors of wall clocks: within the minute in which clocks agree, just beyond it, and far beyond it.
 const SKEWS_MS: [i64; 6] = [0, 700, 9_000, 45_000, 90_000, 86_400_000];
 
-/// Most are so small that ordinary requests exceed them.
+/// The choices for `Layout::size_limit`. Most are so small that ordinary requests exceed them.
 const SIZE_LIMITS: [usize; 6] = [1, 2, 1, 2, 3, 10_000];
 
 #[derive(Clone, Debug)]
 pub struct TypesScenario {
     pub seed: u64,
     pub layout: Layout,
-    /// Each move, after the milliseconds that pass before it.
+    /// Each move, with the milliseconds that pass before it.
     pub moves: Vec<(Millis, Move)>,
 }
 
@@ -53,13 +54,13 @@ impl Default for Layout {
     }
 }
 
-/// Which forms the nodes write.
+/// Which release's forms of ops the nodes write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forms {
     New,
-    /// Those of an earlier release, until each node is upgraded.
+    /// The forms of an earlier release, until each node is upgraded.
     OldAtFirst(Release),
-    /// Those of an earlier release, and the oracle does not know. It must find their faults.
+    /// The forms of an earlier release, which the oracle takes for the current one. The oracle must then find that release's bugs.
     OldInSecret(Release),
 }
 
@@ -118,11 +119,11 @@ struct ScenarioGenerator {
     types: Types,
     usages: Vec<KeyUsage>,
     names: usize,
-    /// All durations are multiples of this. If it is large, ends and writes often have the same time.
+    /// All durations are multiples of this unit. With a large unit, expiries and writes often have the same time.
     unit: Millis,
     has_ends: bool,
     has_http: bool,
-    /// Whether increments may be zero. Each size limit occurs with them.
+    /// Whether increments may be zero. This is set for some scenarios of each size limit.
     has_zeros: bool,
     has_wrong_clocks: bool,
     has_restores: bool,
@@ -147,7 +148,7 @@ pub fn generate(seed: u64) -> TypesScenario {
     scenario
 }
 
-/// Restarts a node after most of its requests. Its numbers then have many parts, as in an old cluster.
+/// Restarts a node after most of its requests. Counters and scores then have many parts, as in an old cluster.
 fn add_restarts(scenario: &mut TypesScenario) {
     let mut rng = Rng::with_seed(scenario.seed);
     for (pause, next) in std::mem::take(&mut scenario.moves) {
@@ -223,7 +224,7 @@ impl ScenarioGenerator {
             }
             Types::Ranked => &[SortedSet, SortedSet, List, List, All],
             Types::Bulk => &[HashOfCounters, HashOfCounters, Set, SortedSet, List, List, List, List, All],
-            // All keys have one usage, so that commands fit the copies.
+            // All keys have the same usage, so that the commands for a key still fit its type after a copy from another key.
             Types::Copied => &[*pick(&mut rng, &[Counter, HashOfCounters, Set, SortedSet, List, List, All])],
         };
         Self {
@@ -248,7 +249,8 @@ impl ScenarioGenerator {
         }
     }
 
-    /// Mostly, release 0.2.0 stored its data without conflicts, so that the five rules hold on top of it.
+    /// Adds moves under the earlier release, and then upgrades each node. In three of four scenarios, all ops are delivered
+    /// after each move. The old data then has no conflicts, so that the rules of the data types hold for later writes.
     fn old_phase(&mut self, moves: &mut Vec<(Millis, Move)>) {
         let is_orderly = self.rng.u8(0..4) > 0;
         for _ in 0..self.rng.usize(2..8) {
@@ -306,7 +308,8 @@ impl ScenarioGenerator {
         }
     }
 
-    /// The oracle can't tell whether an increment of zero counts, so it must be certain that it does.
+    /// Decides whether the next increment is zero. The oracle can't tell from a sum whether a zero was counted, so zeros occur
+    /// only in scenarios where they always count: without expiries, HTTP and release 0.3.0.
     fn adds_zero(&mut self) -> bool {
         let is_certain = !self.has_ends && !self.has_http && self.layout.forms.first_release() != Release::V0_3;
         self.has_zeros && is_certain && self.rng.u8(0..8) == 0

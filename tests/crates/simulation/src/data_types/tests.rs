@@ -77,7 +77,7 @@ fn delete_of_several_lists_keeps_a_concurrent_push() {
         transaction(A, &[(0, Read), (0, Del), (1, Read), (1, Del)]),
     ];
     assert_passes(&moves);
-    // The oracle excuses a clearing only if it knows of it.
+    // Release 0.3.0 loses the concurrent push. The oracle must report that loss if it is not told that the release is old.
     assert_eq!(broken_property(Forms::OldInSecret(Release::V0_3), &moves), Some("nothing-lost"));
 }
 
@@ -118,7 +118,7 @@ fn last_pop_after_a_large_delete_keeps_a_concurrent_push() {
     assert_passes(&moves);
 }
 
-/// A copy keeps its positions, so those of one op must differ even between lists.
+/// A copy of a list keeps the positions of its elements. So the positions that one op creates must differ even between lists.
 #[test]
 fn copied_element_does_not_hide_another_of_the_same_op() {
     let moves = [

@@ -1,7 +1,7 @@
 //! Schedules with caches: plain ones in which half of the keys belong to a cache database, and machines lose their power.
 //!
-//! A machine that loses its power keeps any first part of its unsynced commits. The clients' deletes stand for evictions. A node
-//! cleans up its values that come back from a peer.
+//! A machine that loses its power keeps a random prefix of its unsynced commits. The clients' deletes stand for evictions. If a
+//! node's lost values come back from a peer, the node deletes them with a clean-up op.
 
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::{CacheDatabases, CacheSettings};
@@ -34,7 +34,8 @@ pub fn generate_with_caches(seed: u64) -> Schedule {
     let (mut schedule, mut rng) = (generate(seed), Rng::with_seed(seed ^ 0x0063_6163_6865));
     let Schedule { settings, steps, end, .. } = &mut schedule;
     settings.caches = if seed % 8 == 7 { CacheNodes::AllButFirst } else { CacheNodes::All };
-    // Only a power cut may take ops from a volume, so that the oracle needs no excuse for a peer's word.
+    // Drops the faults that replace a volume. Then only a power cut loses ops, and the checks can demand that a node keeps each
+    // op that it has confirmed to a peer.
     steps.retain(|step| !matches!(&step.action, Action::Fault(fault) if replaces_a_volume(fault)));
     for _ in 0..rng.usize(3..12) {
         let at = rng.u64(SECOND / 5..*end);

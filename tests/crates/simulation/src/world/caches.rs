@@ -1,7 +1,7 @@
 //! Commits that skip their sync, the syncs that follow, and power cuts.
 //!
-//! The checker takes a power cut for a restore from an older copy. What such a copy must have is judged here: the volume that a
-//! power cut would leave has every write that waited for the disk, and every op that a peer counts on.
+//! The checker treats a power cut as a restore from an older copy. This module checks the content of that copy: the volume that
+//! a power cut would leave has every write that waited for the disk, and every op that a peer counts on.
 
 use causeway_checker::history::{self, Call, Event, Outcome, Replaces, Volume as VolumeOf};
 use causeway_protocol::replica::{AcceptedWrite, Append, Effect, Input, SyncedOps};
@@ -12,7 +12,7 @@ use crate::machine::Machine;
 use crate::schedule::{CACHES, CacheNodes};
 use crate::session::Request;
 
-/// As in a node.
+/// The interval at which a real node syncs its cache writes.
 pub(super) const SYNC_INTERVAL: Micros = 500_000;
 
 impl World {
@@ -32,7 +32,8 @@ impl World {
         self.feed(machine, Input::Synced(synced));
     }
 
-    /// A hole in the log loses all later commits, so it is enough to choose the first lost one.
+    /// Kills the process, and drops the unsynced commits from a random one on. A hole in the log loses all later commits, so no
+    /// other pattern of loss can occur.
     pub(super) fn cut_power(&mut self, machine: usize) {
         self.kill(machine, "crash");
         let Machine { volume, unsynced, rng, lost_since, .. } = &mut self.machines[machine];
@@ -50,7 +51,7 @@ impl World {
         lost_since.take().map_or(volume, |taken| VolumeOf::Copy { taken })
     }
 
-    /// A write without a context or a name stands for one over the Redis protocol.
+    /// Whether a write may skip its sync. A write without a context or an idempotency key stands for one over the Redis protocol.
     pub(super) fn may_skip_sync(&self, request: usize) -> bool {
         let Request { step, context, .. } = &self.requests[request];
         self.settings.caches != CacheNodes::None && context.is_none() && !self.sessions[step.session].names_writes
@@ -95,7 +96,8 @@ impl World {
         }
     }
 
-    /// Acknowledgements, drains and trims rely on the views of the links.
+    /// Asserts that a node counts an op as held by a peer only if the peer has synced it. Acknowledgements, drains and trims
+    /// rely on that.
     pub(super) fn check_links(&self, machine: usize) {
         let Some(process) = &self.machines[machine].process else { return };
         for link in process.replica.view().links {

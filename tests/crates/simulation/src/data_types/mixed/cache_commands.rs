@@ -18,7 +18,7 @@ pub(super) const KEYS: [&str; 4] = ["db1/string", "db1/counter", "db1/hash", "lo
 pub(super) const COUNTER: usize = 1;
 pub(super) const HASH: usize = 2;
 pub(super) const CACHED_KEYS: usize = 3;
-/// A counter has a bit for each token.
+/// Each token takes one bit of a counter, which limits the number of tokens.
 pub(super) const MAX_TOKENS: Token = 62;
 
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,8 @@ pub(super) enum CacheCommand {
     IncrementField,
     Delete(usize),
     Evict(usize),
-    /// The last op of a flush. If its earlier ops have passed a key, the op has no other command.
+    /// The last op of a flush. It spares the given key, which earlier ops of the flush have already scanned past. With a key,
+    /// the flush is the only command of its op.
     Flush(Option<usize>),
 }
 
@@ -50,7 +51,7 @@ pub(super) fn any_commands(rng: &mut Rng, hot_key: usize) -> Vec<CacheCommand> {
     commands
 }
 
-/// Returns what the oracle must know of the command. A string has a byte for each token.
+/// Runs a command, and returns its effect on each key for the oracle. A string stores each token as one byte.
 pub(super) fn execute(
     keys: &mut Keyspace<'_>,
     command: CacheCommand,
@@ -80,7 +81,7 @@ pub(super) fn execute(
             keys.set_cause(Some(KeyCause::Append));
             keys.update(KEYS[key], old.as_ref(), &bytes)?;
             keys.set_cause(None);
-            // It replaces the concurrent strings, too.
+            // `APPEND` also replaces the concurrent strings, so the oracle counts it as an overwrite.
             (key, CacheStep::Overwrite(token))
         }
         CacheCommand::Delete(key) => keys.invalidate(KEYS[key]).map(|_| (key, CacheStep::Delete))?,

@@ -24,8 +24,8 @@ use super::{Judgement, SmallCluster, violation_of};
 use crate::recorder::Record;
 use crate::schedule::CacheNodes;
 
-/// How often the nodes may have to meet until none has a search left. A search takes two rounds, and a node may repeat it when
-/// the first clean-up of a peer makes that peer's report void.
+/// The most rounds of exchanges that the nodes may need to finish their searches for suspect cache values. A search takes two
+/// rounds. A node may have to search again when the first clean-up op of a peer voids that peer's report of its caches.
 const LAST_ROUNDS: usize = 16;
 
 /// The situations that must occur in scenarios with a cache.
@@ -42,7 +42,7 @@ pub const CACHE_SITUATIONS: &[&str] = &[
 pub const SITUATIONS: &[&str] =
     &["all unsynced commits lost", "spent tombstone removed", "states with conflicts merged", "double pop"];
 
-/// `only` has the indices of the moves to make.
+/// Plays a scenario until its first violation. `only` has the indices of the moves to play; without it, all are played.
 pub fn play(scenario: &MixedScenario, only: Option<&[usize]>, traced: bool) -> (Record, Report) {
     let mut run = MixedRun::new(scenario, traced);
     let violation = violation_of(|| run.play(scenario, only));
@@ -110,7 +110,8 @@ impl MixedRun {
             }
             MixedMove::Search(node) => self.search(node),
             MixedMove::Wipe(node) => {
-                // A later move may still restore the copy, and bring back ops that no other node has.
+                // A wipe restores an empty volume. The real copy is kept: a later move may restore it, and bring back ops that
+                // no other node has.
                 let copy = std::mem::take(&mut self.cluster.nodes[node].copy);
                 self.make_in_cluster(&Move::Restore(node))?;
                 self.cluster.nodes[node].copy = copy;
@@ -235,7 +236,7 @@ impl MixedRun {
         for _ in 0..LAST_ROUNDS {
             self.cluster.deliver_everywhere()?;
             self.hear_everywhere()?;
-            // In a disputed cache, suspects stay due.
+            // If the nodes disagree about the cache, they never clean up their suspect values, so the run does not wait for that.
             let is_clean = |node: usize| self.cluster.nodes[node].replica.view().suspects.is_empty();
             let may_rest =
                 self.searches.is_empty() && (self.oracle.disputing_node.is_some() || nodes.clone().all(is_clean));

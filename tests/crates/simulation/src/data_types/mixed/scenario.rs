@@ -11,9 +11,10 @@ use crate::schedule::{CacheNodes, pick};
 pub struct MixedScenario {
     pub(super) seed: u64,
     pub(super) layout: Layout,
-    /// Whether the keys of the data types are in a database that only some nodes call a cache. All their rules must hold there.
+    /// Whether the keys of the data types are in a database that only some nodes call a cache. All rules of the data types must
+    /// still hold there.
     pub(super) has_types_in_disputed_cache: bool,
-    /// Each move, after the milliseconds that pass before it.
+    /// Each move, with the milliseconds that pass before it.
     pub(super) moves: Vec<(Millis, MixedMove)>,
 }
 
@@ -23,7 +24,7 @@ impl MixedScenario {
     }
 }
 
-/// Numbers are nodes.
+/// A move of a mixed scenario. Each `usize` is the index of a node.
 #[derive(Clone, Debug)]
 pub(super) enum MixedMove {
     Cluster(Move),
@@ -34,10 +35,10 @@ pub(super) enum MixedMove {
     },
     /// Two nodes exchange their ops and statements. Each then does its background work.
     Meet(usize, usize),
-    /// Ends the node's search for suspects, or else begins one.
+    /// Ends the node's search for suspect cache values, or begins a search if none is running.
     Search(usize),
     Wipe(usize),
-    /// Takes the commits that the node has not synced.
+    /// The node loses the commits that it has not synced.
     PowerCut(usize),
 }
 
@@ -90,7 +91,7 @@ pub fn generate_invalidations(seed: u64) -> MixedScenario {
 
 struct Mixer {
     features: Features,
-    /// The key of half of the commands for the cache.
+    /// The key that half of the cache commands use.
     hot_key: usize,
     rng: Rng,
 }
@@ -131,7 +132,7 @@ impl Mixer {
         }
     }
 
-    /// Returns a move that follows this one at once.
+    /// May return an extra move, which follows `next` without a pause.
     fn sequel(&mut self, next: &Move) -> Option<MixedMove> {
         match *next {
             Move::Remove { node, .. } | Move::ReadContext(node) => Some(MixedMove::Search(node)),

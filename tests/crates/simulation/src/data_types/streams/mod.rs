@@ -76,7 +76,7 @@ impl StreamCluster {
     }
 
     fn make(&mut self, next: &Move) -> Judgement {
-        // The oracle must see the state from which a node removes.
+        // The ops of the peers are delivered before the move, so that the oracle sees the state from which the node removes.
         if let Move::Remove { node, away, .. } = *next {
             for peer in (0..self.judged.len()).filter(|peer| *peer != node && Some(*peer) != away) {
                 self.cluster.commit(peer)?;
@@ -92,7 +92,7 @@ impl StreamCluster {
                 let execution = self.execution(node, number);
                 self.judge(node, |oracle, read| oracle.remove_expired(execution, read))?;
             }
-            // A state without new ops rewrites the records, too.
+            // An installed state rewrites the records even if it has no new ops, so the oracle must judge the node again.
             Move::Install(node) => self.judged[node] = None,
             _ => {}
         }
@@ -137,7 +137,7 @@ impl StreamCluster {
         }
     }
 
-    /// Describes a node's last request. If that has an op, it has this number.
+    /// Describes a node's last request for the oracle. `number` is the number of the request's op, if the request has made one.
     fn execution(&mut self, node: usize, number: usize) -> StreamExecution {
         let member = &mut self.cluster.nodes[node];
         let op = self.cluster.ops.get(number).map(|(op, _)| OpIdentity { number, dot: dot(op.dot), hlc: op.hlc.0 });
@@ -178,7 +178,8 @@ mod tests {
     use super::*;
     use crate::data_types::scenario::{Forms, Layout};
 
-    /// A `SETID` wins against the read of a concurrently created group. That lasts although its own creation is destroyed.
+    /// Two nodes create the same group concurrently. A `SETID` at one node wins against a read at the other. The `SETID` stays
+    /// in effect although a third node destroys the group on which it ran.
     #[test]
     fn empty_read_may_merge_groups_of_which_one_was_moved() {
         let request = |node, commands: &[_]| StreamMove::Request { node, commands: commands.to_vec(), commits: true };
