@@ -119,7 +119,7 @@ impl SmallCluster {
         for _ in 0..2 {
             let Some((order, waits @ true)) = &mut self.nodes[node].pushes[link.0] else { return };
             *waits = false;
-            // The push carries no ops, and the replica would pause the link if it knew that. So the answer reports the ordered
+            // The push carries no ops, and the replica would pause the link if it knew that. So the answer reports the requested
             // ops as carried, and the replica takes them for still in flight.
             let carried = order.ops.iter().map(|range| range.origin.dot(range.last)).collect();
             let push = Push { echo: None, ..order.push.clone() };
