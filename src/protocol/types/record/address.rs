@@ -59,7 +59,7 @@ impl Name {
         Some((score, Self(CompactBytes::concat([&[tag(CollectionType::SortedSet)], member]))))
     }
 
-    /// Returns the score, if it has one, and the name in the [bytes](Self::as_bytes) of an address.
+    /// Splits the [bytes](Self::as_bytes) of an address into its score and its name. Only an address in the score index has a score.
     #[inline]
     pub(crate) fn split(address: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
         match address.split_first()? {
@@ -130,8 +130,8 @@ pub struct NameRange {
     pub is_reverse: bool,
     /// Whether the reader needs the records that have only tombstones. If not, a store may leave them out.
     pub has_tombstones: bool,
-    /// When the life began that the reader shows, if the key also has earlier ones. A store may leave out the records that this
-    /// [hides](Self::hides).
+    /// The beginning of the life that the reader shows, if the key also has earlier lives. A store may then leave out the records
+    /// that the range [hides](Self::hides).
     pub life: Option<WallMs>,
 }
 
@@ -178,21 +178,22 @@ impl NameRange {
         self.tag() == Some(BY_SCORE)
     }
 
-    /// Whether the range is a part of a list, a stream or a score index.
+    /// Whether the range lies within a list, a stream or a score index.
     pub fn is_ranked(&self) -> bool {
         self.is_by_score()
             || CollectionType::ALL.into_iter().any(|kind| kind.has_positions() && self.tag() == Some(tag(kind)))
     }
 
-    /// Whether the range is a whole list or a whole score index, so that a read begins at one of its ends.
+    /// Whether the range is a whole list, stream or score index, so that a read begins at one of its ends.
     pub(crate) fn is_from_an_end(&self) -> bool {
         let is_tag = |name: &Name| name.0.len() == 1;
         let bounds = (&self.start, &self.end);
         self.is_ranked() && matches!(bounds, (Bound::Included(from), Bound::Excluded(to)) if is_tag(from) && is_tag(to))
     }
 
-    /// Returns the part of a whole range whose names begin with `start` or later, and before `end`. The second result is
-    /// `false` if a bound is too long for an address. Then the range also has the neighbours that share its beginning.
+    /// Narrows the range of a whole collection or score index to the names from `start` up to, but excluding, `end`. Also returns
+    /// whether the new range is exact. It is not if a bound is too long for an address: the range then includes all names that
+    /// share the shortened bound as their prefix.
     pub(crate) fn between(self, start: &[u8], end: Option<&[u8]>) -> (Self, bool) {
         let tag = self.tag().unwrap_or(0);
         let short = Name::SHORT_BYTES + usize::from(self.is_by_score()) * Score::BYTES;
@@ -214,10 +215,10 @@ impl NameRange {
         if self.is_reverse { name > other } else { name < other }
     }
 
-    /// Returns the elements whose names begin with `prefix`. Of a long prefix, only the start counts.
+    /// Returns the elements whose names begin with `prefix`. Only the first [`Name::SHORT_BYTES`] bytes of the prefix count.
     pub fn with_prefix(kind: CollectionType, prefix: &[u8]) -> Self {
         let start = Name::new(kind, &prefix[..prefix.len().min(Name::SHORT_BYTES)]);
-        // The first byte is never the greatest.
+        // The end is the prefix with its last byte below 0xff incremented. There always is one, because the type's tag is below 0xff.
         let last = start.0.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
         let mut end = start.0[..=last].to_vec();
         end[last] += 1;
@@ -236,7 +237,7 @@ impl NameRange {
         }
     }
 
-    /// Returns the part of the range that is within these bounds, too.
+    /// Returns the intersection of the range with these bounds.
     pub(crate) fn clipped(mut self, start: Bound<Name>, end: Bound<Name>) -> Self {
         if let Bound::Included(name) | Bound::Excluded(name) = &start
             && (self.start.as_ref(), Bound::Unbounded).contains(name)
@@ -251,7 +252,7 @@ impl NameRange {
         self
     }
 
-    /// Returns the parts of the range below and above another. Leaves out a part that is empty.
+    /// Returns the subranges below and above `other`. Leaves out a subrange that is empty.
     pub(crate) fn without(self, other: &Self) -> impl Iterator<Item = Self> + use<> {
         let outside = |bound: &Bound<Name>| match bound {
             Bound::Included(name) => Some(Bound::Excluded(name.clone())),
@@ -260,7 +261,7 @@ impl NameRange {
         };
         let below = outside(&other.start).map(|end| self.clone().clipped(Bound::Unbounded, end));
         let above = outside(&other.end).map(|start| self.clipped(start, Bound::Unbounded));
-        below.into_iter().chain(above).filter(|part| !part.is_empty())
+        below.into_iter().chain(above).filter(|range| !range.is_empty())
     }
 
     fn is_empty(&self) -> bool {

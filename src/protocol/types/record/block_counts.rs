@@ -184,14 +184,14 @@ impl BlockCounts {
         self.counts[block] = count.unwrap_or(UNKNOWN);
     }
 
-    /// Cuts a block at ascending fences. If its count is unknown, so is that of its last part.
+    /// Cuts a block at ascending fences. If the block's count is unknown, the count of the last new block is unknown, too.
     pub fn split(&mut self, block: usize, cuts: &[BlockCut]) {
         let Some(last) = cuts.last() else { return };
         debug_assert!(cuts.is_sorted_by_key(|cut| &cut.fence) && self.block_of(&last.fence) == block);
         self.set(block, self.count(block).and_then(|count| count.checked_sub(last.before)));
         let mut earlier = 0;
-        let parts = cuts.iter().map(|cut| cut.before - std::mem::replace(&mut earlier, cut.before));
-        self.counts.splice(block..block, parts);
+        let counts = cuts.iter().map(|cut| cut.before - std::mem::replace(&mut earlier, cut.before));
+        self.counts.splice(block..block, counts);
         self.total += last.before;
         Arc::make_mut(&mut self.fences).replace(block..block, cuts);
     }

@@ -59,7 +59,7 @@ impl RemovalMask {
         } else {
             Siblings::new(unpacked.iter().filter(stays).cloned().collect())
         };
-        // The score index lists only members.
+        // The score index lists only members that have a value, so an index record with only tombstones disappears.
         if name.is_by_score() && !left.has_value() { Siblings::default() } else { left }
     }
 }

@@ -1,4 +1,4 @@
-//! Bytes that need no allocation if they are few, as most names, positions and scores are.
+//! A byte string that is stored inline, without an allocation, if it is short. Most names, positions and scores are.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -6,30 +6,30 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// With so many, the type takes four words.
+/// The maximum length of inline bytes. With their length and the enum's tag, they fill four 64-bit words.
 const INLINE_BYTES: usize = 23;
 
 /// Immutable bytes. Cheap to clone.
 #[derive(Clone)]
 pub struct CompactBytes(BytesPlace);
 
-/// The tag takes a whole word, because moves of unaligned fields stall the processor.
+/// Where the bytes are stored. The enum's tag takes a whole word, because moves of unaligned fields stall the processor.
 #[derive(Clone)]
 #[repr(u64)]
 enum BytesPlace {
-    /// The bytes, filled up with zeros, and then their number. These arrays have the order of the bytes.
+    /// The bytes, padded with zeros, and their length in the last byte. Two arrays compare as their byte strings do.
     Inline([u8; INLINE_BYTES + 1]),
     Shared(Arc<[u8]>),
 }
 
 impl CompactBytes {
     #[inline]
-    pub(crate) fn concat<const N: usize>(parts: [&[u8]; N]) -> Self {
-        let length: usize = parts.iter().map(|part| part.len()).sum();
+    pub(crate) fn concat<const N: usize>(pieces: [&[u8]; N]) -> Self {
+        let length: usize = pieces.iter().map(|piece| piece.len()).sum();
         let copy_to = |mut rest: &mut [u8]| {
-            for part in parts {
-                rest[..part.len()].copy_from_slice(part);
-                rest = &mut rest[part.len()..];
+            for piece in pieces {
+                rest[..piece.len()].copy_from_slice(piece);
+                rest = &mut rest[piece.len()..];
             }
         };
         if length > INLINE_BYTES {
@@ -96,7 +96,7 @@ impl From<CompactBytes> for Arc<[u8]> {
 impl Ord for CompactBytes {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        // Two numbers compare without a call of `memcmp`.
+        // Compare each inline array as a pair of big-endian integers, which avoids a call of `memcmp`.
         let numbers = |inline: &[u8; INLINE_BYTES + 1]| {
             (
                 inline.first_chunk().copied().map(u128::from_be_bytes),

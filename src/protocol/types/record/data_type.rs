@@ -7,7 +7,7 @@ pub enum DataType {
     Collection(CollectionType),
 }
 
-/// Formats store the numbers.
+/// The type of a collection. The discriminants are stored and sent, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CollectionType {
     Hash = 1,

@@ -40,8 +40,8 @@ pub struct Entry {
     pub invalidation: Option<Invalidation>,
 }
 
-/// Marks a client's delete in a cache. The entry is applied like any other, but it asks each node to delete what that node had and
-/// the client's node had not seen. Ops store these numbers.
+/// Marks a client's delete in a cache. The entry is applied like any other, but it also asks each node to delete the values that
+/// this node holds and the client's node had not seen. Ops store the discriminants, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invalidation {
     /// Invalidates the entry's key.
@@ -62,7 +62,7 @@ pub struct BulkRemoval {
     pub kind: CollectionType,
     /// The ops that the writer had seen. The removal's op depends on all of them.
     pub seen: SeenOps,
-    /// The part of a list or a stream that a trim keeps.
+    /// The range of a list or a stream that a trim keeps.
     pub spared: Option<RangeInclusive<Name>>,
     /// Whether the removal left no record of this type at the writer's node, except tombstones of the elements that the entry
     /// names. A node whose key has no sibling beyond `seen` then need not look for surviving elements.
@@ -79,8 +79,8 @@ pub struct ElementEntry {
     pub cause: Option<Cause>,
 }
 
-/// The kind of command that changed an element, where its effect does not tell. It names keyspace notifications, and lets
-/// a node notice double pops. Applying an entry does not depend on it.
+/// The kind of command that changed an element, if the change itself does not reveal that. A node uses the cause to name keyspace
+/// notifications, and to notice double pops. Applying an entry does not depend on the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     Push(End),
@@ -88,11 +88,13 @@ pub enum Cause {
     Trim,
 }
 
-/// The command that changed a key, where the entry's effect does not tell. It names keyspace notifications, and lets a
-/// node notice lost updates. Applying an entry does not depend on it. Ops store these numbers.
+/// The command that changed a key, if the entry's effect does not reveal that. A node uses the cause to name keyspace
+/// notifications, and to notice lost updates. Applying an entry does not depend on the cause. Ops store the discriminants, so
+/// they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyCause {
-    /// A `SET` of the present bytes, which has become a touch; or of a HyperLogLog. On a delete, see [`Self::TOMBSTONES`].
+    /// A `SET` whose entry does not look like one: it repeated the stored bytes and became a touch, or it wrote a HyperLogLog. On
+    /// a delete, this cause means [`Self::TOMBSTONES`].
     Set = 0,
     /// A removal of the last elements, as opposed to a delete of their key.
     LastRemoval = 1,
@@ -126,7 +128,8 @@ pub enum KeyCause {
 }
 
 impl KeyCause {
-    /// The cause of a delete that removes only tombstones. Release 0.6.0 would refuse a new number, and no other delete has this one.
+    /// The cause of a delete that removes only tombstones. It reuses `Set`, which no other delete has, because release 0.6.0
+    /// would refuse a new discriminant.
     pub(crate) const TOMBSTONES: Self = Self::Set;
 
     /// Whether the command gives its target a whole new value.
@@ -217,7 +220,7 @@ impl Entry {
         self.is_delete() && !self.replaces.is_empty() && !self.removes_only_tombstones()
     }
 
-    /// Whether the entry changes nothing that a client can see, so that no client must hear of it.
+    /// Whether the entry removes only tombstones. Clients see no change then, and need no notification.
     pub fn removes_only_tombstones(&self) -> bool {
         self.cause == Some(KeyCause::TOMBSTONES) && self.is_delete()
     }
@@ -252,7 +255,7 @@ impl Entry {
         self.is_add() || self.is_delete() || (!self.is_touch() && !self.replaces.is_empty())
     }
 
-    /// Returns about the memory that the entry takes. For a short key and value, that is many times its [size](Self::size).
+    /// Estimates the memory that the entry takes. For a short key and value, that is many times its [size](Self::size).
     pub(crate) fn memory_bytes(&self) -> usize {
         let besides =
             |replaces: &[Dot], meta: Option<&Meta>| size_of_val(replaces) + meta.map_or(0, Meta::memory_bytes);

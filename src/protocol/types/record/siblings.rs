@@ -219,8 +219,8 @@ impl Siblings {
         self.iter().all(|sibling| sibling.value.is_loaded())
     }
 
-    /// Puts empty strings in place of the strings that are not loaded. Neither kind of string can be a number, so the key
-    /// shows the same types and lives.
+    /// Puts empty strings in place of the strings that are not loaded. An unloaded string is too long to be a number, and an
+    /// empty string is no number either, so the key shows the same types and lives.
     pub fn blanked(self) -> Self {
         if self.is_loaded() {
             return self;
@@ -254,7 +254,7 @@ impl Siblings {
     /// Returns the name of an element that is too long for its address. If nodes have concurrently written two names with the
     /// same hash, the record belongs to the newer one.
     pub(crate) fn long_name(&self) -> Option<&Arc<[u8]>> {
-        // All values of a record have a name, or none has.
+        // Either all values of a record carry a long name or none does, so the first value decides whether to search.
         self.values().next()?.meta().name.as_ref()?;
         self.values().max_by_key(|sibling| (sibling.meta().since, sibling.age()))?.meta().name.as_ref()
     }

@@ -28,12 +28,12 @@ pub struct PlainRecord<'a> {
 }
 
 pub enum ElementRecord<'a> {
-    /// With the [bytes](Name::as_bytes) of its address, which has the whole name.
+    /// A plain record, and the [bytes](Name::as_bytes) of its address. The address contains the element's whole name.
     Plain(&'a [u8], PlainRecord<'a>),
     Whole(Name, Siblings),
 }
 
-/// Reads the records of a range in their place in a store.
+/// Reads the records of a range in place: a plain record borrows its bytes from the store.
 pub trait RecordCursor {
     fn next(&mut self) -> Result<Option<ElementRecord<'_>>, Unreadable>;
 
@@ -107,7 +107,8 @@ pub trait KeyStates {
 
     fn elements(&self, key: &str, range: &NameRange) -> ElementRecords<'_>;
 
-    /// Returns a quicker way through [`elements`](Self::elements), if there is one for this range.
+    /// Returns a cursor over the records of [`elements`](Self::elements), if the store has one for this range. A cursor is
+    /// faster, because it does not copy plain records.
     fn cursor(&self, _key: &str, _range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
         None
     }

@@ -13,10 +13,11 @@ use crate::types::write::Change;
 /// Describes the commands that made a draft.
 #[derive(Clone, Copy)]
 pub(super) struct DraftSource {
-    /// How many other keys were changed before.
+    /// How many other keys the transaction had changed before it first changed this key.
     order: usize,
-    /// `None` unless all commands that changed the key have this cause. But a [replacement](KeyCause::is_replacement) keeps its cause
-    /// after a delete, and that of a collection also before a renewal. Peers need it to notice a mixture.
+    /// The cause that all commands which changed the key share; `None` if their causes differ. There are two exceptions: a
+    /// [replacement](KeyCause::is_replacement) keeps its cause if it follows a delete, and the replacement of a collection keeps
+    /// it if a renewal follows. Peers need this cause to notice that two concurrent replacements have mixed their elements.
     cause: Option<KeyCause>,
     /// The mark of a delete in a cache. It stays if later commands write the key.
     invalidation: Option<Invalidation>,
@@ -31,7 +32,7 @@ impl Keyspace<'_> {
     /// Like [`delete`](Self::delete). In a cache, the delete also removes the values that other nodes write to the key concurrently.
     pub fn invalidate(&mut self, key: &str) -> Result<bool> {
         let had_value = self.delete(key)?;
-        // No node can have a longer key.
+        // A key above `MAX_KEY_BYTES` needs no invalidation, because no node can store it.
         if self.op.invalidated.has_key(key) && key.len() <= MAX_KEY_BYTES {
             self.mark(key, Invalidation::Key)?;
         }
@@ -81,7 +82,7 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn change_with_cause(&self, key: &str, draft: Draft) -> Result<Change> {
-        // Peers must notice a lost update, also if other commands of the op have changed its key.
+        // An update keeps its own cause even if other commands of the op have changed the key: peers need it to notice a lost update.
         let of_commands = if let Edit::Update(cause) = draft.edit { cause } else { draft.source.cause };
         let is_set = matches!(draft.edit, Edit::Set);
         let of_hyperloglog = match draft.edit {

@@ -16,7 +16,7 @@ const MIN_RUN: usize = 16;
 pub(super) struct ChangedRuns(RefCell<BTreeMap<Name, Name>>);
 
 impl ChangedRuns {
-    /// Iterates over the stored records of a range, without the changed elements. `read` reads a part of the range.
+    /// Iterates over the stored records of a range, without the changed elements. `read` reads a subrange.
     pub(super) fn walk<'a>(
         &'a self,
         range: NameRange,

@@ -10,7 +10,7 @@ use crate::types::record::{BlockCounts, Cause, CollectionType, End, KeyStates, N
 use crate::types::view::{Element, Walk};
 use crate::types::write::{ElementChange, ElementChanges, ListTrim};
 
-/// About what an element takes in an op, besides its name and value.
+/// The approximate number of bytes that an element takes in an op, besides its name and value.
 pub(super) const ELEMENT_BYTES: usize = 64;
 
 pub(super) struct CollectionDraft {
@@ -80,7 +80,7 @@ impl CollectionDraft {
     pub(super) fn walk<'a>(&'a self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
         if range.is_ranked() {
             let key = key.to_owned();
-            let read = move |part| self.walk_stored(&key, records, part);
+            let read = move |subrange| self.walk_stored(&key, records, subrange);
             let stored =
                 self.runs.walk(range.clone(), read, |element| !self.changes.elements.contains_key(&element.address));
             let written = range.select(self.ranked()).map(|(address, element)| (address.clone(), element));
@@ -135,7 +135,8 @@ impl CollectionDraft {
         }
     }
 
-    /// Returns the element that would be shown without a change. Only its place in the order is exact.
+    /// Returns the stored element that `change` replaces, if it is shown. The result lacks its ordinal: callers need only its
+    /// ranked address.
     fn stored_element(&self, address: &Name, change: &ElementChange) -> Option<Element> {
         let collection = self.changes.continued.as_ref().filter(|_| !self.has_trimmed(address))?;
         let name = change.stored.long_name().map_or_else(|| change.name.clone(), |name| name.clone().into());
@@ -162,7 +163,7 @@ impl CollectionDraft {
         element(address, change).filter(|_| change.cause == Some(Cause::Push(end)))
     }
 
-    /// Whether the transaction has written a value to a part of a list.
+    /// Whether the transaction has written `value` within a range of a list.
     pub(super) fn has_written(&self, range: &NameRange, value: &[u8]) -> bool {
         range.select(self.ranked()).any(|(_, element)| *element.value == *value)
     }
@@ -210,7 +211,7 @@ impl CollectionDraft {
         }
         let address = element.ranked_address();
         let popped = &mut self.popped[end as usize];
-        // The element may be one that this transaction has put before those that it had popped.
+        // Never move `popped` back towards the end: the transaction may have pushed this element after its earlier pops.
         let is_further = match (&*popped, end) {
             (None, _) => true,
             (Some(earlier), End::First) => *earlier < address,

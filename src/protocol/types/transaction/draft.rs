@@ -14,7 +14,7 @@ pub struct Item {
     pub expiry: ExpiryChange,
 }
 
-/// What is known of an item without the bytes of a string.
+/// The type and the expiry of an item. Finding them does not load a long string.
 #[derive(Clone, Copy)]
 pub struct Outline {
     pub data_type: DataType,
@@ -64,7 +64,7 @@ pub(super) enum Edit {
     Set,
     /// The last write was a `PFADD` or a `PFMERGE`.
     HyperLogLog {
-        /// Whether all writes were.
+        /// Whether all of the transaction's writes to the key were `PFADD` or `PFMERGE`.
         is_continued: bool,
         has_changed: bool,
     },

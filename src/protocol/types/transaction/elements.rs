@@ -8,7 +8,7 @@ use crate::types::record::{Cause, CollectionType, CompactBytes, End, Name, NameR
 use crate::types::view::{Collection, Element, ShownValue};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
-/// The place of an element that a command is about to change, and what is there.
+/// The address and the current state of an element that a command is about to change.
 pub(super) struct ElementSlot<'a> {
     key: &'a str,
     item: Option<Item>,
@@ -40,9 +40,9 @@ impl ElementSlot<'_> {
     }
 }
 
-/// What a command makes of an element.
+/// The state of an element after a command.
 pub(super) struct NewElement {
-    /// `None` removes it.
+    /// `None` removes the element.
     pub(super) value: Option<CompactBytes>,
     pub(super) edit: ElementEdit,
     pub(super) cause: Option<Cause>,
@@ -64,7 +64,7 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Returns the number of elements, unless they must be counted.
+    /// Returns the number of elements, or `None` if only a walk can count them.
     pub fn known_len(&self, key: &str, kind: CollectionType) -> Result<Option<u64>> {
         match self.collection(key, kind)?.as_ref().and_then(Item::collection) {
             Some(collection) => Ok(collection.count),
@@ -110,7 +110,7 @@ impl Keyspace<'_> {
         Ok(value)
     }
 
-    /// Returns at most how many resets the removal of an element writes.
+    /// Returns an upper bound for the number of resets that the removal of an element writes.
     pub fn resets_of_removal(&self, key: &str, address: &Name) -> Result<usize> {
         if !address.kind().has_increments() {
             return Ok(0);
@@ -201,7 +201,7 @@ impl Keyspace<'_> {
         }
         slot.stored = match &slot.continued {
             Some(Collection { records: 0, .. }) => Siblings::default(),
-            // All records are elements, so none has only tombstones.
+            // Every record is a shown element, so the lookup need not search for records that have only tombstones.
             Some(collection) if collection.count == Some(collection.records) => {
                 self.records.element_with_value(key, &slot.address)?
             }
@@ -233,7 +233,7 @@ impl Keyspace<'_> {
         let NewElement { value, edit, mut cause } = new;
         let kind = address.kind();
         let growth = i64::from(value.is_some()) - i64::from(slot.value.is_some());
-        // A change of an element that this transaction has pushed is a part of that push.
+        // If this transaction has pushed the element, a later change of its value keeps the cause of the push.
         if growth == 0 {
             cause = cause.or(slot.cause);
         }
@@ -243,7 +243,8 @@ impl Keyspace<'_> {
         if slot.is_taken {
             return Err(KeyspaceError::NameCollision);
         }
-        // An increment and a note leave some siblings in place, and the record is written whole.
+        // Drop the long strings of the replaced record, to save memory. An increment and a note need them: they leave some
+        // siblings in place, and the record is written whole.
         if !matches!(edit, ElementEdit::Add(_) | ElementEdit::AddScore(_)) && !address.is_note() {
             stored = stored.outlined(|_| true);
         }

@@ -12,7 +12,7 @@ use crate::types::view::{Collection, ShownValue};
 use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
 
 impl Keyspace<'_> {
-    /// Gives a key that was just deleted these names and values. No name may come twice.
+    /// Writes a collection with these names and values to a key that has no value. The names must be distinct.
     pub fn fill(
         &mut self,
         key: &str,
@@ -48,7 +48,8 @@ impl Keyspace<'_> {
         self.draft(key, Some(item), Edit::Elements(CollectionDraft::with(kind, changes).into()))
     }
 
-    /// Gives each change the record that it replaces. They share a walk if that passes few other records, and only short ones.
+    /// Reads the stored record that each change replaces. One walk serves all changes if the key has few records per change.
+    /// Otherwise, and from the first large record on, each change takes a lookup.
     fn read_replaced(
         &self,
         key: &str,
@@ -59,7 +60,7 @@ impl Keyspace<'_> {
         let records = tally.records_of(kind);
         let mut unread = changes.iter_mut().peekable();
         let mut left = records;
-        // A walk does not meet the records that have only tombstones.
+        // A walk may skip records that have only tombstones, so it can replace the lookups only if the key has none of those.
         if records == tally.values(kind) && records <= Self::RECORDS_PER_LOOKUP * unread.len() as u64 {
             for record in self.records.elements(key, &NameRange::of(kind)).take(records as usize) {
                 let (address, record) = record?;

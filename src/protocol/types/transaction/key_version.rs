@@ -10,7 +10,7 @@ use crate::types::view::values;
 pub struct KeyVersion {
     /// The siblings as one node stores them. Release 0.6.0 sends and compares only these.
     pub stored: Vec<(Dot, Expiry)>,
-    /// The siblings as they are on every node; `None` unless the record is packed.
+    /// The siblings after unpacking, which are the same on every node; `None` unless the record is packed.
     pub unpacked: Option<Vec<(Dot, Expiry)>>,
 }
 
@@ -30,7 +30,7 @@ impl KeyVersion {
         let unpacked = self.unpacked.as_ref().unwrap_or(&self.stored);
         match &watched.unpacked {
             Some(watched) => watched == unpacked,
-            // A version of release 0.6.0 may be that of a packed record.
+            // Release 0.6.0 sends no `unpacked` list even for a packed record, so `watched.stored` may be in either form.
             None => watched.stored == *unpacked || watched.stored == self.stored,
         }
     }

@@ -18,11 +18,11 @@ use crate::types::record::{CollectionType, Key, KeyCause, KeyStates, Message, Si
 use crate::types::view::{ShownValue, heads, values};
 use crate::types::write::{Add, Change, ExpiryChange};
 
-/// A keyspace is full when it has so many changed keys and messages. Other writes wait while its op is staged.
+/// The number of changed keys and messages at which a keyspace is full. It bounds how long other writes wait while the op is staged.
 const FULL_KEYS: usize = 1_024;
 /// A keyspace is also full when it has deleted collections with this many records.
 const FULL_RECORDS: u64 = 4_096;
-/// The most weight, and the most records of deleted collections, in a [light](Keyspace::is_light) keyspace.
+/// The limits of a [light](Keyspace::is_light) keyspace: the weight of its op, and the records of the collections that it deletes.
 const LIGHT_BYTES: usize = 16 << 10;
 const LIGHT_RECORDS: u64 = 64;
 
@@ -56,7 +56,7 @@ pub struct Keyspace<'a> {
 }
 
 impl<'a> Keyspace<'a> {
-    /// `records` returns keys with all their values. `now` is cluster time.
+    /// Begins a transaction. `records` must load all values of a key in [`KeyStates::siblings`]. `now` is cluster time.
     pub fn new(records: &'a dyn KeyStates, limits: KeyspaceLimits, now: WallMs) -> Self {
         Self {
             records,
@@ -264,7 +264,7 @@ impl<'a> Keyspace<'a> {
     }
 
     pub(super) fn draft(&mut self, key: &str, item: Option<Item>, edit: Edit) -> Result<()> {
-        // A longer key may have come from another node, and can be deleted.
+        // Only writes check the length of the key. Another node may have stored a longer key, and clients must be able to delete it.
         if item.is_some() && key.len() > self.limits.key_bytes {
             self.check(Limit::KeyBytes, counted_bytes(key))?;
         }
@@ -301,7 +301,7 @@ impl<'a> Keyspace<'a> {
         self.ask_supervisor(self.size)
     }
 
-    /// Fails early if no op could write so many elements.
+    /// Fails early if the supervisor would refuse an op that writes this number of elements.
     pub fn check_room_for(&self, elements: usize) -> Result<()> {
         self.ask_supervisor(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
     }

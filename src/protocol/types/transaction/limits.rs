@@ -5,7 +5,7 @@ use crate::types::record::{CacheDatabases, Unreadable};
 
 pub(super) type Result<T, E = KeyspaceError> = std::result::Result<T, E>;
 
-/// Why a command failed. After any error but `WrongType`, the keyspace may hold a part of the command, and must be dropped.
+/// Why a command failed. After any error but `WrongType`, the keyspace may hold some of the command's changes, and must be dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyspaceError {
     WrongType,

@@ -1,9 +1,9 @@
 //! Lists. The name of an element is its *position*, so a walk by name is a walk through the list.
 //!
-//! A position is a path of [`PathLevel`]s, as in Logoot (Weiss, Urso and Molli, 2009). A push takes one step, from cluster time:
-//! upwards at the last end, and downwards at the first. So the pushes of different nodes line up by time, and a queue never
-//! returns to the positions that it has popped. An insert takes a step between its neighbours. If there is no room, it
-//! continues the path of the earlier neighbour.
+//! A position is a path of [`PathLevel`]s, as in Logoot (Weiss, Urso and Molli, 2009). The position of a push has one level,
+//! whose tick follows cluster time: upwards at the last end, and downwards at the first. So the pushes of different nodes line up
+//! by time, and a queue never returns to the positions that it has popped. An insert takes a tick between those of its
+//! neighbours. If there is no room, it adds a level to the path of the earlier neighbour.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use crate::types::record::CollectionType::{self, List};
 use crate::types::record::{Cause, End, Name, NameRange, NoteKind};
 use crate::types::view::Element;
 
-/// Positions are never shortened by a hash, because that would lose their order.
+/// A position must fit into an address. A longer name would be shortened by a hash, which would lose the order of the list.
 const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathLevel::BYTES * PathLevel::BYTES;
 
 /// The distance in ticks between the first pushes of two consecutive milliseconds.
@@ -27,7 +27,7 @@ const FIRST_INDEX: u32 = 1 << 31;
 /// How much room an insert leaves beside a neighbour if its other side is free.
 const STRIDE: u64 = 1 << 32;
 
-/// One level of a position. Its bytes have the order of its fields.
+/// One level of a position. Encoded levels sort by `tick`, then by `op_id`, then by `index`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct PathLevel {
     tick: u64,
@@ -40,12 +40,12 @@ struct PathLevel {
 impl PathLevel {
     const BYTES: usize = 20;
 
-    /// Returns the position of this step, moved as far as it must be to lie beyond the outermost element.
+    /// Returns a position that has only this level. Moves the tick as far as needed to lie beyond the outermost element at `end`.
     fn beyond(self, outermost: Option<&Element>, end: End) -> Vec<u8> {
         let Some(other) = outermost.and_then(|element| Self::of(&element.name, 0)) else {
             return self.append_to(Vec::new());
         };
-        // Within one op, the index is enough.
+        // Two positions of one op may share a tick, because their indexes order them.
         let distance = u64::from(other.op_id != self.op_id);
         let tick = match end {
             End::First => self.tick.min(other.tick.saturating_sub(distance)),
@@ -69,8 +69,8 @@ impl PathLevel {
     }
 }
 
-/// Returns a position between two others, unless it would be too long. Its last step is `step` with another tick.
-fn between(before: &[u8], after: &[u8], step: PathLevel) -> Option<Vec<u8>> {
+/// Returns a position between two others, unless it would be too long. Its last level is `last_level` with another tick.
+fn between(before: &[u8], after: &[u8], last_level: PathLevel) -> Option<Vec<u8>> {
     let mut path = Vec::new();
     let mut is_bounded = true;
     for level in 0..MAX_POSITION_BYTES / PathLevel::BYTES {
@@ -83,7 +83,7 @@ fn between(before: &[u8], after: &[u8], step: PathLevel) -> Option<Vec<u8>> {
             (Some(low), Some(high)) => Some(low.tick.midpoint(high.tick)).filter(|tick| *tick > low.tick),
         };
         if let Some(tick) = tick {
-            return Some(PathLevel { tick, ..step }.append_to(path));
+            return Some(PathLevel { tick, ..last_level }.append_to(path));
         }
         path = low?.append_to(path);
         is_bounded = low == high;
@@ -105,11 +105,11 @@ impl Keyspace<'_> {
     pub fn insert(&mut self, key: &str, pivot: &Element, side: End, value: &[u8]) -> Result<()> {
         let outwards = NameRange::of(List).read_from(side).reversed().after(pivot.address.clone());
         let neighbour = self.elements(key, List, &outwards)?.next().transpose()?;
-        let step = self.next_step(side);
+        let level = self.next_step(side);
         let position = match (neighbour, side) {
-            (None, _) => Some(step.beyond(Some(pivot), side)),
-            (Some(before), End::First) => between(&before.name, &pivot.name, step),
-            (Some(after), End::Last) => between(&pivot.name, &after.name, step),
+            (None, _) => Some(level.beyond(Some(pivot), side)),
+            (Some(before), End::First) => between(&before.name, &pivot.name, level),
+            (Some(after), End::Last) => between(&pivot.name, &after.name, level),
         };
         let position = position.ok_or(KeyspaceError::NoPosition)?;
         self.put_at(key, &position, value, None)
@@ -176,8 +176,8 @@ impl Keyspace<'_> {
         Ok(self.records.elements(key, &range).next().transpose()?.map(|(address, _)| address))
     }
 
-    /// Returns a step towards one end, at the present time. No other position has its op and index, in any list: `COPY` and
-    /// `RENAME` bring the positions of different lists together.
+    /// Returns a level for a new position towards one end, at the present time. No other position has the same op and index, even
+    /// in another list, because `COPY` and `RENAME` bring the positions of different lists together.
     fn next_step(&mut self, end: End) -> PathLevel {
         let elapsed = self.now().0.saturating_mul(TICKS_PER_MS).min(MIDDLE / 2);
         let earlier = self.positions;
@@ -204,11 +204,11 @@ mod tests {
 
     /// Inserts into a list of two neighbours, at the gaps that `choose` returns. Returns how many inserts had room.
     fn inserts(most: u64, mut choose: impl FnMut(u64, usize) -> usize) -> u64 {
-        let step = |tick, op_id| PathLevel { tick, op_id, index: FIRST_INDEX };
-        let mut list = Vec::from([MIDDLE, MIDDLE + 1].map(|tick| step(tick, 0).append_to(Vec::new())));
+        let level = |tick, op_id| PathLevel { tick, op_id, index: FIRST_INDEX };
+        let mut list = Vec::from([MIDDLE, MIDDLE + 1].map(|tick| level(tick, 0).append_to(Vec::new())));
         for op_id in 1..=most {
             let gap = choose(op_id, list.len() - 1);
-            let Some(position) = between(&list[gap], &list[gap + 1], step(0, op_id)) else { return op_id - 1 };
+            let Some(position) = between(&list[gap], &list[gap + 1], level(0, op_id)) else { return op_id - 1 };
             assert!(list[gap] < position && position < list[gap + 1] && position.len() <= MAX_POSITION_BYTES);
             list.insert(gap + 1, position);
         }

@@ -20,7 +20,8 @@ use crate::types::record::{End, Key, Name, NameRange};
 use crate::types::view::Element;
 
 const STRETCH_ELEMENTS: usize = 128;
-/// The most stretches for all lists of a transaction: two million elements, in about 10 MB. Each search reads all further elements.
+/// The most stretches for all lists of a transaction: two million elements, in about 10 MB. Each search reads the elements beyond
+/// the last stretch again.
 const MAX_STRETCHES: usize = 16_384;
 
 #[derive(Default)]
@@ -47,7 +48,7 @@ struct ListSearch<'a> {
     max_distance: u64,
     /// The known stretches of this list. The search gives them back to the keyspace when it is dropped.
     stretches: Vec<Stretch>,
-    /// The stretch that `walk` reads. The one after the last is the rest of the list.
+    /// The index of the stretch that `walk` reads. `stretches.len()` stands for the rest of the list.
     index: usize,
     walk: Option<Elements<'a>>,
     /// The hashes of the values that `walk` has read in this stretch.

@@ -1,5 +1,5 @@
-//! Counts the work of a transaction. Each lookup, and each record of each walk, is a *step*. A [`Supervisor`] can stop a
-//! command at any of them; it has the clock that this crate lacks.
+//! Counts the work of a transaction. Each lookup, and each record of each walk, is a *unit of work*. A [`Supervisor`] checks the
+//! count at intervals and can stop the command; the supervisor has the clock that this crate lacks.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -8,16 +8,16 @@ use super::keyspace::Keyspace;
 use super::limits::Result;
 use crate::types::record::{Entry, Value};
 
-/// Reading so many bytes of a value counts as one more step.
+/// A read counts one more unit of work each time it passes this many bytes.
 pub(super) const BYTES_PER_WORK_UNIT: usize = 4 << 10;
 const WORK_PER_CHECK: u64 = 64;
 
 /// Decides whether the commands of a transaction may go on.
 pub trait Supervisor {
-    /// Gets the number of all steps, after every few.
+    /// The keyspace calls this after every few units of work, with the transaction's total. An error stops the command.
     fn check_work(&self, work: u64) -> Result<()>;
 
-    /// Gets the size that the op has, or is about to have.
+    /// The keyspace calls this with the size that the op has, or is about to have. An error stops the command.
     fn check_op(&self, size: OpSize) -> Result<()>;
 }
 
@@ -30,11 +30,11 @@ pub struct OpSize {
 }
 
 impl OpSize {
-    /// A write of many small things takes much more memory than their bytes, so each weighs so much more.
+    /// The bytes that each key and each element add to the weight. Many small writes take much more memory than their content.
     pub const KEY_WEIGHT: usize = 320;
     const ELEMENT_WEIGHT: usize = 128;
 
-    /// Returns the size that a transaction has counted for these entries, but without the resets and parts that the node has added.
+    /// Estimates the size that a transaction has counted for these entries. The resets and parts that the node has added don't count.
     pub fn of_entries(entries: &[Entry]) -> Self {
         let string_bytes =
             |value: &Option<Value>| value.as_ref().and_then(Value::string).map_or(0, |it| it.as_bytes().len());
@@ -83,7 +83,7 @@ impl<'a> Keyspace<'a> {
         self.work.get()
     }
 
-    /// Fails early if a command may not take so many more steps.
+    /// Fails early if the supervisor would not allow `work` more units of work.
     pub fn expect_work(&self, work: u64) -> Result<()> {
         match self.supervisor {
             Some(supervisor) if work > WORK_PER_CHECK => supervisor.check_work(self.work.get() + work),
@@ -91,7 +91,7 @@ impl<'a> Keyspace<'a> {
         }
     }
 
-    /// Counts a step that reads so many bytes. The keyspace does that for all its own lookups and walks.
+    /// Counts the work of one read of `bytes` bytes. The keyspace calls this for all its own lookups and walks.
     #[inline]
     pub fn count_read(&self, bytes: usize) -> Result<()> {
         self.add_work(1 + (bytes / BYTES_PER_WORK_UNIT) as u64)

@@ -1,8 +1,8 @@
 //! Transactions. Their commands see each key with at most one value, the newest that is shown. The [`Keyspace`] keeps a
 //! [`draft`] of each changed key, and at the end turns each draft into the one change that has its net effect.
 //!
-//! [`keyspace`] has the commands that work on all types, and [`elements`] those for all collections. The file of each type has
-//! its own.
+//! [`keyspace`] has the commands that work on all types, and [`elements`] those for all collections. The commands of a single
+//! type are in the file of that type.
 
 mod causes;
 mod changed_runs;

@@ -1,7 +1,8 @@
 //! From the address of an element to its rank and back, by [`BlockCounts`]. These ranks follow the order of the addresses;
 //! [`span`](super::span) corrects them for long names.
 //!
-//! A transaction begins with the counts of the store, or else with one block. Its changes correct them, and its walks add fences.
+//! A transaction begins with the block counts of the store, or else with one block. It corrects the counts for its own changes,
+//! and its walks split blocks by adding *fences*, the boundaries between blocks.
 
 use std::cell::Cell;
 use std::ops::{Bound, Range, RangeBounds};
@@ -13,10 +14,10 @@ use super::limits::Result;
 use crate::types::record::{BlockCounts, BlockCut, CollectionType, End, Key, Name, NameRange};
 use crate::types::view::{Collection, Element};
 
-/// A walk leaves a fence after so many elements, or after more if it would leave more than [`MAX_CUTS`].
+/// The number of elements between the fences that a walk adds. It grows in a block that would get more than [`MAX_CUTS`] fences.
 const CUT_DISTANCE: u64 = 32;
 const MAX_CUTS: u64 = 1_024;
-/// With so many blocks, walks leave no more fences.
+/// Walks add no more fences once a collection has this many blocks.
 const MAX_BLOCKS: usize = 32_768;
 
 /// The counts of the last unchanged collection that was read by rank. A changed one has them in its draft.
@@ -24,7 +25,7 @@ const MAX_BLOCKS: usize = 32_768;
 pub(super) struct LastCounts(Cell<Option<(Key, Arc<BlockCounts>)>>);
 
 impl Keyspace<'_> {
-    /// Returns the ranks of the elements in a part of a list or of a score index.
+    /// Returns the ranks of the elements in a range of a list, a stream or a score index.
     pub(super) fn ranks_in(&self, key: &str, kind: CollectionType, range: &NameRange) -> Result<Range<u64>> {
         let whole = NameRange::in_order(kind);
         let start = match &range.start {
@@ -68,7 +69,8 @@ impl Keyspace<'_> {
         })
     }
 
-    /// Lets the store count the records in the block of `bound`, if each of them is an element.
+    /// The fast path of `count_below`: the store counts the records in the block of `bound` without decoding them. Returns `None`
+    /// if that is not possible, as when the block has records that are not shown elements.
     fn count_stored_below(
         &self,
         key: &str,
@@ -76,7 +78,8 @@ impl Keyspace<'_> {
         bound: &Name,
         end: &Bound<Name>,
     ) -> Result<Option<u64>> {
-        // The values of other types can be large, so each record must count as its own steps.
+        // Only a sorted set has records that are all small. For other types, the work of a record depends on its size, which a
+        // cursor's count does not report.
         if kind != CollectionType::SortedSet || matches!(self.edit_of(key), Edit::Elements(_)) {
             return Ok(None);
         }
@@ -92,7 +95,7 @@ impl Keyspace<'_> {
         Ok(Some(counts.ranks(block).start + count))
     }
 
-    /// Returns the stored collection and its counts, if these are of the shown elements.
+    /// Returns the stored collection and the store's block counts, if the store has counted exactly the shown elements.
     fn stored_counts(&self, key: &str, kind: CollectionType) -> Result<Option<(Collection, Arc<BlockCounts>)>> {
         let Some(collection) = self.continued(key, self.collection(key, kind)?.as_ref()) else { return Ok(None) };
         let Some(counts) = self.records.block_counts(key, kind)? else { return Ok(None) };
@@ -141,7 +144,8 @@ impl Keyspace<'_> {
         Ok(None)
     }
 
-    /// Calls `read` with the counts of the shown elements, all of which are known. An empty collection gives the default.
+    /// Calls `read` with block counts of the shown elements, in which every block's count is known. Returns `T::default()` for an
+    /// empty collection.
     fn with_counts<T: Default>(
         &self,
         key: &str,

@@ -51,7 +51,7 @@ impl Keyspace<'_> {
 pub struct RedisOrder {
     kind: CollectionType,
     bytes: usize,
-    /// The sort key and the index of each element; `None` once they are known to keep their order.
+    /// The sort key and the index of each element; `None` once it is clear that the collection will not be sorted.
     keys: Option<Vec<(u64, usize)>>,
 }
 
@@ -77,7 +77,7 @@ impl RedisOrder {
         }
     }
 
-    /// Sorts items that stand for the noted elements.
+    /// Sorts `items`, which must have one item for each noted element, in the order in which they were noted.
     pub fn sort<T: Clone>(self, items: &mut Vec<T>) {
         if let Some(mut keys) = self.keys {
             keys.sort_by_key(|(key, _)| *key);
@@ -90,7 +90,7 @@ impl RedisOrder {
 pub fn sort_in_redis_order(elements: &mut Vec<Element>) {
     let Some(kind) = elements.first().map(|first| first.address.kind()) else { return };
     if kind == CollectionType::SortedSet {
-        // Long names have another order than their addresses.
+        // `RedisOrder` needs the members in the order of their names. They come by address, which differs for long names.
         elements.sort_by(|one, other| one.name.cmp(&other.name));
     }
     let mut order = RedisOrder::new(kind);

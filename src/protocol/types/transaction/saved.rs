@@ -1,7 +1,8 @@
-//! Takes a key out of one state, and puts it into another, as `causeway undo` does.
+//! Reads a key from one keyspace and writes it to another, as `causeway undo` does.
 //!
-//! A collection goes in *pages*, in the order of its addresses. Clients may use it from the first page on, so a later page replaces
-//! no element. The first page of a stream also has its state, from which a new entry gets its id and its lane.
+//! A collection is copied in *pages*, in the order of its addresses. Clients may write to the collection as soon as its first
+//! page is back, so a later page never replaces an existing element. The first page of a stream also has the stream's state, from
+//! which a new entry gets its id and its lane.
 
 use super::draft::{Draft, Edit, Item};
 use super::elements::NewElement;
@@ -15,7 +16,8 @@ use crate::types::record::{
 use crate::types::view::{Element, ShownValue};
 use crate::types::write::ExpiryChange;
 
-/// What a key and an element count besides their bytes, so that many short ones do not hold other writes for long.
+/// The weight of a key and of an element, besides their bytes. It limits the number of short keys and elements in one op, and so
+/// the time for which other writes wait.
 const KEY_WEIGHT: usize = 512;
 const ELEMENT_WEIGHT: usize = 128;
 
@@ -41,7 +43,7 @@ pub enum SavedValue {
     },
 }
 
-/// How far a key has come: the address of the last element so far, unless it has none.
+/// How much of a collection has been copied: the address of the last copied element, or `None` if there is none yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SavingProgress(Option<Name>);
 
@@ -59,7 +61,7 @@ fn is_of_state(address: &Name) -> bool {
 }
 
 impl SavedKey {
-    /// The weight at which a page ends, and that suits one op.
+    /// The weight at which a page ends. It is also a good size for one op.
     pub const FULL_WEIGHT: usize = 512 << 10;
 
     pub fn weight(&self) -> usize {
@@ -96,7 +98,8 @@ impl SavedValue {
 }
 
 impl Keyspace<'_> {
-    /// Returns a key or its first page; with `done`, the next page. Also returns the progress after the page, unless it is the last.
+    /// Returns a whole key or the first page of a collection; with `done`, the page after that progress. Also returns the
+    /// progress to pass to the next call, or `None` if the key is complete.
     pub fn save(&self, key: &Key, done: Option<&SavingProgress>) -> Result<Option<(SavedKey, Option<SavingProgress>)>> {
         let Some(Item { value, expiry: ExpiryChange::Keep(expiry) }) = self.get(key)? else { return Ok(None) };
         let saved = |value| SavedKey { key: key.clone(), expiry, value };
@@ -151,12 +154,13 @@ impl Keyspace<'_> {
         if NoteKind::at(&element.address) != Some(NoteKind::Group) {
             return Ok((!is_of_state(&element.address)).then_some(element));
         }
-        // The note may also have values of a destroyed group.
+        // Save the merged group instead of the note's newest value, which may belong to a destroyed group.
         let group = self.group(GroupName { key, name: &element.name[1..] })?;
         Ok(group.map(|group| Element { value: encode_note(&group)[..].into(), ..element }))
     }
 
-    /// Writes a saved key or page, unless it has expired. Returns `false` if another value is in its way.
+    /// Writes a saved key or page, unless it has expired. Returns `false` and writes nothing if the key already has a value,
+    /// except when a later page continues a collection of its type.
     pub fn put_back(&mut self, SavedKey { key, expiry, value }: SavedKey) -> Result<bool> {
         if !expiry.is_live(self.now()) {
             return Ok(true);
@@ -172,7 +176,7 @@ impl Keyspace<'_> {
                 }
             }
             (_, Some(_)) => return Ok(false),
-            // This may be a later page, if workers have emptied a queue meanwhile.
+            // A later page also creates the key if it is missing: workers may have emptied a queue since the first page.
             (SavedValue::Page { kind, elements, .. }, None) => {
                 self.fill(&key, kind, elements.into_iter())?;
                 if let Some(Draft { item: Some(filled), .. }) = self.drafts.get_mut(&key) {

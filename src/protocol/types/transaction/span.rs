@@ -13,10 +13,11 @@ use crate::types::record::CollectionType::{self, SortedSet};
 use crate::types::record::{End, Name, NameRange, Score};
 use crate::types::view::Element;
 
-/// Walking over so many elements is quicker than asking the counts.
+/// Up to this number of elements, a walk is quicker than a search in the block counts.
 const SHORT_WALK: u64 = 32;
 
-/// Consecutive elements of a list or a sorted set. The bounds are *sort keys*: the name, after the score if that counts.
+/// Consecutive elements of a list or a sorted set. The bounds are *sort keys*: the score and then the name in a span by score,
+/// and otherwise only the name.
 #[derive(Clone, Debug)]
 pub struct Span {
     kind: CollectionType,
@@ -73,7 +74,7 @@ impl Span {
         self.start.is_empty() && self.end.is_none()
     }
 
-    /// Returns the span with this element as its outermost at one end.
+    /// Returns the span with one end moved to `element`, which it includes.
     pub fn ending_with(self, end: End, element: &Element) -> Self {
         let key = self.sort_key(element);
         match end {
@@ -82,7 +83,7 @@ impl Span {
         }
     }
 
-    /// Returns the addresses of the span, and whether no other element has one of them.
+    /// Returns a range with all addresses of the span, and whether it is exact. With a long bound, it may also have other elements.
     fn addresses(&self) -> (NameRange, bool) {
         let whole = if self.is_by_score { NameRange::in_order(self.kind) } else { NameRange::of(self.kind) };
         whole.between(&self.start, self.end.as_deref())
@@ -102,14 +103,14 @@ impl Span {
 fn ties_of(member: &Element) -> NameRange {
     let all = Span::all(SortedSet);
     let (mut range, _) = all.ending_with(End::First, member).ending_with(End::Last, member).addresses();
-    // The name that is only their common beginning is not long.
+    // Exclude the member whose whole name is the common prefix of the ties. That name fits into its address, so it is no tie.
     if let Bound::Included(beginning) = range.start {
         range.start = Bound::Excluded(beginning);
     }
     range
 }
 
-/// Unlike [`Iterator::skip`], it loses no error.
+/// Skips `count` elements. Unlike [`Iterator::skip`], this returns the error of a skipped element.
 fn skip(mut elements: Elements<'_>, count: u64) -> Result<Elements<'_>> {
     for element in elements.by_ref().take(count as usize) {
         element?;
@@ -118,7 +119,8 @@ fn skip(mut elements: Elements<'_>, count: u64) -> Result<Elements<'_>> {
 }
 
 impl Keyspace<'_> {
-    /// Iterates over a range in the order that clients see. It must not begin among ties, unless these are `unsorted`.
+    /// Iterates over a range in the order that clients see. The range must not begin in the middle of ties, unless they are too
+    /// many to be sorted. In that case, `unsorted` is one of them.
     fn in_order(
         &self,
         key: &str,
@@ -177,7 +179,8 @@ impl Keyspace<'_> {
         Ok(count)
     }
 
-    /// Returns `None` for a span of names if the members have different scores, or if a bound lies among unsorted ties.
+    /// Returns the ranks of a span's elements. Returns `None` if a bound lies among unsorted ties, or if the span is by name and
+    /// the members have different scores.
     fn ranks_of(&self, key: &str, span: &Span) -> Result<Option<Range<u64>>> {
         let Span { kind, is_by_score, start, end } = span;
         let mut score = Vec::new();
@@ -231,7 +234,7 @@ impl Keyspace<'_> {
             }
             unsorted = Some(element.clone());
         }
-        // Many callers need only the first element.
+        // Begin the walk over the rest lazily, because many callers need only the first element.
         let range = whole.after(element.ranked_address());
         let key = key.to_owned();
         let rest = iter::once_with(move || {

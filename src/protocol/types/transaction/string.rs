@@ -24,7 +24,7 @@ impl Keyspace<'_> {
             && let Some(digest) = self.records.digest(key, only.dot)?
         {
             let length = digest.length as usize;
-            let reader = StringReader { keys: self, key, length, dot: Some(only.dot), part: StringChunk::default() };
+            let reader = StringReader { keys: self, key, length, dot: Some(only.dot), chunk: StringChunk::default() };
             return Ok(self.outline(key)?.map(|_| reader));
         }
         Ok(self.string(key)?.map(|item| {
@@ -32,7 +32,7 @@ impl Keyspace<'_> {
                 ShownValue::String(string) => string.into_bytes(),
                 number => number.bytes().into(),
             };
-            StringReader { keys: self, key, length: bytes.len(), dot: None, part: StringChunk { offset: 0, bytes } }
+            StringReader { keys: self, key, length: bytes.len(), dot: None, chunk: StringChunk { offset: 0, bytes } }
         }))
     }
 
@@ -126,15 +126,15 @@ impl Keyspace<'_> {
     }
 }
 
-/// Reads parts of a string, without the rest of it if the store can.
+/// Reads a string in chunks. Where the store supports that, the rest of the string is not loaded.
 pub struct StringReader<'a> {
     keys: &'a Keyspace<'a>,
     key: &'a str,
     length: usize,
-    /// The stored sibling that has the string. `None` if `part` is all of it.
+    /// The stored sibling that has the string. `None` if `chunk` is all of it.
     dot: Option<Dot>,
     /// What was read last.
-    part: StringChunk,
+    chunk: StringChunk,
 }
 
 impl StringReader<'_> {
@@ -148,11 +148,11 @@ impl StringReader<'_> {
         if range.is_empty() {
             return Ok(&[]);
         }
-        let is_loaded = self.part.offset <= range.start && range.end <= self.part.offset + self.part.bytes.len();
+        let is_loaded = self.chunk.offset <= range.start && range.end <= self.chunk.offset + self.chunk.bytes.len();
         if let Some(dot) = self.dot.filter(|_| !is_loaded) {
-            self.part = self.keys.records.string_chunk(self.key, dot, range.clone())?;
-            self.keys.count_read(self.part.bytes.len())?;
+            self.chunk = self.keys.records.string_chunk(self.key, dot, range.clone())?;
+            self.keys.count_read(self.chunk.bytes.len())?;
         }
-        Ok(&self.part.bytes[range.start - self.part.offset..range.end - self.part.offset])
+        Ok(&self.chunk.bytes[range.start - self.chunk.offset..range.end - self.chunk.offset])
     }
 }

@@ -7,8 +7,8 @@ use super::limits::Result;
 use crate::types::record::Name;
 use crate::types::view::Element;
 
-/// Long names that share their beginning have the order of their hashes in the store. So many of them, of so many bytes, are
-/// sorted in memory. More stay in that order.
+/// The store orders long names with a common prefix by their hashes. A walk sorts such ties in memory, up to this number and
+/// `MAX_TIE_BYTES` bytes of names. Beyond either limit, the ties stay in the order of their hashes.
 pub(super) const MAX_TIES: usize = 256;
 pub(super) const MAX_TIE_BYTES: usize = 16 << 20;
 
@@ -23,7 +23,7 @@ pub(super) struct TieSorter<I: Iterator> {
     elements: Peekable<I>,
     order: TieOrder,
     ready: VecDeque<Element>,
-    /// An element of the ties that are too many to be sorted.
+    /// One element of the last run of ties that was too large to sort. The rest of that run passes through unsorted.
     unsorted: Option<Element>,
 }
 

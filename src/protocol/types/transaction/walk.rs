@@ -11,10 +11,10 @@ use super::ties::{TieOrder, TieSorter};
 use crate::types::record::{CollectionType, ElementRecord, End, Key, Name, NameRange, RecordCursor, Unreadable};
 use crate::types::view::{Collection, Element, ElementRef, Walk};
 
-/// Consecutive elements. Each record that it passes counts as a step, also a hidden one.
+/// A walk over consecutive elements. Each record that the walk passes counts as work, also a hidden one.
 pub struct Elements<'a> {
     source: ElementSource<'a>,
-    /// The walk ends after so many more elements.
+    /// The maximum number of elements that the walk may still return.
     left: usize,
 }
 
@@ -28,9 +28,10 @@ struct ElementCursor<'a> {
     key: Key,
     collection: Collection,
     records: Box<dyn RecordCursor + 'a>,
-    /// How many elements of the collection it has not passed. After the last one, a store may have many deleted records to skip.
+    /// How many elements of the collection the cursor has not passed. The walk stops at 0, because a further read could make the
+    /// store skip many deleted records.
     unseen: usize,
-    /// If it is set, the walk goes on through a [`TieSorter`] from its first long name.
+    /// The order for ties, if they must be sorted. The walk then switches to a [`TieSorter`] at the first long name.
     ties: Option<TieOrder>,
 }
 
@@ -72,7 +73,7 @@ impl<'a> Elements<'a> {
         Self { source: ElementSource::Copied(Box::new(elements)), left: usize::MAX }
     }
 
-    /// Like [`Iterator::take`], but the elements stay in place.
+    /// Like [`Iterator::take`], but the result can still [visit](Self::visit) elements in place.
     pub fn at_most(self, count: usize) -> Self {
         Self { left: self.left.min(count), ..self }
     }
@@ -154,7 +155,7 @@ impl Iterator for Elements<'_> {
 }
 
 impl Keyspace<'_> {
-    /// A lookup by name takes about as long as a walk over so many records.
+    /// The number of records that a walk reads in about the time of one lookup by name.
     pub const RECORDS_PER_LOOKUP: u64 = 4;
 
     /// Iterates over the elements in a range of this type.
@@ -178,14 +179,14 @@ impl Keyspace<'_> {
         Ok(Elements { source: ElementSource::InPlace(cursor), left: usize::MAX })
     }
 
-    /// Prepares so many lookups in a collection. If they are many for its size, they share a short walk from one of their names,
-    /// so that the store's cache gets the collection bit by bit.
+    /// Prepares `lookups` lookups in a collection; `name` is one of the wanted names. If the lookups are many for the
+    /// collection's size, the store reads ahead from `name`, so that repeated commands bring the collection into its cache.
     pub fn expect_lookups(&self, key: &str, item: Option<&Item>, lookups: usize, name: &[u8]) -> Result<()> {
         const MIN_LOOKUPS: usize = 16;
         const MAX_RECORDS_PER_LOOKUP: u64 = 256;
-        /// The walk counts no steps, so it must be short.
+        /// The read-ahead does not count as work, so the supervisor can't stop it, and it must be short.
         const MAX_RECORDS: usize = 512;
-        // A lookup counts one step for its name, and one for its record.
+        // A lookup counts one unit of work for its name, and one for its record.
         self.expect_work(2 * lookups as u64)?;
         if let Some(collection) = item.and_then(Item::collection)
             && lookups >= MIN_LOOKUPS
@@ -201,7 +202,8 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Prepares a series of trims, each of which takes few elements from this end, as for a capped list. They share one seek.
+    /// Prepares a series of trims, each of which takes few elements from this end, as for a capped list. The store reads ahead,
+    /// so that the trims share one seek.
     pub fn expect_trims(&self, key: &str, kind: CollectionType, end: End) -> Result<()> {
         const RECORDS: usize = 16;
         if let Some(stored) = self.continued(key, self.collection(key, kind)?.as_ref()) {
@@ -214,7 +216,7 @@ impl Keyspace<'_> {
         Elements::new(walk.filter_map(|record| self.count_record(record.map(|(_, element)| element)).transpose()))
     }
 
-    /// Counts the step for a record, which may show an element.
+    /// Counts the work of reading one record, and passes its element on. `element` is `None` if the record is hidden.
     fn count_record(&self, element: Result<Option<Element>, Unreadable>) -> Result<Option<Element>> {
         let element = element?;
         self.count_read(element.as_ref().map_or(0, |element| element.name.len() + element.value.len()))?;

@@ -14,13 +14,13 @@ use crate::types::record::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collection {
     pub kind: CollectionType,
-    /// Elements of lives that began earlier are hidden.
+    /// When the shown life began. Elements of lives that began earlier are hidden.
     pub(crate) since: WallMs,
-    /// Whether the key may have such elements.
+    /// Whether the key may have hidden elements of an earlier life.
     pub(crate) has_earlier_life: bool,
-    /// `None` if the elements must be counted, because of `legacy`.
+    /// The number of shown elements; `None` if only a walk can count them, because of `legacy`.
     pub(crate) count: Option<u64>,
-    /// How many of them are [notes](Name::is_note).
+    /// How many of the shown elements are [notes](Name::is_note).
     pub(crate) notes: u64,
     /// How many records of this type the key has, hidden ones and tombstones included.
     pub(crate) records: u64,
@@ -160,13 +160,14 @@ impl Collection {
         walk.filter_map(|record| record.map(|(_, element)| element).transpose()).take(self.most())
     }
 
-    /// Returns after how many elements a walk can end. After the last one, a store may have many deleted records to skip.
+    /// Returns an upper bound for the number of elements. A walk stops there, because a further read could make the store skip
+    /// many deleted records.
     pub(crate) fn most(&self) -> usize {
         self.count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX)
     }
 
     pub(crate) fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
-        // A store can't tell what the legacy layer hides or shows.
+        // Let the store skip earlier lives, unless the legacy layer affects the count: a store can't tell what that layer hides or shows.
         let life = (self.has_earlier_life && self.count.is_some()).then_some(self.since);
         let range = &NameRange { has_tombstones: self.legacy.lies_beneath(), life, ..range.clone() };
         if range.is_by_score() && self.records > 0 {
@@ -188,7 +189,7 @@ impl Collection {
         records: &'a dyn KeyStates,
         range: &NameRange,
     ) -> Option<Box<dyn RecordCursor + 'a>> {
-        // Only a walk skips runs of hidden elements.
+        // A cursor knows no legacy layer, and can't skip runs of hidden elements. A collection with either needs `walk`.
         if self.legacy.is_absent() && !self.has_earlier_life && self.records > 0 {
             records.cursor(key, range)
         } else {
@@ -204,7 +205,8 @@ impl Collection {
         (since >= self.since && score.is_none_or(|score| score == value)).then_some(ElementRef { name, value, ordinal })
     }
 
-    /// Like [`plain_element`](Self::plain_element), for any record. The score index lacks long names, so it may read another.
+    /// Like [`plain_element`](Self::plain_element), for any record. The score index lacks long names, so for a long name this
+    /// also reads the member's own record.
     pub(crate) fn whole_element(
         &self,
         key: &str,

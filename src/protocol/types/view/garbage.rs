@@ -180,16 +180,16 @@ impl<'a> GarbageSchedule<'a> {
         }
     }
 
-    /// Returns when a value may be removed. HTTP may show its base and its parts apart, each with its own end.
+    /// Returns when a value may be removed. HTTP may show a counter's base and its parts separately, each with its own end.
     fn due(&self, value: &KeyValue<'_>) -> WallMs {
         if value.collection().is_some() {
             return value.life.expiry.at.plus(MIN_GRACE_MS);
         }
         let mut due = value.life.expiry.removable_at();
         if value.is_counter() && value.members.iter().any(|member| self.is_string_of_its_own(member)) {
-            for apart in values::all(self.key, Port::Http, WallMs(0)) {
-                if value.has(apart.newest) {
-                    due = due.max(apart.life.expiry.removable_at());
+            for on_http in values::all(self.key, Port::Http, WallMs(0)) {
+                if value.has(on_http.newest) {
+                    due = due.max(on_http.life.expiry.removable_at());
                 }
             }
         }

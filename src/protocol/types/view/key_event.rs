@@ -154,9 +154,9 @@ impl KeyTransition<'_> {
     ) -> Result<Vec<KeyEvent>, Unreadable> {
         let Some(after) = &self.after else { return self.events_of_delete(before) };
         let mut events = Vec::from_iter(self.old_end.is_none().then_some(KeyEvent::NEW));
-        // A concurrent write may have won.
+        // The entry's value is not shown if a concurrent write has won.
         let is_shown = after.members.contains(&self.dot);
-        // A write that keeps an expiry has it with an older stamp.
+        // The stamp tells a new expiry from a kept one, whose stamp is older than the op.
         let is_renewed = after.expiry == self.entry.expiry && after.expiry.stamp >= self.hlc;
         let cause = self.entry.cause.filter(|_| is_shown);
         if let Some(event) = cause.and_then(KeyEvent::of_replacement) {
@@ -170,7 +170,8 @@ impl KeyTransition<'_> {
         if let Some(event) = cause.and_then(KeyEvent::of_edit) {
             events.push(event);
         } else if is_shown && self.repeats_hyperloglog() {
-            // It changes something only where a concurrent write has taken what it repeats.
+            // This `PFADD` changed nothing at its own node. It is an event here only if a concurrent write had removed or hidden
+            // a value that it writes again.
             let shown = self.old_end.map(before).transpose()?.flatten().map(|old| old.members).unwrap_or_default();
             events.extend(self.entry.replaces.iter().any(|dot| !shown.contains(dot)).then_some(KeyEvent::PFADD));
         } else if is_heartbeat || (is_shown && self.entry.value.as_ref().is_some_and(Value::is_string)) {
@@ -287,7 +288,7 @@ struct ElementEffects {
     assigns: bool,
     adds: bool,
     deletes: bool,
-    /// Whether it deletes elements that it does not name.
+    /// Whether the entry deletes elements that it does not name.
     deletes_many: bool,
 }
 

@@ -32,7 +32,8 @@ pub(crate) fn precision_of<'a>(siblings: impl Iterator<Item = &'a Sibling>) -> P
     parts.map(|part| part.total.precision()).fold(Precision::Whole, Precision::max)
 }
 
-/// The resets of a record, by origin. A record has a part for each process that has added, so no part may search all of it.
+/// The resets of a record, sorted by origin for binary search. A record has a part for each process that has added, so a scan of
+/// the record for each part would take quadratic time.
 pub(super) struct RecordResets<'a>(Vec<&'a Reset>);
 
 impl<'a> RecordResets<'a> {
@@ -42,7 +43,7 @@ impl<'a> RecordResets<'a> {
         Self(resets)
     }
 
-    /// Returns the total of a part's run that resets have undone, if any has. The reset that saw most counts.
+    /// Returns the total of a part's run that resets have undone, if any has. Of several resets, the one for the newest part counts.
     pub(super) fn undone(&self, dot: Dot, part: &Part) -> Option<Number> {
         let first = self.0.partition_point(|reset| reset.part.origin < dot.origin);
         let of_origin = self.0[first..].iter().take_while(|reset| reset.part.origin == dot.origin);

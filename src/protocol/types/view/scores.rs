@@ -117,7 +117,7 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
     if let [only @ Sibling { value: Value::Score(score), .. }] = record.as_slice() {
         return counts(only).then_some(*score);
     }
-    // Most members of a leaderboard have only the part of one origin.
+    // A fast path: most members of a leaderboard have only the part of one origin.
     if let [only @ Sibling { value: Value::Part(part), .. }] = record.as_slice()
         && let Part { total, base: None, archive: None, .. } = **part
         && only.meta().resets.is_empty()
@@ -127,7 +127,8 @@ pub(super) fn score(record: &Siblings, counts: impl Fn(&Sibling) -> bool) -> Opt
         return Score::new(high + low).filter(|_| counts(only));
     }
     let (score, is_exact) = rounded_score(record, &counts)?;
-    // If the sum must be rounded, its last bit can depend on the order of its terms, and nodes pack their parts differently.
+    // The last bit of a rounded sum can depend on the order of its terms, and nodes pack their parts differently. So an inexact
+    // sum is computed again from the unpacked parts.
     if is_exact || !record.is_packed() { Some(score) } else { Some(rounded_score(&record.unpacked(), &counts)?.0) }
 }
 
@@ -137,7 +138,7 @@ fn rounded_score(record: &Siblings, counts: &impl Fn(&Sibling) -> bool) -> Optio
     if counted.is_empty() {
         return None;
     }
-    // The order of arrival differs from node to node.
+    // Add in the order of the dots, because the order of arrival differs from node to node.
     counted.sort_unstable_by_key(|sibling| sibling.dot);
     let mut sum = ExactSum::default();
     let mut newest = None;
@@ -156,7 +157,7 @@ fn rounded_score(record: &Siblings, counts: &impl Fn(&Sibling) -> bool) -> Optio
     }
     let base = newest.map_or(0.0, |base| f64::from_bits(base.number.truncated() as u64));
     sum.add(base);
-    // With an infinite base, the sum is NaN.
+    // With an infinite base, the sum is NaN, and the score is the base itself.
     let score = Score::new(sum.take_rounded()).or(Score::new(base)).unwrap_or(Score::ZERO);
     Some((score, sum.is_zero()))
 }

@@ -1,11 +1,12 @@
 //! When a reset is *spent*, so that its tombstone may go before its week is over.
 //!
-//! A reset is needed only for an increment that continues its part without knowing of the delete. Only the process that made the part
-//! can continue it. So a reset is spent once that process has stated that it has the tombstone, this node has all ops of that
-//! statement, and no part of the run is there.
+//! A reset is needed only for an increment that continues its part without knowing of the delete. Only the process that made the
+//! part can continue it. So a reset is spent once that process has stated that it has the tombstone, this node has all ops of
+//! that statement, and the record holds no part from the reset's run.
 //!
-//! A later process of the same node can't state that. Its disk may be new or an older copy, while a third node or a backup has the
-//! last increments. Likewise, no primary speaks for an earlier term. Such resets stay for their week.
+//! The statement of a later process of the same node is not enough. Its disk may be new or an older copy, while a third node or a
+//! backup has the last increments. Likewise, no primary speaks for an earlier term. So the resets for parts of earlier processes
+//! and terms stay for the full week.
 
 use std::sync::Arc;
 

@@ -58,8 +58,8 @@ impl Entry {
             && self.elements.iter().any(writes_group)
     }
 
-    /// Returns how many of the ids that the entry delivers to consumers a concurrent read has delivered, too.
-    /// `before` has the records of the entry's elements.
+    /// Counts the ids that both this entry and a concurrent read of the same group have delivered to consumers. `before` has the
+    /// earlier records of the entry's elements.
     pub(crate) fn repeated_deliveries(&self, before: &[Siblings]) -> u64 {
         let mut count = 0;
         for (write, record) in self.elements.iter().zip(before).filter(|(element, _)| writes_group(element)) {
@@ -75,7 +75,8 @@ impl Entry {
         count
     }
 
-    /// Returns the ids that the entry makes pending in the group that `write` writes. A read with `NOACK` shows only its last id.
+    /// Returns the ids that the entry makes pending in the group that `write` writes. A read with `NOACK` makes none pending, so
+    /// the result then has only the group's last id.
     fn delivered_ids(&self, write: &ElementEntry, group: &ConsumerGroup) -> Vec<StreamId> {
         let long_name = write.meta.as_ref().and_then(|meta| meta.name.as_deref());
         let name = long_name.or(write.name.short()).and_then(|note| note.get(1..)).unwrap_or_default();

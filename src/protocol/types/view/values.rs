@@ -40,7 +40,7 @@ fn with_heads(siblings: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
     values
 }
 
-/// Like [`all`], but without collections of which only their elements tell that they are empty.
+/// Like [`all`], but reads elements where needed, to leave out collections that turn out to be empty.
 pub(crate) fn present<'a>(
     siblings: &'a Siblings,
     port: Port,

@@ -28,9 +28,9 @@ pub enum Change {
     RemoveExpired(Vec<Name>),
     /// Like `RemoveExpired`, for the tombstones that are [spent](crate::types::StableOps).
     RemoveSpent(Vec<Name>),
-    /// Another change, whose entry names its cause.
+    /// Wraps a change, and gives its entry this cause.
     Caused(KeyCause, Box<Change>),
-    /// Another change, which may have a cause, and whose entry gets this mark.
+    /// Wraps a change, which may be a `Caused`, and marks its entry as an invalidation.
     Invalidating(Invalidation, Box<Change>),
 }
 
@@ -62,7 +62,8 @@ impl ExpiryChange {
 }
 
 impl Change {
-    /// Whether the change only deletes a key or elements. The notes of a stream may change, so that consumers can empty it.
+    /// Whether the change only deletes a key or elements. Writes to the notes of an existing stream are allowed, because
+    /// consumers need them to read and empty the stream.
     pub fn only_removes(&self) -> bool {
         match self {
             Self::Delete | Self::RemoveExpired(_) | Self::RemoveSpent(_) => true,
@@ -127,7 +128,7 @@ impl From<Option<Value>> for Change {
 pub struct HyperLogLogWrite {
     pub(crate) string: ByteString,
     pub(crate) expiry: ExpiryChange,
-    /// Whether it adds to the value that the Redis port shows, if there is one. If not, it begins the key anew.
+    /// Whether the write adds to the value that the Redis port shows, if there is one. If not, the write begins the key anew.
     pub(crate) is_continued: bool,
 }
 

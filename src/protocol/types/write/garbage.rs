@@ -38,7 +38,7 @@ pub(super) fn remove(
     }
     let tally = entry.tally_after();
     let takes_elements = !entry.elements.is_empty() || !entry.removals.is_empty();
-    // A tombstone that only stands for records of elements goes with the last of them.
+    // A tombstone without resets only keeps the key's record for the records of its elements, so it is removed with the last of them.
     let takes_last_element = tally.is_empty() && takes_elements;
     let is_spent =
         |sibling: &Sibling| takes_last_element && sibling.value.is_tombstone() && sibling.meta().resets.is_empty();

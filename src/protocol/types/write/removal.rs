@@ -10,11 +10,12 @@ use crate::types::view::Collection;
 /// Reading this many bytes of a value in order to remove it costs about as much as one byte in the op.
 pub const READ_BYTES_PER_BYTE: usize = 8;
 
-/// Naming more elements of one collection would hold other writes for longer than a bulk removal does. An entry that writes the
-/// collection anew may name as many as it writes.
+/// The most elements of one collection that an entry removes by name. Naming more would delay other writes for longer than a bulk
+/// removal does. An entry that writes the collection anew may name as many elements as it writes.
 const MAX_NAMED_ELEMENTS: usize = 1_024;
-/// With so many masks, only the budget limits the names. Each mask slows the sweeps of its key, so these would never catch up with a client
-/// that fills and deletes the key in a loop.
+/// Once a key has this many masks, `MAX_NAMED_ELEMENTS` no longer applies, and only the budget limits removal by name. Each bulk
+/// removal adds a mask, and each mask slows the store's sweeps of the key. Without this rule, the sweeps would never catch up
+/// with a client that fills and deletes the key in a loop.
 const MANY_MASKS: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +66,7 @@ pub(super) fn remove_collections(
         match changes.filter(|changes| changes.kind == kind) {
             Some(ElementChanges { continued: Some(stored), trim: Some(trim), .. }) => write_trim(entry, stored, trim),
             Some(ElementChanges { continued: Some(_), .. }) => {}
-            // No other element is stored.
+            // The changes already replace every stored element of this type, so nothing is left to remove.
             changes if replaced(changes).count() as u64 >= entry.siblings.tally.values(kind) => {}
             changes => CollectionRemoval::new(kind, Remover::Client, changes).write(entry)?,
         }
@@ -95,9 +96,9 @@ fn write_trim(entry: &mut EntryBuilder<'_>, stored: &Collection, ListTrim { spar
 
 #[derive(Clone, Copy, PartialEq)]
 enum Remover {
-    /// Undoes the increments that it removes.
+    /// A client's delete, which writes resets to undo the increments that it removes.
     Client,
-    /// Removes garbage, and only carries resets on.
+    /// The node's removal of garbage, which keeps existing resets but writes no new ones.
     Node,
 }
 
@@ -106,7 +107,7 @@ struct CollectionRemoval {
     remover: Remover,
     /// The stored elements that the entry names already.
     named: BTreeSet<Name>,
-    /// With more other elements, the entry has a bulk removal.
+    /// The most elements, besides `named`, to remove by name. More take a bulk removal, unless the key has [`MANY_MASKS`].
     max_rest: u64,
 }
 
@@ -128,7 +129,7 @@ impl CollectionRemoval {
         if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }
     }
 
-    /// Returns whether the budget had room for all elements.
+    /// Removes the remaining elements by name. Returns whether the budget had room for all of them.
     fn name_all(&mut self, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
         for record in entry.records.elements(&entry.key, &NameRange::of(self.kind)) {
             let (name, record) = record?;
@@ -141,7 +142,7 @@ impl CollectionRemoval {
             }
             entry.push(removal, record);
             self.named.insert(name);
-            // After the last element, a store may have many deleted records to skip.
+            // Stop at the last element, because a further read could make the store skip many deleted records.
             if self.rest(entry) == 0 {
                 return Ok(true);
             }

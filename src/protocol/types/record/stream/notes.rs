@@ -13,29 +13,31 @@ use super::lanes::Lanes;
 use crate::types::record::CollectionType::Stream;
 use crate::types::record::Name;
 
-/// The first byte of a note's name. Below, `#` stands for the [hash](name_hash) of a name.
+/// The first byte of a note's name. The rest of the name is what the note is *keyed by*. Below, `#group` and `#consumer` stand
+/// for the [hashes](name_hash) of these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoteKind {
     /// The [`StreamState`].
     State = 1,
-    /// The old [`Lanes`] of the state; by #group and epoch, those of a group.
+    /// The old [`Lanes`] of the stream's state or, keyed by #group and epoch, those of a group.
     Archive = 2,
-    /// By process, the id of its lane. No other process writes this note. So a delete of the stream ends the lane, even if a
-    /// concurrent write keeps the state.
+    /// The id of a process's lane, keyed by the process. No other process writes this note. So a delete of the stream ends the
+    /// lane, even if a concurrent write keeps the state.
     Writer = 3,
-    /// By name, a [`ConsumerGroup`].
+    /// A [`ConsumerGroup`], keyed by its name.
     Group = 4,
-    /// By #group and name, when a consumer was last seen.
+    /// The time at which a consumer was last seen, keyed by #group and the consumer's name.
     Consumer = 5,
-    /// By #group and id, a [`PendingEntry`].
+    /// A [`PendingEntry`], keyed by #group and the entry's id.
     Pending = 6,
-    /// By #group, #consumer and id, nothing. It finds the pending entries of one consumer. By #group alone, the group's
-    /// [creation](ConsumerGroup::creation): under this kind, release 0.4.0 also removes it with its group, and only then.
+    /// An empty note, keyed by #group, #consumer and id: an index of the pending entries of each consumer. Keyed by #group alone,
+    /// the note holds the group's [creation](ConsumerGroup::creation). The creation has this kind so that release 0.4.0 also
+    /// removes it with its group, and only then.
     Assignment = 7,
 }
 
 impl NoteKind {
-    /// Returns `None` for an entry.
+    /// Returns the kind of the note with this name, or `None` if the name is that of a stream entry.
     pub(crate) fn of(name: &[u8]) -> Option<Self> {
         use NoteKind::*;
         let all = [State, Archive, Writer, Group, Consumer, Pending, Assignment];
@@ -46,11 +48,11 @@ impl NoteKind {
         address.is_note().then(|| Self::of(&address.as_bytes()[1..]))?
     }
 
-    pub(crate) fn name(self, parts: &[&[u8]]) -> Vec<u8> {
+    pub(crate) fn name(self, pieces: &[&[u8]]) -> Vec<u8> {
         let mut name = Vec::with_capacity(64);
         name.push(self as u8);
-        for part in parts {
-            name.extend_from_slice(part);
+        for piece in pieces {
+            name.extend_from_slice(piece);
         }
         name
     }
@@ -76,7 +78,7 @@ pub struct StreamState {
     /// How often a client has set the number of added entries.
     #[n(3)]
     pub(crate) epoch: u64,
-    /// That number, less the entries of all lanes.
+    /// The number of added entries that clients see, minus the entries that all lanes have counted.
     #[n(4)]
     pub(crate) added_offset: i64,
 }
@@ -94,7 +96,7 @@ pub struct ConsumerGroup {
     /// The upper half is the [creation](Self::creation), and the lower half counts the [moves](Self::moves).
     #[n(3)]
     pub(crate) epoch: u64,
-    /// As Redis counts them.
+    /// The number of entries that the group has read, as Redis counts its `entries-read`.
     #[n(4)]
     pub(crate) entries_read: Option<i64>,
 }
@@ -104,7 +106,7 @@ pub struct ConsumerGroup {
 pub struct PendingEntry {
     #[n(0)]
     pub consumer: ByteVec,
-    /// Cluster time.
+    /// The cluster time of the last delivery.
     #[n(1)]
     pub delivered_ms: u64,
     #[n(2)]
@@ -137,7 +139,8 @@ impl ConsumerGroup {
         (self.epoch >> u32::BITS) as u32
     }
 
-    /// Returns how often a client has set the group's id. That wins against concurrent reads.
+    /// Returns how often a client has set the group's id. A merge keeps the value with more moves, so `XGROUP SETID` wins against
+    /// concurrent reads.
     fn moves(&self) -> u32 {
         self.epoch as u32
     }
@@ -189,8 +192,8 @@ pub(crate) fn decode_note<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<T> 
     minicbor::decode(bytes).ok()
 }
 
-/// Merges concurrent values, which come oldest first. Returns `None` if the newest holds as it is. Only a transaction can merge
-/// the values of a group, because that takes a second note.
+/// Merges the concurrent values of a note, which come oldest first. Returns `None` if the caller must use the newest value
+/// unchanged. Only a transaction can merge the values of a group, because that also needs the note with the group's creation.
 pub(crate) fn merged_note(kind: NoteKind, values: &[&[u8]]) -> Option<Vec<u8>> {
     fn reduce<T: Encode<()> + for<'b> Decode<'b, ()>>(values: &[&[u8]], merge: fn(T, T) -> T) -> Option<Vec<u8>> {
         Some(encode_note(&values.iter().copied().filter_map(decode_note).reduce(merge)?))

@@ -42,7 +42,7 @@ impl Keyspace<'_> {
         self.put_note(key, STATE, &state)
     }
 
-    /// Makes the stream exist without its groups.
+    /// Writes the stream's state if it is missing, so that the stream exists even without entries and groups.
     pub(super) fn keep_stream(&mut self, key: &str) -> Result<()> {
         if self.element(key, Stream, STATE)?.is_some() { Ok(()) } else { self.put_state(key, StreamState::default()) }
     }
@@ -64,7 +64,7 @@ impl Keyspace<'_> {
     /// Returns the id of the entry at one end.
     pub fn outermost_id(&self, key: &str, end: End) -> Result<Option<StreamId>> {
         let mut walk = match end {
-            // A read of the whole collection is quickest.
+            // A walk from the start of the whole collection is quickest. Entries sort before notes, so it finds the first entry.
             End::First => self.elements(key, Stream, &NameRange::of(Stream))?,
             End::Last => self.entries(key, StreamId::ZERO..=StreamId::MAX, end)?,
         };
@@ -101,7 +101,8 @@ impl Keyspace<'_> {
         Ok(Some(id))
     }
 
-    /// If none of the node's own ids is left, it takes that of Redis.
+    /// Returns the id of a new entry, or `None` if `wanted` allows no id after `last`. If none of the ids reserved for this node
+    /// is left, a generated id is the successor of `last`, as in Redis.
     fn id_after(&self, last: StreamId, wanted: NewId) -> Option<StreamId> {
         match wanted {
             NewId::Any => last.next_at(self.now(), self.op.node).or(last.successor()),
@@ -115,7 +116,7 @@ impl Keyspace<'_> {
         let writer = NoteKind::Writer.name(&[&self.op.process.to_be_bytes()]);
         if let Some(id) = self.note(key, &writer)? {
             let lane = match state.lanes.get(id) {
-                // Another lane of this node has greater ids.
+                // The lane has moved to the archive, because another lane of this node has greater ids.
                 None => self.all_lanes(key, state)?.get(id),
                 recent => recent,
             };
@@ -141,7 +142,7 @@ impl Keyspace<'_> {
         self.remove_element(key, Stream, &id.entry_name())
     }
 
-    /// Removes the first entries. The stream must have so many.
+    /// Removes the first `count` entries. The stream must have at least `count` entries.
     pub fn trim_entries(&mut self, key: &str, count: u64) -> Result<()> {
         if count == 0 || self.trim_in_bulk(key, Stream, count..self.len(key, Stream)?)? {
             return Ok(());

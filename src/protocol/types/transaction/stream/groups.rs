@@ -1,7 +1,8 @@
 //! Consumer groups and their consumers.
 //!
-//! Each read writes the note of its group, so a concurrent removal does not take that value. Therefore `XGROUP CREATE` writes a
-//! second note, which nothing writes again: the *creation*. A value of the group counts only while its creation exists.
+//! Each `XREADGROUP` writes the note of its group, and that value survives a concurrent `XGROUP DESTROY`. To keep the group from
+//! coming back, `XGROUP CREATE` writes a second note, which nothing writes again: the *creation*. A value of the group counts
+//! only while its creation exists.
 //!
 //! ```text
 //! op   command                its node had   creation   group
@@ -30,7 +31,7 @@ impl GroupName<'_> {
         NoteKind::Group.name(&[self.name])
     }
 
-    /// Returns the name of a note that belongs to the group, or its beginning.
+    /// Returns the name of a note that belongs to the group. With an empty `rest`, that is the prefix of its notes of this kind.
     pub(super) fn note(self, kind: NoteKind, rest: &[u8]) -> Vec<u8> {
         kind.name(&[&name_hash(self.name), rest])
     }
@@ -47,7 +48,7 @@ impl GroupName<'_> {
 /// The entries that a group delivers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupStart {
-    /// Those that this node lacks, whatever their ids are.
+    /// The entries that this node does not have yet, whatever their ids are.
     Unseen,
     After(StreamId),
 }
@@ -62,7 +63,8 @@ impl Keyspace<'_> {
         } else if creations.is_empty() {
             values.retain(ConsumerGroup::predates_creations);
         }
-        // Concurrent creations merge into one group with one number, and it lasts while any of them exists.
+        // Concurrently created groups merge into one, which lasts while any of their creations exists. The merged group keeps
+        // only one epoch, and each epoch has its own archive. So read the archived positions before the merge.
         if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {
             for value in &mut values {
                 value.positions = self.all_positions(at, value)?;
@@ -135,8 +137,8 @@ impl Keyspace<'_> {
         self.put_group(at, group)
     }
 
-    /// Makes the groups of a stream anew, as those of another stream are. So a concurrent read of an overwritten stream does not
-    /// move them.
+    /// Copies the groups of the stream `from` to the stream `to`. Each copy gets a new creation, so that a concurrent read of a
+    /// group of the overwritten stream does not advance the copy.
     pub(in crate::types::transaction) fn copy_groups(&mut self, from: &str, to: &str) -> Result<()> {
         let groups = self.groups(from)?.collect::<Result<Vec<_>>>()?;
         for (name, mut group) in groups {
@@ -157,7 +159,8 @@ impl Keyspace<'_> {
         }
     }
 
-    /// The ids after `last_id` will be given again. As in Redis, a group that has passed them does not deliver these entries.
+    /// Prepares the groups for an `XSETID` back to `last_id`, after which new entries can reuse ids. As in Redis, a group does
+    /// not deliver a new entry whose id it has already passed.
     pub(super) fn bar_delivered_ids(&mut self, key: &str, last_id: StreamId) -> Result<()> {
         let groups = self.groups(key)?.collect::<Result<Vec<_>>>()?;
         for (name, group) in groups.into_iter().filter(|(_, group)| group.last_id > last_id) {
@@ -166,7 +169,8 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Removes at most so many records of a group. Returns whether the group is gone.
+    /// Removes up to `most` pending entries, assignments and consumers of a group. If there were fewer, removes the group itself.
+    /// Returns whether the group is gone.
     pub fn destroy_group(&mut self, at: GroupName<'_>, mut most: usize) -> Result<bool> {
         self.keep_stream(at.key)?;
         for kind in [NoteKind::Pending, NoteKind::Assignment, NoteKind::Consumer] {
@@ -181,7 +185,8 @@ impl Keyspace<'_> {
         Ok(true)
     }
 
-    /// Removes at most so many notes of a group, but not its creation. Returns their number. They get no keyspace notifications.
+    /// Removes up to `most` of a group's notes of one kind, but not its creation, and returns their number. The removals cause no
+    /// keyspace notifications.
     fn remove_notes(&mut self, at: GroupName<'_>, kind: NoteKind, most: usize) -> Result<usize> {
         let creation = at.creation();
         let is_taken = |note: &Result<Element>| !note.as_ref().is_ok_and(|note| *note.name == *creation);
@@ -196,13 +201,13 @@ impl Keyspace<'_> {
         Ok(self.element(at.key, Stream, &at.note(NoteKind::Consumer, consumer))?.is_some())
     }
 
-    /// Notes that a consumer was seen now, and creates it if it is missing. Each op that gives it a pending entry must do so:
-    /// a concurrent removal of the consumer then does not take it.
+    /// Notes that a consumer was seen now, and creates it if it is missing. Each op that gives the consumer a pending entry must
+    /// call this, so that the consumer survives a concurrent removal, as the pending entry does.
     pub fn see_consumer(&mut self, at: GroupName<'_>, consumer: &[u8]) -> Result<()> {
         self.put_note(at.key, &at.note(NoteKind::Consumer, consumer), &self.now().0)
     }
 
-    /// Removes at most so many pending entries of a consumer, and returns their number. If they are fewer, removes the consumer.
+    /// Removes up to `most` pending entries of a consumer, and returns their number. If there were fewer, removes the consumer, too.
     pub fn delete_consumer(&mut self, at: GroupName<'_>, consumer: &[u8], most: usize) -> Result<usize> {
         let pending = self.pending_entries(at, Some(consumer), StreamId::ZERO..=StreamId::MAX)?;
         let ids = pending.take(most).map(|pending| Ok(pending?.0)).collect::<Result<Vec<_>>>()?;

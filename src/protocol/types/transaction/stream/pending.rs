@@ -50,7 +50,7 @@ impl Keyspace<'_> {
             let id = StreamId::of_name(&note.name);
             let pending = match consumer {
                 None => Some(decoded(&note.value)?),
-                // Another node may have delivered the entry to a rival.
+                // An assignment is no proof: another node may have delivered the entry to another consumer, which keeps it.
                 Some(consumer) => self.pending_entry(at, id)?.filter(|pending| **pending.consumer == *consumer),
             };
             Ok(pending.map(|pending| (id, pending)))

@@ -12,10 +12,11 @@ use crate::types::record::{
 use crate::types::view::number::{self, WrittenNumber};
 use crate::types::view::{Walk, scores};
 
-/// A collection in which a clearing hides so many records before the first element is taken to have one.
+/// Bounds the walk that checks whether a collection under a clearing is empty. After this many hidden records, the collection is
+/// assumed to have an element.
 const MAX_SKIPPED_RECORDS: usize = 1_000;
 
-/// What earlier releases left of a collection. Most have nothing.
+/// The old map and the clearing that earlier releases may have written to a collection. Most collections have neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LegacyLayer {
     clearing: Option<Clearing>,
@@ -41,17 +42,17 @@ impl LegacyLayer {
         self.map.as_ref().map_or(0, |map| map.memory_bytes())
     }
 
-    /// Whether the records replace or remove elements of the layer.
+    /// Whether the layer has an old map, whose fields the records of elements can replace or remove.
     pub(crate) fn lies_beneath(&self) -> bool {
         self.map.is_some()
     }
 
-    /// Whether the layer may hide elements of a life that began then.
+    /// Whether the layer may hide elements of the life that began at `since`.
     pub(crate) fn hides_some_of(&self, since: WallMs) -> bool {
         self.clearing.is_some_and(|clearing| clearing.through >= since)
     }
 
-    /// Whether the tally can't tell how many elements a life has that began then.
+    /// Whether the layer makes the tally inexact for the life that began at `since`.
     pub(crate) fn obscures_count(&self, since: WallMs) -> bool {
         self.lies_beneath() || self.hides_some_of(since)
     }
@@ -60,12 +61,12 @@ impl LegacyLayer {
         self.clearing.is_some_and(|clearing| clearing.hides(sibling))
     }
 
-    /// Whether the layer has more elements than so many records can remove.
+    /// Whether the old map has more than `records` elements. Each record removes at most one, so the collection is then not empty.
     fn outlasts(&self, records: u64) -> bool {
         self.len() > records
     }
 
-    /// Whether a collection with so many records has no element. Begins a walk over them only if that is needed.
+    /// Whether a collection with `records` records has no element. Calls `walk` only if the size of the old map does not decide that.
     pub(crate) fn shows_nothing<'a>(&self, records: u64, walk: impl FnOnce() -> Walk<'a>) -> Result<bool, Unreadable> {
         if self.outlasts(records) {
             return Ok(false);
@@ -78,8 +79,9 @@ impl LegacyLayer {
         Ok(true)
     }
 
-    /// Counts the elements of a collection with so many records, if it may be empty. A clearing may hide any number of records,
-    /// so under one it only tells 0.
+    /// Counts the elements of a collection with `records` records, to find out whether it is empty. Returns `None` if it is not
+    /// empty and a count could take long: its old map outlasts the records, or it has only a clearing, which may hide any number
+    /// of them.
     pub(crate) fn count<'a>(&self, records: u64, walk: impl FnOnce() -> Walk<'a>) -> Result<Option<u64>, Unreadable> {
         if self.map.is_none() || self.outlasts(records) {
             return Ok(self.shows_nothing(records, walk)?.then_some(0));
@@ -106,7 +108,7 @@ impl LegacyLayer {
         let unreplaced = self.field(name).filter(|field| record.is_empty() || replaced_through(record) < field.stamp);
         let Some(Field { stamp, value }) = unreplaced else { return number::element_value(record, shown, None) };
         let Some(value) = value else {
-            // A mark deletes older values.
+            // A field without a value is the old map's mark of a delete. It hides older values, but no parts.
             let unmarked = shown.filter(|sibling| sibling.value.is_part() || sibling.hlc >= *stamp);
             return number::element_value(record, unmarked, None);
         };
@@ -137,7 +139,8 @@ fn replaced_through(record: &Siblings) -> Hlc {
     record.iter().map(|sibling| sibling.meta().over).max().unwrap_or_default()
 }
 
-/// Builds a range of the score index in memory. The stored one lacks a score of which a clearing hides a part.
+/// Builds a range of the score index in memory. The stored index ignores clearings, so it has the wrong score for a member of
+/// which a clearing hides some siblings.
 pub(crate) fn score_index<'a>(
     members: ElementRecords<'a>,
     range: &NameRange,

@@ -26,18 +26,18 @@ pub(super) fn op_file() -> Vec<OpFileFrame> {
     vec![OpFileFrame::Head(head), OpFileFrame::Batch(batch), OpFileFrame::End]
 }
 
-pub(super) fn write_parts(parts: &[OpFileFrame]) -> Vec<u8> {
-    parts.iter().flat_map(OpFileFrame::encode).collect()
+pub(super) fn write_frames(frames: &[OpFileFrame]) -> Vec<u8> {
+    frames.iter().flat_map(OpFileFrame::encode).collect()
 }
 
-pub(super) fn read_parts(mut bytes: &[u8]) -> Result<Vec<OpFileFrame>, FormatError> {
-    let mut parts = Vec::new();
+pub(super) fn read_frames(mut bytes: &[u8]) -> Result<Vec<OpFileFrame>, FormatError> {
+    let mut frames = Vec::new();
     while let Some((prefix, behind)) = bytes.split_first_chunk::<PREFIX_BYTES>() {
         let (frame, rest) = behind.split_at(OpFileFrame::length(*prefix)? as usize);
-        parts.push(OpFileFrame::decode(frame)?);
+        frames.push(OpFileFrame::decode(frame)?);
         bytes = rest;
     }
-    Ok(parts)
+    Ok(frames)
 }
 
 pub(super) fn fetched_ops() -> FetchedOps {
@@ -78,14 +78,19 @@ pub(super) fn undo_request() -> UndoRequest {
 
 #[test]
 fn flush_goes_on_only_with_greater_keys_and_after_a_short_pause() {
-    let part = |time, databases, key: &str| KeyDeletes {
+    let deletes = |time, databases, key: &str| KeyDeletes {
         dot: plain_op().dot,
         times: (WallMs(time), WallMs(time)),
         databases,
         keys: 1,
         bounds: (key.into(), key.into()),
     };
-    let next =
-        [part(10_000, 1, "c"), part(10_001, 1, "c"), part(0, 1, "b"), part(1_000, 2, "db1/a"), part(1_001, 2, "db1/a")];
-    assert_eq!(next.map(|next| part(0, 1, "b").extend(&next)), [true, false, false, true, false]);
+    let next = [
+        deletes(10_000, 1, "c"),
+        deletes(10_001, 1, "c"),
+        deletes(0, 1, "b"),
+        deletes(1_000, 2, "db1/a"),
+        deletes(1_001, 2, "db1/a"),
+    ];
+    assert_eq!(next.map(|next| deletes(0, 1, "b").extend(&next)), [true, false, false, true, false]);
 }

@@ -14,16 +14,16 @@ use super::{examples, malformed};
 
 type Keys = Vec<(Address, Siblings)>;
 
-/// The parts of a backup as a node writes it: from stored keys, `at_once` in each part.
-pub(super) fn parts(head: &BackupHead, keys: &Keys, at_once: usize) -> Vec<Vec<u8>> {
+/// Returns the frames of a backup as a node writes it from stored keys, with `at_once` keys in each frame.
+pub(super) fn frames(head: &BackupHead, keys: &Keys, at_once: usize) -> Vec<Vec<u8>> {
     let (mut writer, first) = BackupWriter::begin(head);
-    let mut parts = vec![first];
+    let mut frames = vec![first];
     for keys in keys.chunks(at_once) {
         let stored = keys.iter().map(|(key, siblings)| (key.clone(), siblings::encode(siblings)));
-        parts.push(writer.keys(&stored.collect::<Vec<_>>()).unwrap());
+        frames.push(writer.keys(&stored.collect::<Vec<_>>()).unwrap());
     }
-    parts.push(writer.end());
-    parts
+    frames.push(writer.end());
+    frames
 }
 
 /// Reads a backup of which `at_a_time` bytes arrive at a time.
@@ -32,8 +32,8 @@ pub(super) fn read(bytes: &[u8], at_a_time: usize) -> Result<(BackupHead, Keys),
     let (mut head, mut found) = (None, Vec::new());
     for chunk in bytes.chunks(at_a_time) {
         reader.add(chunk);
-        while let Some(part) = reader.next_part()? {
-            match part {
+        while let Some(frame) = reader.next_part()? {
+            match frame {
                 BackupFrame::Head(first) => head = Some(*first),
                 BackupFrame::Keys(keys) => found.extend(keys),
                 BackupFrame::End(end) => assert_eq!(end.keys, count_keys(&found)),
@@ -50,22 +50,22 @@ proptest! {
 
     #[test]
     fn a_backup_is_read_as_written(head in any_backup_head(), keys in any_keys(), at_once in 1usize..5, at_a_time in 1usize..100) {
-        let bytes = parts(&head, &keys, at_once).concat();
+        let bytes = frames(&head, &keys, at_once).concat();
         prop_assert_eq!(read(&bytes, at_a_time), Ok((head, keys)));
     }
 
     #[test]
-    fn a_part_is_read_as_written(head in any_backup_head(), keys in any_keys(), hash: u128) {
-        let mut parts = vec![BackupFrame::Head(Box::new(head)), BackupFrame::End(BackupEnd { keys: keys.len() as u64, hash })];
-        parts.extend((!keys.is_empty()).then_some(BackupFrame::Keys(keys)));
-        for part in parts {
-            prop_assert_eq!(decode_part(&encode_part(&part)), Ok(part));
+    fn a_frame_is_read_as_written(head in any_backup_head(), keys in any_keys(), hash: u128) {
+        let mut frames = vec![BackupFrame::Head(Box::new(head)), BackupFrame::End(BackupEnd { keys: keys.len() as u64, hash })];
+        frames.extend((!keys.is_empty()).then_some(BackupFrame::Keys(keys)));
+        for frame in frames {
+            prop_assert_eq!(decode_part(&encode_part(&frame)), Ok(frame));
         }
     }
 
     #[test]
     fn a_cut_or_flipped_backup_is_always_refused(head in any_backup_head(), keys in any_keys(), at: prop::sample::Index, bit in 0..8) {
-        let mut bytes = parts(&head, &keys, 2).concat();
+        let mut bytes = frames(&head, &keys, 2).concat();
         let at = at.index(bytes.len());
         let cut = read(&bytes[..at], 64);
         prop_assert_eq!(cut, Err(FormatError::Short { what: "backup", bytes: at }));
@@ -73,14 +73,14 @@ proptest! {
         prop_assert!(read(&bytes, 64).is_err());
     }
 
-    /// Each part is valid, but the backup is not.
+    /// Each frame is valid, but the backup is not.
     #[test]
-    fn missing_duplicated_or_reordered_parts_are_refused(
+    fn missing_duplicated_or_reordered_frames_are_refused(
         head in any_backup_head(), keys in any_keys(), one: prop::sample::Index, other: prop::sample::Index,
     ) {
-        let whole = parts(&head, &keys, 1);
+        let whole = frames(&head, &keys, 1);
         let (one, other) = (one.index(whole.len()), other.index(whole.len()));
-        let refused = |parts: Vec<Vec<u8>>| read(&parts.concat(), 64).is_err();
+        let refused = |frames: Vec<Vec<u8>>| read(&frames.concat(), 64).is_err();
         let mut lost = whole.clone();
         lost.remove(one);
         prop_assert!(refused(lost));
@@ -93,17 +93,17 @@ proptest! {
     }
 }
 
-/// The error for a backup of these parts.
-fn refusal(parts: &[Vec<u8>]) -> String {
-    read(&parts.concat(), 64).unwrap_err().to_string()
+/// The error for a backup of these frames.
+fn refusal(frames: &[Vec<u8>]) -> String {
+    read(&frames.concat(), 64).unwrap_err().to_string()
 }
 
 #[test]
 fn backup_errors_name_the_defect() {
     let (head, keys) = examples::backup();
-    let whole = parts(&head, &keys, 1);
+    let whole = frames(&head, &keys, 1);
     let [first, one, two, end] = &whole[..] else { unreachable!() };
-    let of = |parts: &[&Vec<u8>]| refusal(&parts.iter().map(|part| (*part).clone()).collect::<Vec<_>>());
+    let of = |frames: &[&Vec<u8>]| refusal(&frames.iter().map(|frame| (*frame).clone()).collect::<Vec<_>>());
     let reads_otherwise = "backup is malformed: ";
     assert_eq!(of(&[first, two, one, end]), format!("{reads_otherwise}its parts are not in order"));
     assert_eq!(of(&[first, one, one, two, end]), format!("{reads_otherwise}its parts are not in order"));
@@ -114,17 +114,17 @@ fn backup_errors_name_the_defect() {
     assert_eq!(of(&[first, one, two]), format!("backup is cut short: {} bytes", first.len() + one.len() + two.len()));
     assert_eq!(of(&[]), "backup is cut short: 0 bytes");
     // The end, then the head, of another backup with as many keys.
-    let others = parts(&BackupHead { node: causeway_protocol::causality::NodeId(9), ..head }, &keys, 1);
+    let others = frames(&BackupHead { node: causeway_protocol::causality::NodeId(9), ..head }, &keys, 1);
     assert_eq!(of(&[first, one, two, &others[3]]), "backup does not match its checksum");
     assert_eq!(of(&[&others[0], one, two, end]), "backup does not match its checksum");
 }
 
 /// A false length must not take memory.
 #[test]
-fn oversized_part_is_refused_by_its_length() {
+fn oversized_frame_is_refused_by_its_length() {
     let too_long = (MAX_PART_BYTES as u32 + 1).to_le_bytes();
     let (head, keys) = examples::backup();
-    let first = &parts(&head, &keys, 1)[0];
+    let first = &frames(&head, &keys, 1)[0];
     assert_eq!(refusal(&[too_long.to_vec()]), "backup is malformed: it does not begin with its head");
     assert_eq!(
         refusal(&[first.clone(), too_long.to_vec()]),

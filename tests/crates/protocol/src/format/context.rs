@@ -86,7 +86,7 @@ fn problem_of(payload: &[u8]) -> String {
 #[test]
 fn context_has_one_encoding() {
     let dot = |node: u8, counter: u8| [&[node][..], &[0; 8], &[counter]].concat();
-    let payload = |parts: &[&[u8]]| problem_of(&parts.concat());
+    let payload = |pieces: &[&[u8]]| problem_of(&pieces.concat());
     assert_eq!(payload(&[&[0, 2], &dot(1, 1), &dot(0, 1)]), "a version vector is not in order");
     assert_eq!(payload(&[&[0, 2], &dot(1, 1), &dot(1, 2)]), "a version vector is not in order");
     assert_eq!(payload(&[&[0, 1], &dot(1, 0)]), "a counter is out of range");

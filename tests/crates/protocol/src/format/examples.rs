@@ -319,7 +319,7 @@ fn expiry() -> Expiry {
     Expiry::new(Hlc(99), WallMs(1_000), Ttl::Millis(500))
 }
 
-/// Bytes, an add and a touch.
+/// An op that writes a binary string, adds to a counter, and touches a key.
 pub(super) fn extended_op() -> Op {
     let touching = |entry| Entry { expiry: expiry(), touches: vec![dot(1, 2, 3)], ..entry };
     let entries = vec![

@@ -136,7 +136,7 @@ pub(super) fn journal_record() -> JournalRecord {
     JournalRecord { group: 42, own: voter(0), inviter: voter(1), ballot, applied, first: 10, entries: entries() }
 }
 
-/// One for each standing.
+/// Returns a role report for each standing of a voter.
 pub(super) fn role_reports_with_voter() -> Vec<RoleReport> {
     let voter = |standing| VoterReport {
         voter: voter(1),

@@ -37,7 +37,7 @@ pub(super) fn role_report_with_side() -> RoleReport {
     report
 }
 
-/// With the fields that release 0.6.0 skips.
+/// A role report with the fields that release 0.6.0 skips.
 pub(super) fn role_report_with_voters() -> RoleReport {
     let mut report = role_report_with_side();
     let voter = report.voter.as_mut().unwrap();
@@ -99,7 +99,7 @@ pub(super) fn checkpoint_with_suspects() -> Checkpoint {
     }
 }
 
-/// The parts of five starts of one node, with a total in each form.
+/// A counter with a part from each of five incarnations of one node. The totals include a small, a large and a decimal number.
 pub(super) fn counter_with_many_parts() -> Siblings {
     let amounts =
         [Number::Whole(-7), Number::Whole(1 << 100), Number::Decimal(Decimal { units: 5 }), 1.into(), 2.into()];

@@ -1,5 +1,6 @@
 //! Golden bytes, in `src/protocol/format/fixtures`. Each directory has what one version of the protocol or of the data directory
-//! adds. The fixtures of what is stored never change. Messages with a statement are those of release 0.6.0, the oldest peer.
+//! adds. The fixtures of stored formats never change. The fixtures of messages that carry a statement have the bytes of release
+//! 0.6.0, the oldest release that can be a peer.
 
 use std::fmt::Debug;
 
@@ -18,7 +19,7 @@ use causeway_protocol::format::{
 use causeway_protocol::replica::Protocol;
 use causeway_protocol::types::{Siblings, Value};
 
-use super::backup::{parts as write_backup, read as read_backup};
+use super::backup::{frames as write_backup, read as read_backup};
 use super::examples_of_protocol_4 as new;
 use super::examples_of_protocol_5 as fifth;
 use super::examples_of_protocol_6 as sixth;
@@ -28,8 +29,8 @@ use super::state_transfer::write_chunk;
 use super::{archive, examples, write_push};
 
 macro_rules! fixture {
-    ($($part:expr),+) => {
-        include_str!(concat!("../../../../../src/protocol/format/fixtures/", $($part),+))
+    ($($piece:expr),+) => {
+        include_str!(concat!("../../../../../src/protocol/format/fixtures/", $($piece),+))
     };
 }
 
@@ -54,7 +55,7 @@ fn stored_siblings_of(bytes: &[u8]) -> Result<Siblings, FormatError> {
 
 golden!(op, examples::op(), op::encode, op::decode);
 golden!(plain_op, examples::plain_op(), op::encode, op::decode);
-golden!(op_file, "archive1", archive::op_file(), archive::write_parts, archive::read_parts);
+golden!(op_file, "archive1", archive::op_file(), archive::write_frames, archive::read_frames);
 golden!(fetched_ops, "archive1", archive::fetched_ops(), FetchedOps::encode, FetchedOps::decode);
 golden!(undo_request, "archive1", archive::undo_request(), UndoRequest::encode, UndoRequest::decode);
 golden!(siblings, examples::siblings(), siblings::encode, siblings::decode);

@@ -46,7 +46,7 @@ fn any_dot() -> impl Strategy<Value = Dot> {
     (any_origin(), any_counter()).prop_map(|(origin, counter)| origin.dot(counter))
 }
 
-/// In order of origin, at most one per origin.
+/// Generates dots in order of origin, at most one per origin.
 fn any_dots() -> impl Strategy<Value = Vec<Dot>> {
     btree_map(any_origin(), any_counter(), 0..5)
         .prop_map(|dots| dots.into_iter().map(|(origin, counter)| origin.dot(counter)).collect())
@@ -242,7 +242,7 @@ fn any_protocol() -> impl Strategy<Value = Protocol> {
         .prop_filter_map("none", |(oldest, newest)| (oldest <= newest).then_some(Protocol { oldest, newest }))
 }
 
-/// Without ops.
+/// Generates pushes without ops.
 pub(super) fn any_push() -> impl Strategy<Value = Push> {
     let echo = any::<(u64, u64)>().prop_map(|(boot, number)| Echo { boot, number });
     (any_text(), option::of(any_node()), any_statement(), option::of(echo))

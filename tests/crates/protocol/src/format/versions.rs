@@ -34,7 +34,7 @@ fn fields_that_are_not_known_are_skipped() {
     assert_eq!((sender.boot, sender.number, sender.protocol), (5, 300, Protocol { oldest: 2, newest: 9 }));
 }
 
-/// For an older node, a rejection of an unknown kind is one that it can't read, and no more.
+/// A later release may add a kind of rejection. An older node must report it as an ordinary decoding error.
 #[test]
 fn unknown_rejection_kind_is_reported() {
     let later = sealed(1, |to| {

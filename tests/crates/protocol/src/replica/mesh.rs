@@ -118,9 +118,9 @@ fn many_nodes() -> World {
 /// In a large cluster, idle peers are asked less often.
 #[test]
 fn large_cluster_bridges_a_cut_link_quickly() {
-    for apart in [0, 400, 1_100, 1_300] {
+    for idle_ms in [0, 400, 1_100, 1_300] {
         let mut world = many_nodes();
-        world.pass(apart);
+        world.pass(idle_ms);
         world.cut.insert((0, MANY - 1));
         world.set(0, "a", "w");
         let took_ms = world.until_equal();

@@ -1,4 +1,4 @@
-//! Drafts of the consensus group: they see their own ops, and no replica sees these before their commit.
+//! Tentative entries of the consensus group. A tentative entry sees its own ops, and no replica sees them before they are committed.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ fn add(amount: i64) -> Write {
     Write::new(vec![(Key::from("n"), Change::Add(Add::new(amount, None)))])
 }
 
-/// Returns the ops of a draft with so many increments, and their [ids](causeway_protocol::types::OpSettings::id).
-fn draft(node: &mut TestNode, writer: &mut TermWriter, increments: usize) -> (Vec<Arc<Op>>, Vec<u64>) {
+/// Computes a tentative entry with `increments` increments. Returns its ops and their [ids](causeway_protocol::types::OpSettings::id).
+fn tentative_ops(node: &mut TestNode, writer: &mut TermWriter, increments: usize) -> (Vec<Arc<Op>>, Vec<u64>) {
     node.replica.set_time(node.now);
-    let mut draft = TentativeEntry::new(&mut node.replica, &node.records, writer);
+    let mut entry = TentativeEntry::new(&mut node.replica, &node.records, writer);
     let mut ids = Vec::new();
     for _ in 0..increments {
-        ids.push(draft.layers()[1].op().id);
-        draft.write(add(1)).unwrap();
+        ids.push(entry.layers()[1].op().id);
+        entry.write(add(1)).unwrap();
     }
-    (draft.take_ops(), ids)
+    (entry.take_ops(), ids)
 }
 
 fn commit(node: &mut TestNode, ops: &[Arc<Op>]) {
@@ -38,9 +38,9 @@ fn sum(node: &TestNode) -> Option<String> {
 }
 
 #[test]
-fn draft_changes_the_replica_only_when_it_is_committed() {
+fn tentative_entry_changes_the_replica_only_when_it_is_committed() {
     let mut primary = TestNode::new(options(0, 2), 1);
-    let (ops, _) = draft(&mut primary, &mut term(7), 3);
+    let (ops, _) = tentative_ops(&mut primary, &mut term(7), 3);
     assert!(primary.staged.is_empty() && primary.replica.checkpoint().vector.is_empty());
     commit(&mut primary, &ops);
     commit(&mut primary, &ops);
@@ -48,10 +48,10 @@ fn draft_changes_the_replica_only_when_it_is_committed() {
 }
 
 #[test]
-fn committed_op_waits_for_the_local_writes_that_its_draft_has_seen() {
+fn committed_op_waits_for_the_local_writes_that_its_tentative_entry_has_seen() {
     let [mut primary, mut follower] = [0, 1].map(|id| TestNode::new(options(id, 2), id.into()));
     primary.write(add(10));
-    let (ops, _) = draft(&mut primary, &mut term(7), 2);
+    let (ops, _) = tentative_ops(&mut primary, &mut term(7), 2);
     commit(&mut follower, &ops);
     assert_eq!(sum(&follower), None);
     follower.receive(&primary);
@@ -63,9 +63,9 @@ fn ops_of_two_groups_count_as_concurrent_after_a_restart() {
     let [mut here, mut other] = [0, 1].map(|id| TestNode::new(options(id, 2), id.into()));
     let write_in_term = |node: &mut TestNode, seed| {
         let writer = &mut term(seed);
-        let mut draft = TentativeEntry::new(&mut node.replica, &node.records, writer);
-        draft.write(Write { is_ordered: true, ..add(1) }).unwrap();
-        let ops = draft.take_ops();
+        let mut entry = TentativeEntry::new(&mut node.replica, &node.records, writer);
+        entry.write(Write { is_ordered: true, ..add(1) }).unwrap();
+        let ops = entry.take_ops();
         commit(node, &ops);
     };
     write_in_term(&mut here, 7);
@@ -77,13 +77,13 @@ fn ops_of_two_groups_count_as_concurrent_after_a_restart() {
 }
 
 #[test]
-fn next_term_repeats_no_dot_and_no_id_of_a_lost_draft() {
+fn next_term_repeats_no_dot_and_no_id_of_a_lost_tentative_entry() {
     let mut primary = TestNode::new(options(0, 2), 1);
     let mut first = term(7);
-    let (kept, kept_ids) = draft(&mut primary, &mut first, 1);
+    let (kept, kept_ids) = tentative_ops(&mut primary, &mut first, 1);
     commit(&mut primary, &kept);
-    let (lost, lost_ids) = draft(&mut primary, &mut first, 1);
-    let (next, next_ids) = draft(&mut primary, &mut term(8), 1);
+    let (lost, lost_ids) = tentative_ops(&mut primary, &mut first, 1);
+    let (next, next_ids) = tentative_ops(&mut primary, &mut term(8), 1);
     assert_eq!(lost[0].dot, kept[0].dot.origin.dot(2));
     assert_eq!((next[0].dot.origin.node, next[0].dot.counter), (NodeId::GROUP, 1));
     assert_ne!(next[0].dot, kept[0].dot);

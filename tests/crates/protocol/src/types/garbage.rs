@@ -9,7 +9,7 @@ use super::node::{KEY, TestNode, exchange, pair};
 use crate::builders::{at, options};
 
 const SHORT: Ttl = Ttl::Millis(10);
-/// The grace period of `SHORT` has ended, and resets are still kept.
+/// A time at which the grace period of `SHORT` has ended, and resets are still kept.
 const LATER: WallMs = WallMs(3_600_000);
 
 /// Returns the entry that removes the node's garbage, if it has any.
@@ -21,7 +21,8 @@ fn removal_among(node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     removal_at(LATER, node, found)
 }
 
-/// A node without peers, on a copy of the disk, has its own time as its horizon.
+/// Returns the entry that removes garbage at the horizon `time`. It runs on a copy of the node without peers, because the horizon
+/// of a node without peers is its own time.
 fn removal_at(time: WallMs, node: &TestNode, found: Vec<Name>) -> Option<Entry> {
     let mut copy = TestNode { now: at(time.0), ..TestNode::on(node.image(), options(2, 0), 0) };
     copy.feed(Input::Tick);
