@@ -1,4 +1,4 @@
-//! Starts the parts of a node, each with its own options from the configuration, and stops them in order. Only wiring.
+//! Starts the components of a node, each with its own options from the configuration, and stops them in order. Only wiring.
 
 mod allocator;
 mod servers;
@@ -47,8 +47,8 @@ use self::signals::Signals;
 /// The source revision, if `deploy/binary` built this program.
 const REVISION: Option<&str> = option_env!("CAUSEWAY_REVISION");
 
-/// A stop takes at most five seconds, after the node has resigned from ordered writes. These are the limits for requests
-/// in progress, the last commit and the last spans. A log that nobody reads adds a second.
+/// A stop takes at most five seconds, after the node has resigned from ordered writes. These are the limits for requests in
+/// progress, the last commit and the last spans. If nobody reads standard error, the wait for the last log lines adds a second.
 const REQUESTS_GRACE: Duration = Duration::from_secs(3);
 const NODE_GRACE: Duration = Duration::from_secs(1);
 const SPANS_GRACE: Duration = Duration::from_millis(750);
@@ -200,9 +200,10 @@ async fn start_and_stop(
     };
     let redis = config.redis_listen.map(|_| Arc::new(RedisMetrics::register(&registry, api.metrics.shared().clone())));
     let node = &running.handle;
-    let parts = ServerComponents { node, registry: &registry, api, redis, guard, tls, stop: &stop, workers: &workers };
-    spawn_check_for_findings(&parts, files, &telemetry, log);
-    let servers = serve(&config, listeners, parts, roles.as_ref());
+    let components =
+        ServerComponents { node, registry: &registry, api, redis, guard, tls, stop: &stop, workers: &workers };
+    spawn_check_for_findings(&components, files, &telemetry, log);
+    let servers = serve(&config, listeners, components, roles.as_ref());
     let urls = running.handle.members().addresses.clone();
     // The senders start last: a node that asked for role reports before it could answer its peers would think that it is cut off.
     // The senders stop when this function drops their set, or with the node.
@@ -224,19 +225,19 @@ fn sender_options(config: &Config, roles: Option<&ExpressThread>) -> SenderOptio
 }
 
 fn spawn_check_for_findings(
-    parts: &ServerComponents,
+    components: &ServerComponents,
     files: secrets::FileGauges,
     telemetry: &Telemetry,
     log: &LogQueue,
 ) {
     let sources = SymptomSources {
         files,
-        peer_refusals: parts.guard.refusals(),
-        limit_refusals: parts.redis.as_ref().map(|redis| redis.limit_refusals()),
+        peer_refusals: components.guard.refusals(),
+        limit_refusals: components.redis.as_ref().map(|redis| redis.limit_refusals()),
         lost_log_lines: log.lost_lines(),
         lost_spans: telemetry.lost_spans(),
     };
-    tokio::spawn(watched("the check for findings", findings::keep_checking(parts.node.clone(), sources)));
+    tokio::spawn(watched("the check for findings", findings::keep_checking(components.node.clone(), sources)));
 }
 
 fn spawn_upkeep(node: &NodeHandle, metrics: Arc<NodeMetrics>) {
@@ -370,7 +371,7 @@ async fn name_the_console(config: Arc<Config>, node: NodeHandle) {
         }
         sleep(CHECK_INTERVAL).await;
     }
-    // Jaeger's first page is above those of its traces.
+    // If the URL of a trace has Jaeger's form, the text before `/trace/` is the URL of Jaeger's start page.
     match config.telemetry.traces_url.as_ref().and_then(|traces| traces.strip_suffix("/trace/{trace_id}")) {
         Some(traces) => info!("the console is at {url} and the traces are at {traces}"),
         None => info!("the console is at {url}"),

@@ -1,4 +1,4 @@
-//! The ports of a node: binds them, and gives each its protocol and its limits. A part of the program, like `main`.
+//! The ports of a node: binds them, and gives each its protocol and its limits. This module belongs to the program, like `main`.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -73,7 +73,7 @@ async fn bind_with_keepalive(address: Option<SocketAddr>) -> Result<Option<TcpLi
 
 pub(super) type ListenerTask = JoinHandle<ListenerEnd>;
 
-/// The running parts of a node that its listeners use.
+/// The running components of a node that its listeners use.
 pub(super) struct ServerComponents<'a> {
     pub(super) node: &'a NodeHandle,
     pub(super) registry: &'a Registry,
@@ -89,10 +89,10 @@ pub(super) struct ServerComponents<'a> {
 pub(super) fn serve(
     config: &Config,
     listeners: Listeners,
-    parts: ServerComponents,
+    components: ServerComponents,
     roles: Option<&ExpressThread>,
 ) -> Vec<ListenerTask> {
-    let ServerComponents { node, registry, mut api, redis, guard, tls, stop, workers } = parts;
+    let ServerComponents { node, registry, mut api, redis, guard, tls, stop, workers } = components;
     let [[bodies, redis_bodies], [answers, redis_answers]] = port_budgets(config, node, &api);
     api.bodies = bodies;
     api.answers = answers;

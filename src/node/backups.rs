@@ -1,5 +1,5 @@
-//! The node's part of continuous backups: it reads the ops that a client lacks, and takes deleted keys back. It keeps nothing for
-//! such a client, and never waits for one.
+//! The node's side of continuous backups: the node reads the ops that a backup client lacks, and restores deleted keys. It keeps
+//! nothing for a backup client, and never waits for one.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -18,18 +18,19 @@ use super::{KeyReader, NodeHandle, SubmitError};
 
 const BATCH: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 4 << 20 };
 
-/// What has become of the keys of an [`UndoRequest`]. Those that it does not name are back, or have expired.
+/// The result of an [`UndoRequest`]. A key that is in neither list was restored, or has expired.
 #[derive(Default)]
 pub struct UndoOutcome {
     pub dot: Option<Dot>,
-    /// The keys that have another value.
+    /// The keys that were not restored, because they have another value by now.
     pub present: Vec<Key>,
-    /// The keys that ops beyond the checked ones may have changed. The client must check these ops, too.
+    /// The keys that were not restored, because an op that the client has not checked may have changed them. The client must
+    /// check the newer ops, too.
     pub unchecked: Vec<Key>,
 }
 
 impl NodeHandle {
-    /// Returns the next synced ops that `after` lacks; without it, no ops. May wait for the disk.
+    /// Returns the next synced ops that the version vector `after` lacks, or no ops if `after` is `None`. May wait for the disk.
     pub fn fetch_ops(&self, after: Option<VersionVector>) -> Result<FetchedOps, StorageError> {
         let asked = self.cluster_time();
         let view = self.view();
@@ -42,7 +43,8 @@ impl NodeHandle {
                 vector = after;
             }
         }
-        // An idle node without peers publishes no views.
+        // An idle node without peers publishes no views, so the horizon of its view gets stale. No ops can come from other nodes,
+        // so the time of this request serves as the horizon.
         let horizon = if view.links.is_empty() { Some(Horizon { majority: asked, all: asked }) } else { view.horizon };
         let peers = self.members().addresses.iter().zip(&view.links);
         let is_ordered = |database: &usize| self.ordering().settings().is_some_and(|ordered| ordered.has(*database));
@@ -70,7 +72,7 @@ impl NodeHandle {
         let _claim = self.account().claim_for_write(weight, weight).await;
         let names = keys.iter().map(|saved| saved.key.clone()).collect();
         let node = self.clone();
-        // Other writes wait only for the search through the last few ops.
+        // Searches most of the log before the transaction. The transaction blocks other writes, and then searches only the newest ops.
         let searching = spawn_blocking(move || UnchangedKeys::since(node, checked, names));
         let unchanged = searching.await.map_err(|_| SubmitError::Stopping)??;
         let decide = move |reader: &KeyReader<'_>| -> Result<_, E> {
@@ -103,7 +105,7 @@ fn write_saved(
     })
 }
 
-/// Passes the next ops of `through` that `vector` lacks to `take`, and adds them to `vector`.
+/// Reads the next batch of ops that `through` includes and `vector` lacks. Passes each op to `take`, and adds it to `vector`.
 fn read_lacking(
     disk: &DiskStorage,
     view: &View,
@@ -119,7 +121,7 @@ fn read_lacking(
     }
     let ranges = view.lacks_of(&LinkView { vector: Some(vector.clone()), ..LinkView::default() }, through);
     let ops = disk.ops(&ranges, BATCH)?;
-    // The store leaves out what it has trimmed since the view.
+    // The log may have been trimmed since `view` was published. `ops` skips trimmed ops without an error, so check after the read.
     if !disk.has_ops(&ranges) {
         return Ok(OpSupply::Trimmed);
     }
@@ -131,7 +133,8 @@ fn read_lacking(
     Ok(if ops.len() as u64 == lacking { OpSupply::All } else { OpSupply::Part })
 }
 
-/// Keys that no op has changed between a version vector and a position of the log. If the log lacks such an op, there are none.
+/// Keys that no op has changed between a version vector and a position of the log. If the log lacks an op of that range, any key
+/// may have changed, so the set is empty.
 struct UnchangedKeys {
     node: NodeHandle,
     keys: BTreeSet<Key>,
@@ -152,7 +155,7 @@ impl UnchangedKeys {
         Ok(unchanged)
     }
 
-    /// Continues the search up to a transaction.
+    /// Continues the search through all ops that the transaction of `reader` sees, including staged ops. Returns the unchanged keys.
     fn until(mut self, reader: &KeyReader<'_>) -> Result<BTreeSet<Key>, StorageError> {
         while self.position < reader.snapshot.position() {
             let ops = self.node.disk().ops_after(self.position, BATCH)?;

@@ -28,7 +28,7 @@ pub enum CatchUp {
     /// This peer answers, but does not send what this node missed: it can't reach this node, or does not list it. The node
     /// serves what it has, unless it is new.
     Stalled(NodeId),
-    /// No peer that counts answers, and the node has caught up with none. It serves what it has.
+    /// The node has caught up with no peer, and no peer answers, except empty peers that a new node ignores. It serves what it has.
     CutOff,
     /// The node has caught up with a peer, and with all others that answer. Or it has no peers.
     Done,
@@ -41,7 +41,7 @@ impl CatchUp {
     }
 }
 
-/// A new node does not get its data.
+/// A new node can't catch up, because `peer` answers its requests but pushes no ops to it.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
     "this node is new and can't catch up, because node {peer} answers but sends nothing: add this node to CAUSEWAY_PEERS \
@@ -105,7 +105,7 @@ impl CatchUpTracker {
         let Some(target) = self.targets.get_mut(link).filter(|_| answer.node != self.own) else { return };
         match target {
             PeerTarget::Awaited { statement, last_answer, .. } if statement.boot == answer.boot => *last_answer = now,
-            // A restarted peer may have lost the awaited ops.
+            // The first answer sets the target. A restarted peer may have lost the awaited ops, so its answer sets a new target.
             PeerTarget::Unanswered | PeerTarget::Awaited { .. } => {
                 *target = PeerTarget::Awaited { statement: answer.clone(), last_push: now, last_answer: now };
             }
@@ -113,7 +113,8 @@ impl CatchUpTracker {
         }
     }
 
-    /// Also call this while the peer waits for the answer to its push.
+    /// Notes that `sender` is still sending. The owner also calls this while it installs the state of that peer, because the peer
+    /// sends nothing until it gets the answer.
     pub(super) fn pushed(&mut self, now: MonoMs, sender: NodeId) {
         for target in &mut self.targets {
             if let PeerTarget::Awaited { statement, last_push, .. } = target
@@ -124,7 +125,8 @@ impl CatchUpTracker {
         }
     }
 
-    /// Must be called after the view is published, so that a node that has caught up shows what it got.
+    /// Updates the status from a view. The view must be published already, so that a node never reports that it has caught up
+    /// before readers can see the ops.
     pub(super) fn note_view(&mut self, now: MonoMs, view: &View) {
         if self.targets.is_empty() {
             return;
@@ -164,7 +166,8 @@ impl CatchUpTracker {
             match target {
                 PeerTarget::Unanswered if is_away => {}
                 PeerTarget::Awaited { statement, last_push, last_answer } if now.since(*last_push) >= SILENCE_MS => {
-                    // The peer may be restarting to list this node.
+                    // A new node stays stalled for a while after the peer's last answer, because the peer may be restarting with
+                    // this node in its list of peers.
                     let may_return = is_new && now.since(*last_answer) < SILENCE_MS;
                     if !is_away || may_return {
                         stalling_peer = stalling_peer.or(Some(statement.node));

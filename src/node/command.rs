@@ -99,7 +99,7 @@ pub(super) enum WorkOutcome {
 pub(super) struct AdmittedRequest<T> {
     pub(super) reply: ReplySender<T>,
     pub(super) permit: Permit,
-    /// `None` for a push.
+    /// Makes a drain wait for this write; `None` for a push.
     pub(super) under_way: Option<OpenWrite>,
 }
 

@@ -24,7 +24,7 @@ pub(super) enum Work {
     Trim { through: u64 },
     /// End the section of the log that ops are appended to.
     CloseLogSection,
-    /// Drop the log up to the end of its damaged part.
+    /// Drop the log up to the end of its damaged range.
     DropDamagedLog,
     /// Replace this node's state with the merge of it and a peer's.
     Install { builder: Box<StateBuilder> },
@@ -51,7 +51,7 @@ pub(super) struct Committer {
     pub(super) observer: Arc<dyn Observer>,
     pub(super) events: Arc<KeyspaceEvents>,
     pub(super) caches: Arc<Caches>,
-    /// The changes whose write has failed.
+    /// The changes of the identity file that could not be written. [`Work::CheckDirectory`] retries them.
     pub(super) unstored: Mutex<Vec<IdentityChange>>,
 }
 
@@ -59,7 +59,8 @@ impl Committer {
     pub(super) fn carry_out(&self, work: Work) -> WorkOutcome {
         match work {
             Work::Commit { batch, checkpoint, has_large_op } => {
-                // A large op needs the memory of the write buffers, and overfills one.
+                // Flushes the write buffers before a large op, which needs their memory, and again afterwards, because the op
+                // overfills a buffer.
                 let free_write_buffers = || has_large_op.then(|| self.free_write_buffers());
                 free_write_buffers();
                 let began = Instant::now();

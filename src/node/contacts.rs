@@ -14,7 +14,7 @@ use causeway_protocol::replica::LinkId;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
-/// A removed node counts as running for so long after its last push. It repeats a refused push several times a second.
+/// How long a removed node counts as running after its last push. A running node repeats a refused push several times a second.
 const REMOVED_SENDER_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A boot. It is displayed as a hash, because the number also seeds hash tables that clients fill. `causeway copy` compares
@@ -102,7 +102,7 @@ impl Contacts {
         self.peers[link.0].lock().restarts[0].is_some_and(|oldest| oldest.elapsed() < within)
     }
 
-    /// Records that a peer has no version of the protocol in common with this node. Returns whether that is news.
+    /// Records that a peer has no version of the protocol in common with this node. Returns `true` unless that was recorded already.
     pub fn note_incompatible(&self, link: LinkId) -> bool {
         !std::mem::replace(&mut self.peers[link.0].lock().is_incompatible, true)
     }

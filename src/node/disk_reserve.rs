@@ -1,13 +1,13 @@
-//! The disk reserve: free space that clients' writes must leave. A write that would use it is refused before anything is
-//! staged, because a commit that finds no space makes the node read-only. What helps to free space may use a part of the
-//! reserve: see [`Spender`].
+//! The disk reserve: free space that clients' writes must leave. A write that would use it is refused before anything is staged,
+//! because a commit that finds no space makes the node read-only. Writes that help to free space may use a share of the reserve:
+//! see [`Spender`].
 //!
-//! Programs that delete also publish, rename, and write in the same script. Such a write is *exempt*: it may use the part
-//! for deletes, except for the last of it. All exempt writes together may add only a sixteenth of the reserve as new data
-//! until the disk has room again, so they don't use up the parts of the peers.
+//! Programs that delete also publish, rename, and write in the same script. Such a write is *exempt*: it may use the reserve like
+//! a delete, but must leave 1.5 times as much free. All exempt writes together may add only a sixteenth of the reserve as new
+//! data until the disk has room again, so they don't use up the shares for the peers' ops and states.
 //!
-//! Promises: threads that take space wait neither for each other nor for the disk, which may hang. A thread of its own asks the disk
-//! at each [`CHECK_INTERVAL`]. Bytes that were admitted since then are subtracted from its answer.
+//! Promises: threads that take space wait neither for each other nor for the disk, which may hang. A separate thread measures the
+//! free space at each [`CHECK_INTERVAL`]. Bytes that were admitted since then are subtracted from the result.
 
 use std::io;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use std::time::Duration;
 use causeway_protocol::replica::{DiskShortage, Op, Write};
 use causeway_util::background::PanicGuard;
 
-/// The most that deletes leave to flushes and compactions.
-const MAX_LAST_PART_BYTES: u64 = 256 << 20;
+/// Even deletes must leave a quarter of the reserve free for flushes and compactions, but no more than this number of bytes.
+const MAX_LAST_SHARE_BYTES: u64 = 256 << 20;
 
 /// About what a key takes on the disk besides its name and value.
 const RECORD_BYTES: usize = 128;
 
-/// How long the disk's answer is used.
+/// How often the free space is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The write would use the disk reserve; there may be more space later. Nothing changed.
@@ -34,19 +34,21 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 pub struct DiskReserveReached {
     /// Free bytes, less those on their way to the disk.
     pub free: u64,
-    /// The part of the disk reserve that this write must leave, in bytes.
+    /// The bytes of the disk reserve that this write must leave free.
     pub min_free: u64,
 }
 
-/// What takes space. Each may use more of the reserve than the one before, so none locks out the next.
+/// The kinds of writes that take disk space. Each kind may use more of the reserve than the one before, so none locks out the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Spender {
     ClientWrite,
-    /// A peer's deletes can't pass its earlier writes, and a node removes expired values only if it has these.
+    /// A peer's write. Refusing it would also keep space from being freed: the peer's later deletes can't overtake it, and a node
+    /// removes expired values only once it has the peers' earlier writes.
     PeerWrite,
-    /// A client's new expiry. It may free space later, but session stores renew with every page.
+    /// A client's change of an expiry. It may free space later, but ranks below deletes, because session stores renew an expiry
+    /// at every page view.
     Touch,
-    /// The state of a peer lacks what was deleted there, so it may fit where the ops don't.
+    /// A state transfer from a peer. The state omits the keys that the peer has deleted, so it may fit where the peer's ops don't.
     PeerState,
     /// A delete from a client or a peer, or the removal of expired values. Also a peer's new expiry, which must not
     /// hold up the deletes after it.
@@ -70,12 +72,12 @@ impl Spender {
             Self::PeerWrite => reserve - reserve / 4,
             Self::Touch => reserve / 2 + reserve / 8,
             Self::PeerState => reserve / 2,
-            Self::Delete => (reserve / 4).min(MAX_LAST_PART_BYTES),
+            Self::Delete => (reserve / 4).min(MAX_LAST_SHARE_BYTES),
         }
     }
 }
 
-/// How the commands of a transaction can make the data grow. The greatest of them counts.
+/// How the commands of a transaction can make the data grow. A transaction has the greatest `Growth` of its commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Growth {
     /// They only remove, move or publish.
@@ -91,7 +93,7 @@ pub enum Growth {
 pub(super) struct SpaceDemand {
     bytes: usize,
     spender: Spender,
-    /// Set if it is exempt: the bytes of new data that stay after the log is trimmed.
+    /// Set if the write or push is exempt: the bytes of new data that stay after the log is trimmed.
     exempt_growth: Option<usize>,
 }
 
@@ -108,7 +110,8 @@ impl SpaceDemand {
         Self { bytes, spender: Spender::of_write(write), exempt_growth }
     }
 
-    /// A peer's exempt write must not hold up the deletes after it. An op does not name its commands, so its effect decides.
+    /// Returns the demand of a peer's ops. A write that was exempt at the peer should be exempt here, or it would hold up the
+    /// deletes after it. An op does not name its commands, so it counts as exempt if it removes something or adds nothing.
     pub(super) fn of_ops(ops: &[Arc<Op>], bytes: usize) -> Self {
         if ops.iter().all(|op| op.only_removes_or_touches()) {
             return Self { bytes, spender: Spender::Delete, exempt_growth: None };
@@ -126,7 +129,7 @@ pub(super) struct DiskReserve {
     ask: Box<dyn Fn() -> u64 + Send + Sync>,
     /// Free bytes, less those admitted since the disk was asked.
     free: AtomicU64,
-    /// The free bytes that the largest refused write of a client needed; 0 once they were there.
+    /// The free bytes that the largest refused write of a client needed. Reset to 0 once that many bytes are free.
     needed: AtomicU64,
     /// The bytes of new data that exempt writes have added since the disk last had room.
     exempt_bytes: AtomicU64,
@@ -183,13 +186,14 @@ impl DiskReserve {
         taken.map_err(|free| DiskReserveReached { free, min_free })
     }
 
-    /// Fails with the free bytes if fewer than `min_free` would be left.
+    /// Subtracts `bytes` from the free bytes. If fewer than `min_free` would be left, changes nothing and fails with the free bytes.
     fn subtract(&self, bytes: u64, min_free: u64) -> Result<(), u64> {
         let left = |free: u64| free.checked_sub(bytes).filter(|left| *left >= min_free);
         self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).map(drop)
     }
 
-    /// Returns whether an exempt write has room. Threads that ask at once may pass the limit of growth by one write each.
+    /// Takes space for an exempt write, and returns whether there was room. Concurrent callers may exceed the limit of growth by
+    /// one write each.
     fn take_exempt(&self, bytes: u64, growth: u64) -> bool {
         let may_grow = growth == 0 || self.exempt_bytes.load(Ordering::Relaxed) + growth <= self.min_free / 16;
         let is_taken = may_grow && self.subtract(bytes, Spender::Delete.must_leave(self.min_free) * 3 / 2).is_ok();
@@ -209,12 +213,13 @@ impl DiskReserve {
         self.asks_for_state.store(false, Ordering::Relaxed);
     }
 
-    /// Returns what the disk has no room for. A little more than the reserve may be free, and still too little for the
-    /// writes that come.
+    /// Returns which writes the disk has no room for. A shortage lasts until the largest refused write would fit, even if a
+    /// little more than the reserve is free.
     pub(super) fn shortage(&self, is_receiving_state: bool) -> DiskShortage {
         let has_room = self.take(0, Spender::ClientWrite).is_ok();
         let refuses_peers = self.refuses_peers.fetch_and(!has_room, Ordering::Relaxed);
-        // A few ops may fit while the state comes. If the node stopped asking for it then, the peer would give it up.
+        // During a state transfer, a few ops of a peer may fit, which clears `refuses_peers`. The node must keep asking for the
+        // state, or the peer would abort the transfer.
         let awaits_state = is_receiving_state && self.asks_for_state.load(Ordering::Relaxed);
         let asks_for_state = !has_room && (refuses_peers || awaits_state);
         self.asks_for_state.store(asks_for_state, Ordering::Relaxed);
@@ -228,7 +233,7 @@ impl DiskReserve {
         }
     }
 
-    /// Asks the disk.
+    /// Measures the free space. If the whole reserve is free, exempt writes get their full allowance again.
     fn check(&self) {
         let free = (self.ask)();
         self.free.store(free, Ordering::Relaxed);
@@ -238,7 +243,7 @@ impl DiskReserve {
     }
 }
 
-/// The thread that asks the disk for a reserve. It ends when this is dropped.
+/// The thread that measures the free space for a [`DiskReserve`]. The thread ends when this value is dropped.
 pub(super) struct SpaceWatch {
     stop: mpsc::Sender<()>,
     thread: JoinHandle<()>,
@@ -256,10 +261,10 @@ impl SpaceWatch {
         Ok(Self { stop, thread })
     }
 
-    /// Waits until the thread has let go of the store.
+    /// Stops the thread and waits for its end, so that the thread no longer keeps the store open.
     pub(super) fn stop(self) {
         drop(self.stop);
-        // The guard has reported a panic.
+        // `join` fails only after a panic, which the thread's `PanicGuard` has already reported.
         let _ = self.thread.join();
     }
 }
@@ -303,9 +308,9 @@ mod tests {
     #[test]
     fn each_spender_leaves_room_for_the_next() {
         let (reserve, ..) = reserve(125);
-        let parts =
+        let shares =
             [(ClientWrite, 25, 100), (PeerWrite, 25, 75), (Touch, 13, 62), (PeerState, 12, 50), (Delete, 25, 25)];
-        for (spender, bytes, min_free) in parts {
+        for (spender, bytes, min_free) in shares {
             assert_eq!(reserve.take(bytes, spender), Ok(()));
             assert_eq!(reserve.take(1, spender), Err(DiskReserveReached { free: min_free, min_free }));
         }

@@ -26,7 +26,7 @@ pub struct DrainProgress {
     pub since: WallMs,
     /// Writes that were accepted before the drain and are not answered yet. The clean-up of the caches counts as one.
     pub writes_under_way: usize,
-    /// The configured peers that lack some of what this node had then, or don't answer.
+    /// The configured peers that don't answer, or that lack ops which they must get before the drain ends.
     pub behind: Vec<PeerBehind>,
     /// Whether there are other configured nodes, and all of them are known to have everything.
     pub done: bool,
@@ -140,7 +140,7 @@ impl WriteGate {
         // The view is read after the count, so it includes all writes answered by then.
         let view = views.latest().clone();
         if !view.cache_agreement.undisputed.is_empty() {
-            // The peers then sync their last writes to caches at once.
+            // Asks the peers to sync their last writes to caches at once, so that the drain need not wait for their timers.
             views.hurry();
         }
         while let Some(next) = stage.next(&view, writes_under_way) {

@@ -33,8 +33,9 @@ struct GarbageSearch {
     keys: VecDeque<Key>,
     /// Whether more keys may be due.
     is_full: bool,
-    /// What was due when the search of the first key began, and the elements that are not searched yet. A clearing that
-    /// arrives later needs a search of its own, from the first element on.
+    /// Set if the first of `keys` needs a further op: the garbage that was due when its search began, and the range of elements
+    /// that is not searched yet. The garbage is not computed again, because a later clearing needs a search from the first
+    /// element on.
     begun: Option<(DueGarbage, NameRange)>,
 }
 
@@ -87,12 +88,12 @@ pub async fn keep_removing_expired(node: NodeHandle) {
     }
 }
 
-/// Removes the garbage of one batch of keys: with a proposal in the ordered databases, and otherwise in the others.
-/// Returns whether more may be due.
+/// Removes the garbage of one batch of keys. With a `proposal`, the keys are from the ordered databases, and without one from all
+/// other databases. Returns whether more may be due.
 async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool {
     let searching = node.clone();
     let is_ordered = proposal.is_some();
-    // The store notes a damaged record, and the owner logs it.
+    // A read error needs no handling here: the store notes a damaged record, and the owner logs it.
     let Ok(Ok(Some(mut search))) = spawn_blocking(move || begin_search(&searching, is_ordered)).await else {
         return false;
     };
@@ -105,7 +106,8 @@ async fn remove_expired(node: &NodeHandle, proposal: Option<&Proposal>) -> bool 
         match remove(node, proposal, Write { may_skip_sync: true, ..Write::new(entries) }).await {
             Ok(()) => has_removed = true,
             Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
-            // The search can't go on: it would end a clearing before all that it hides is removed.
+            // Aborts the search. A later op would remove the key's clearing, although the elements of this failed op, which the
+            // clearing hides, are still stored.
             Err(error) => {
                 tracing::debug!(%error, "no expired values were removed");
                 return false;

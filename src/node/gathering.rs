@@ -1,12 +1,14 @@
 //! Gathering: a short wait for more writes before a commit.
 //!
-//! A commit takes as much CPU time as several short writes. Clients that write again and again fall into two groups that take turns
-//! at the disk. So if several writes are open at the end of a commit, the next one waits until as many are there again.
-//! PostgreSQL's `commit_delay` and `commit_siblings` do much the same.
+//! A commit takes as much CPU time as several short writes. Clients that write again and again fall into two groups that take
+//! turns at the disk. To merge the groups, the node counts the unanswered (*open*) writes at the end of a commit. If there are
+//! several, the next commit waits until the same number is queued. PostgreSQL's `commit_delay` and `commit_siblings` do much the
+//! same.
 //!
-//! A *short* wait ends at eight writes, or after a millisecond. But a write that misses a commit loses the time of a sync. So if the
-//! disk is slow enough for the number of open writes, a *long* wait is for all of them, and may last for most of a sync. Clients that write
-//! at their own pace don't come back after an answer, so long waits pause if they keep running out.
+//! A *short* wait ends at eight writes, or after a millisecond. But a write that misses a commit loses the time of a sync. So if
+//! the disk is slow enough for the number of open writes, a *long* wait is for that whole number, and may last for most of a
+//! sync. Clients that write at their own pace don't write again right after an answer, so long waits pause if they keep timing
+//! out.
 //!
 //! A node that gathers counts as *busy*, and the pushes and answers of its peers wait like writes.
 
@@ -14,17 +16,17 @@ use std::time::{Duration, Instant};
 
 use causeway_protocol::replica::{BEAT_MS, HURRY_MS};
 
-/// Fewer clients never wait for each other.
+/// With fewer open writes than this, the next commit does not wait.
 const MIN_WRITES: usize = 5;
-/// On a fast disk, a larger group would save little, and leave the disk idle.
+/// A short wait ends at this number of writes. On a fast disk, a larger commit would save little, and leave the disk idle.
 const SHORT_WAIT_WRITES: usize = 8;
 const SHORT_WAIT: Duration = Duration::from_millis(1);
 /// The time that each further client needs to get its answer and to write again.
 const WAIT_PER_WRITE: Duration = Duration::from_micros(64);
-/// Limits the delay of the peers' pushes.
+/// The limit for a long wait, which also delays the peers' pushes.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 pub(super) const MAX_WRITES: usize = MAX_WAIT.div_duration_f64(WAIT_PER_WRITE) as usize;
-/// When so many long waits in a row have run out, all waits are short for the time of [`BACKOFF`].
+/// When this number of long waits in a row have timed out, all waits are short for the time of [`BACKOFF`].
 const MAX_TIMEOUTS: usize = 3;
 const BACKOFF: Duration = Duration::from_millis(100);
 const BEAT: Duration = Duration::from_millis(BEAT_MS);
@@ -54,9 +56,9 @@ impl Gathering {
     }
 
     fn long_wait(&self, now: Instant, open_writes: usize) -> Option<AwaitedWrites> {
-        // The shortest commit has spent the least time on other things, such as the wait for a processor.
+        // The shortest recent commit is the best estimate of a sync: it includes the fewest other delays, such as waits for a processor.
         let sync_time = self.commit_times.into_iter().min()?;
-        // After the time of a whole sync, nothing would be gained.
+        // The wait must be shorter than a sync, because a separate commit for the late writes would take only one sync.
         let wait = (sync_time * 3 / 4).min(MAX_WAIT);
         let max_writes = wait.div_duration_f64(WAIT_PER_WRITE) as usize;
         let backs_off = self.backoff_until.is_some_and(|until| now < until);
@@ -64,7 +66,8 @@ impl Gathering {
         is_useful.then(|| AwaitedWrites { count: open_writes, deadline: now + wait, is_long: true })
     }
 
-    /// Notes the end of a commit. `open_writes` counts its writes, and those that came meanwhile. It never extends a wait.
+    /// Begins a wait at the end of a commit, if enough writes are open. `open_writes` counts the writes of that commit, and those
+    /// that came meanwhile. A wait that is under way is never extended.
     pub(super) fn begin(&mut self, now: Instant, open_writes: usize) {
         if open_writes >= MIN_WRITES && self.suspended_until.is_none_or(|until| until <= now) {
             let count = open_writes.min(SHORT_WAIT_WRITES);
@@ -79,7 +82,8 @@ impl Gathering {
         self.busy_until.is_some_and(|until| now < until)
     }
 
-    /// Ends a wait that has its writes, or has run out of time or of room for bytes.
+    /// Ends a wait because enough writes or bytes are queued, or its deadline has passed. A long wait that ends with too few
+    /// writes counts as a timeout.
     pub(super) fn finish(&mut self, queued_writes: usize) {
         let Some(awaited) = self.awaited.take().filter(|awaited| awaited.is_long) else { return };
         self.timeouts_in_a_row = if queued_writes < awaited.count { self.timeouts_in_a_row + 1 } else { 0 };
@@ -93,12 +97,13 @@ impl Gathering {
         self.awaited = None;
     }
 
-    /// Clients that wait for peers don't come back in time, and must not wait for others.
+    /// Turns gathering off for `HURRY_MS`, because a client waits for the peers' acknowledgements. That client would not write
+    /// again before a wait ends, and gathering would only delay it.
     pub(super) fn suspend(&mut self, now: Instant) {
         *self = Self { suspended_until: Some(now + Duration::from_millis(HURRY_MS)), ..Self::default() };
     }
 
-    /// Returns until when so many queued writes wait for more.
+    /// Returns the deadline of the current wait; `None` if there is no wait, or if `queued_writes` is enough to end it.
     pub(super) fn deadline(&self, queued_writes: usize) -> Option<Instant> {
         self.awaited.filter(|awaited| queued_writes < awaited.count).map(|awaited| awaited.deadline)
     }
@@ -117,7 +122,7 @@ mod tests {
         }
     }
 
-    /// The commits take the two times in turns.
+    /// Returns the state after 16 commits whose durations alternate between the two values of `micros`.
     fn after_commits(micros: [u64; 2]) -> Gathering {
         let mut gathering = Gathering::default();
         micros.repeat(8).into_iter().for_each(|time| gathering.note_commit_time(Duration::from_micros(time)));
@@ -151,7 +156,7 @@ mod tests {
     fn long_waits_pause_while_they_keep_running_out() {
         let mut gathering = after_commits([2_000, 2_000]);
         let start = Instant::now();
-        // For each wait: the writes that it is for, and those that come.
+        // Each pair is one wait: the number of writes that it should await, and the number that arrive.
         let waits_by_ms: [(u64, &[(usize, usize)]); 4] = [
             (0, &[(16, 15), (16, 15), (16, 16), (16, 15), (16, 15), (16, 15)]),
             (101, &[(8, 8), (8, 8)]),

@@ -10,7 +10,7 @@ pub struct Glob<'a>(&'a [u8]);
 
 impl<'a> Glob<'a> {
     pub const ALL: Self = Self(b"*");
-    /// A match takes at most the length of the pattern times the length of the text.
+    /// The limit for a pattern. It bounds the time of a match, which can grow with the pattern's length times the text's length.
     pub const MAX_BYTES: usize = 2_048;
 
     pub fn new(pattern: &'a [u8]) -> Result<Self, PatternTooLong> {
@@ -105,8 +105,8 @@ mod tests {
         #[test]
         fn matches_begin_with_the_prefix_of_their_pattern(pattern in r"[aé*?\[\]\\]{0,4}") {
             let glob = Glob::new(pattern.as_bytes()).unwrap();
-            let parts = ["", "a", "é", "*", "[", "\\"];
-            for text in parts.iter().flat_map(|first| parts.map(|second| [first, second].concat())) {
+            let pieces = ["", "a", "é", "*", "[", "\\"];
+            for text in pieces.iter().flat_map(|first| pieces.map(|second| [first, second].concat())) {
                 prop_assert!(!glob.matches(text.as_bytes()) || text.as_bytes().starts_with(&glob.prefix()), "{text}");
             }
         }

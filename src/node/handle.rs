@@ -1,4 +1,4 @@
-//! [`NodeHandle`]: how other crates write to a node, read from it, and reach its parts. `transaction` adds the writes that
+//! [`NodeHandle`]: how other crates write to a node, read from it, and reach its components. `transaction` adds the writes that
 //! depend on present values, and `state_transfer` the chunks of peers.
 
 use std::collections::BTreeSet;
@@ -291,7 +291,7 @@ impl NodeHandle {
     pub async fn lasting_snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         let storage = self.shared.storage.clone();
         let taking = spawn_blocking(move || {
-            // A store whose commits have failed can still be read.
+            // Ignores a failed flush, because a store whose commits have failed can still be read.
             let _ = storage.disk().flush_full_buffers();
             storage.snapshot()
         });
@@ -300,7 +300,8 @@ impl NodeHandle {
 
     /// Returns the head of a snapshot's state, for a backup or a state transfer. `None` if its commit is not published in time.
     pub async fn state_head(&self, snapshot: &dyn Snapshot) -> Option<StateHead> {
-        // The store has a commit a moment before the node publishes the parents of the incarnations that began with it.
+        // A snapshot can include a commit a moment before the published view does. The head needs the ancestry of the
+        // incarnations that began in that commit, so this waits for the view.
         let includes = |view: &View| view.ancestry.includes(&view.vector, snapshot.vector());
         let view = self.views().until(PUBLISH_TIMEOUT, includes).await.then(|| self.view())?;
         Some(StateHead {

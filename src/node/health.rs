@@ -18,7 +18,7 @@ use super::removed_nodes::NodeRemoved;
 use super::state_transfer::Transfers;
 use super::views::Views;
 
-/// If several states apply, a node is in the last of them.
+/// What a node can do for clients. If several states apply, the one that is listed last here counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceState {
     /// The node accepts writes, and has caught up or can't.
@@ -75,7 +75,7 @@ impl NodeHealth {
         self.awaits_group.load(Ordering::Relaxed)
     }
 
-    /// Returns the state that the node would have without ordered databases. It ignores a stall, for which the group has its watchdog.
+    /// Returns the state without regard to the group or to a stalled disk. The group detects a stall with its own watchdog.
     pub(super) fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
         if view.read_only || view.out_of_incarnations || self.has_room().is_err() || self.is_removed() {

@@ -14,12 +14,12 @@ use super::accept_times::AcceptTimes;
 /// How many commits are remembered. All ops of a commit become visible at the same time.
 const MAX_COMMITS: usize = 65_536;
 
-/// The length of a latency step, and how many steps are kept.
+/// The length of a latency interval, and how many intervals are kept.
 pub const STEP_MS: u64 = 5_000;
-const MAX_STEPS: usize = 180;
+const MAX_INTERVALS: usize = 180;
 
-/// How many steps make up the last minute.
-const RECENT_STEPS: u64 = 12;
+/// How many intervals make up the last minute.
+const RECENT_INTERVALS: u64 = 12;
 
 /// Latency classes: one up to 64 µs, then four for each doubling, up to about a day.
 const FIRST_CLASS_US: u64 = 64;
@@ -107,31 +107,34 @@ impl History {
 
     fn note(&self, peer: NodeId, taken: &[(u64, Duration)], wall: WallMs) {
         let mut latencies = self.latencies.lock();
-        let steps = latencies.entry(peer).or_default();
+        let intervals = latencies.entry(peer).or_default();
         let number = wall.0 / STEP_MS;
-        // If the clock goes back, no second step may begin for the same time.
-        if steps.back().is_none_or(|last| last.number < number) {
-            steps.push_back(LatencyInterval { number, ops: 0, max_us: 0, classes: Box::new([0; CLASSES]) });
-            if steps.len() > MAX_STEPS {
-                steps.pop_front();
+        // If the clock goes back, no second interval may begin for the same time.
+        if intervals.back().is_none_or(|last| last.number < number) {
+            intervals.push_back(LatencyInterval { number, ops: 0, max_us: 0, classes: Box::new([0; CLASSES]) });
+            if intervals.len() > MAX_INTERVALS {
+                intervals.pop_front();
             }
         }
-        let Some(step) = steps.back_mut() else { return };
-        taken.iter().for_each(|(count, latency)| step.note(*count, *latency));
+        let Some(interval) = intervals.back_mut() else { return };
+        taken.iter().for_each(|(count, latency)| interval.note(*count, *latency));
     }
 
     /// How long own writes took to reach a peer in the last minute.
     pub(super) fn recent_latency(&self, peer: NodeId, now: WallMs) -> Option<LatencyReport> {
         let latencies = self.latencies.lock();
-        summary(since(latencies.get(&peer)?, now, RECENT_STEPS))
+        summary(since(latencies.get(&peer)?, now, RECENT_INTERVALS))
     }
 
-    /// How long own writes took to reach a peer in each step of the last 15 minutes, with the step's start time. Steps
+    /// How long own writes took to reach a peer in each interval of the last 15 minutes, with the interval's start time. Intervals
     /// without writes are left out.
     pub(super) fn latencies(&self, peer: NodeId, now: WallMs) -> Vec<(WallMs, LatencyReport)> {
         let latencies = self.latencies.lock();
-        let steps = latencies.get(&peer).into_iter().flat_map(|steps| since(steps, now, MAX_STEPS as u64));
-        steps.filter_map(|step| Some((WallMs(step.number * STEP_MS), summary([step].into_iter())?))).collect()
+        let intervals =
+            latencies.get(&peer).into_iter().flat_map(|intervals| since(intervals, now, MAX_INTERVALS as u64));
+        intervals
+            .filter_map(|interval| Some((WallMs(interval.number * STEP_MS), summary([interval].into_iter())?)))
+            .collect()
     }
 }
 
@@ -145,20 +148,20 @@ impl LatencyInterval {
     }
 }
 
-/// The steps that are at most `count` steps old.
-fn since(steps: &VecDeque<LatencyInterval>, now: WallMs, count: u64) -> impl Iterator<Item = &LatencyInterval> {
+/// The intervals that are at most `count` intervals old.
+fn since(intervals: &VecDeque<LatencyInterval>, now: WallMs, count: u64) -> impl Iterator<Item = &LatencyInterval> {
     let first = (now.0 / STEP_MS).saturating_sub(count);
-    steps.iter().filter(move |step| step.number >= first)
+    intervals.iter().filter(move |interval| interval.number >= first)
 }
 
-fn summary<'a>(steps: impl Iterator<Item = &'a LatencyInterval>) -> Option<LatencyReport> {
+fn summary<'a>(intervals: impl Iterator<Item = &'a LatencyInterval>) -> Option<LatencyReport> {
     let mut ops = 0;
     let mut max_us = 0;
     let mut classes = [0u64; CLASSES];
-    for step in steps {
-        ops += step.ops;
-        max_us = max_us.max(step.max_us);
-        classes.iter_mut().zip(step.classes.iter()).for_each(|(all, of_step)| *all += u64::from(*of_step));
+    for interval in intervals {
+        ops += interval.ops;
+        max_us = max_us.max(interval.max_us);
+        classes.iter_mut().zip(interval.classes.iter()).for_each(|(all, of_interval)| *all += u64::from(*of_interval));
     }
     let quantile = |wanted: u64| {
         let mut seen = 0;
@@ -249,10 +252,10 @@ mod tests {
         let latency = history.recent_latency(peer, WallMs(1_000_000)).expect("of a hundred ops");
         assert_eq!((latency.ops, latency.max_us), (100, 10_000));
         assert!((8_000..=10_000).contains(&latency.p50_us), "{latency:?}");
-        let steps_at = |now| history.latencies(peer, WallMs(now));
-        assert_eq!(steps_at(1_000_000), [(WallMs(1_000_000), latency)]);
-        assert_eq!(steps_at(1_900_000), [(WallMs(1_000_000), latency)], "15 minutes later");
-        assert_eq!(steps_at(1_905_000), [], "not longer, however few steps there are");
+        let intervals_at = |now| history.latencies(peer, WallMs(now));
+        assert_eq!(intervals_at(1_000_000), [(WallMs(1_000_000), latency)]);
+        assert_eq!(intervals_at(1_900_000), [(WallMs(1_000_000), latency)], "15 minutes later");
+        assert_eq!(intervals_at(1_905_000), [], "not longer, however few intervals there are");
         assert_eq!(history.recent_latency(peer, WallMs(2_000_000)), None);
         assert_eq!(history.recent_latency(NodeId(2), WallMs(1_000_000)), None);
     }

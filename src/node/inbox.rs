@@ -16,8 +16,8 @@ use super::command::{Command, WorkOutcome};
 use super::gathering::{Gathering, MAX_WRITES};
 
 const WRITERS: usize = 2;
-/// So many bytes of keys and values are worth a wake-up. A writer takes no more at once, so that the disk gets them while
-/// the other writer stages the next.
+/// When the queued keys and values reach this size, the inbox wakes a writer. A writer also stops taking commands at this size,
+/// so that it can commit them while the other writer stages the next ones.
 const GROUP_BYTES: usize = 16 << 10;
 /// How many commands a writer takes before it looks at the clock and the disk again.
 const MAX_COMMANDS_IN_A_ROW: usize = 1_024;
@@ -36,13 +36,14 @@ pub(super) type QueuedCommand = (Command, usize);
 #[derive(Default)]
 struct InboxState {
     commands: VecDeque<QueuedCommand>,
-    /// The sum of their bytes.
+    /// The bytes of keys and values in `commands`.
     bytes: usize,
-    /// The writes that have joined the queued transactions, and those that the writers have taken since the last commit.
+    /// A *join* is a client's write that was added to a queued transaction, and so has no command of its own. These fields count
+    /// the joins that are still queued, and those that the writers have taken since the last commit.
     queued_joins: usize,
     taken_joins: usize,
     is_closed: bool,
-    /// The last one is woken first, because it has the warmest caches.
+    /// The parked writer threads. The last one is woken first, because it has the warmest CPU caches.
     sleepers: Vec<Thread>,
     gathering: Gathering,
 }
@@ -52,7 +53,7 @@ impl InboxState {
         (self.sleepers.len() == WRITERS && self.gathers_for().is_none()) || self.bytes >= GROUP_BYTES
     }
 
-    /// Counts the queued writes of clients, up to the largest group.
+    /// Counts the queued writes of clients, including joins. Counts at most `MAX_WRITES` commands, because no wait needs more.
     fn writes(&self) -> usize {
         self.commands.iter().filter(|(command, _)| command.is_write()).take(MAX_WRITES).count() + self.queued_joins
     }
@@ -95,7 +96,7 @@ impl Inbox {
 
     /// Counts a further client's write in a transaction that is queued.
     pub(super) fn note_join(&self) {
-        // A stopping node waits for nothing.
+        // Ignores a closed inbox, because a stopping node gathers no writes.
         let _ = self.change(|state| {
             state.queued_joins += 1;
             !state.commands.is_empty() && state.needs_writer()
@@ -118,7 +119,7 @@ impl Inbox {
         })
     }
 
-    /// `change` returns whether to wake a writer.
+    /// Runs `change` under the lock, and wakes a writer if `change` returns `true`.
     fn change(&self, change: impl FnOnce(&mut InboxState) -> bool) -> Result<(), InboxClosed> {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -206,7 +207,7 @@ impl Inbox {
 mod tests {
     use super::*;
 
-    /// Its wait begins in the future, so that it can't end during a test.
+    /// Returns an inbox that waits for more writes. The wait begins in the future, so that it can't time out during a test.
     fn gathering_inbox() -> Inbox {
         let inbox = Inbox::default();
         inbox.state.lock().gathering.begin(Instant::now() + Duration::from_secs(3_600), MAX_WRITES);

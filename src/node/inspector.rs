@@ -44,7 +44,7 @@ pub struct NodeStatus {
     pub moved: TransferTotals,
 }
 
-/// The parts of a [`UsageReport`] that only the program around the node knows.
+/// The fields of a [`UsageReport`] that only the program around the node knows.
 pub struct ProcessUsage {
     pub requests: u64,
     pub memory_bytes: Option<u64>,
@@ -87,7 +87,7 @@ impl Inspector {
         self.node.shared.storage.damage()
     }
 
-    /// Returns `None` if the disk fails to tell its space, or is stalled and might not answer.
+    /// Returns `None` if the query for the disk's space fails. A stalled disk is not queried, because the call might hang.
     pub fn disk_space(&self) -> Option<DiskSpace> {
         if self.node.health().disk_stall().is_some() { None } else { self.node.shared.storage.disk_space().ok() }
     }
@@ -165,7 +165,7 @@ impl Inspector {
         let has =
             is_visible && (view.ancestry.covers(view.synced_vector(), dot) || self.node.disk().sync_log().is_ok());
         let waits_for = if has { Vec::new() } else { view.waiting_for.iter().copied().collect() };
-        // After a commit, the history has the write a moment before the view does.
+        // After a commit, the history has the write a moment before the view does. So the time is reported only together with `has`.
         Ok(WriteReceipt { dot, has, visible_ms: visible.filter(|_| has).map(|at| at.0), waits_for })
     }
 
@@ -211,8 +211,8 @@ impl Inspector {
         }
     }
 
-    /// How long this node's own writes took to reach a peer, in steps of [`STEP_MS`](super::STEP_MS), each with its
-    /// start time. Steps without writes are left out.
+    /// How long this node's own writes took to reach a peer, in intervals of [`STEP_MS`](super::STEP_MS), each with its start
+    /// time. Intervals without writes are left out.
     pub fn latencies(&self, link: &LinkView) -> Vec<(WallMs, LatencyReport)> {
         link.node.map_or_else(Vec::new, |node| self.node.shared.history.latencies(node, super::wall_now()))
     }

@@ -4,7 +4,7 @@
 //! key states. The *committer* makes staged writes durable. Two threads, the [`writers`], take turns in both roles. Writes
 //! that arrive during one commit go into the next, so commits grow with load and need no timer. The owner sends replies in
 //! one batch to each thread that serves requests ([`deliver_replies`]). `http`, `redis` and `replication` use the node
-//! through [`NodeHandle`] and the parts that it hands out; telemetry and metrics watch it through [`Observer`].
+//! through [`NodeHandle`] and the components that it hands out; telemetry and metrics watch it through [`Observer`].
 //!
 //! Promises: a write is answered only when it is durable; the published view never runs ahead of the disk, except
 //! in [`caches`]; there are limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]). This crate

@@ -34,7 +34,7 @@ use super::tombstones::TombstoneQueue;
 use super::trimming::{CHECK_INTERVAL, TrimPolicy};
 use super::versions::PeerVersions;
 use super::waiters::KeyWaiters;
-use super::writers::STEP_TIME;
+use super::writers::TURN_TIME;
 use super::{views, wall_now};
 
 pub(super) struct Owner {
@@ -91,7 +91,7 @@ struct Installation {
 
 impl Owner {
     /// Carries out commands. Returns the next change of the store, unless one is under way.
-    pub(super) fn step(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
+    pub(super) fn run_turn(&mut self, commands: impl Iterator<Item = Command>) -> Option<Work> {
         for command in commands {
             if self.must_hold(&command) { self.state.backlog.hold(command) } else { self.take(command) }
         }
@@ -127,7 +127,7 @@ impl Owner {
     fn release(&mut self) {
         let began = Instant::now();
         while self.may_stage()
-            && began.elapsed() < STEP_TIME
+            && began.elapsed() < TURN_TIME
             && let Some(command) = self.state.backlog.release()
         {
             self.take(command);
@@ -147,7 +147,8 @@ impl Owner {
         self.state.stopping && !self.state.committing && self.state.staged.is_empty()
     }
 
-    /// Returns how long the next step can wait. Even without commands, the owner checks the log and the store for damage.
+    /// Returns how long a writer may sleep before the owner's next turn. Even without commands, the owner checks the log and the
+    /// store for damage.
     pub(super) fn timeout(&self) -> Duration {
         if self.may_resume() || self.may_release() {
             return Duration::ZERO;
@@ -217,7 +218,8 @@ impl Owner {
         }
     }
 
-    /// Tells the replica which forms the peers can read. A transaction and its write must get the same answer.
+    /// Tells the replica the newest version of the protocol that its ops may use. Don't call this between a transaction and its
+    /// write, because both must use the same version.
     fn update_writable(&mut self) {
         self.replica.set_writable(self.peer_versions.writable(|| self.storage.disk().versions().held));
     }
@@ -369,7 +371,7 @@ impl Owner {
             Effect::Written { request, outcome } => self.state.writes.answer(request, outcome, &mut self.state.batches),
             Effect::Pushed { request, outcome } => self.state.pushes.answer(request, outcome, &mut self.state.batches),
             Effect::Send(send) => {
-                // A sender that has ended needs no orders.
+                // Ignores a closed channel: the peer's sender task has ended, and needs no orders.
                 let sent = self.orders[send.link.0].try_send(send);
                 debug_assert!(
                     !matches!(sent, Err(TrySendError::Full(_))),

@@ -78,8 +78,9 @@ impl Roles {
         self.choose(|choice| choice.hear(link, answer));
     }
 
-    /// Returns what a report tells the group. A peer that is too old has no voter report either, but may have the setting. So a peer
-    /// counts as one without the setting only if it has answered a push in this node's protocol.
+    /// Returns what a role report tells the group. A report without a voter report comes from a peer that has no ordered
+    /// databases, or from one whose release is too old. So the peer counts as an outsider only once it has answered a push in
+    /// this node's protocol.
     fn news_in(&self, report: &RoleReport, link: LinkId) -> Option<PeerNews> {
         if report.node == self.own.0 {
             return None;
@@ -117,7 +118,7 @@ impl Roles {
         self.choose(|_| {});
     }
 
-    /// Applies the rule after `change`, publishes the directory, and returns this node's report.
+    /// Runs `change`, chooses the roles again, publishes the directory, and returns this node's report.
     pub(super) fn choose(&self, change: impl FnOnce(&mut RoleChoice)) -> RoleReport {
         let mut choice = self.choice.lock();
         change(&mut choice);
@@ -149,7 +150,8 @@ impl Roles {
         report.clone()
     }
 
-    /// Passes the group's decisions on. Returns whether clients of ordered databases should use another node.
+    /// Passes the group's status to `choice`, and its readiness to the node's health. Returns whether clients of ordered
+    /// databases should use another node.
     fn follow_group(&self, ordered: &OrderedRole, choice: &mut RoleChoice) -> bool {
         let group = ordered.group.views().borrow().clone();
         choice.appoint(ordered.group.report(), &group.status);

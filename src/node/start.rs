@@ -119,44 +119,44 @@ pub fn start(
     let (replica, epoch) = start_replica(replica_options, options.seed, recovered);
     let (view, published) = watch::channel(Arc::new(replica.view()));
     let catch_up = CatchUpTracker::new(own, orders.len(), storage.disk().is_new());
-    let parts = parts(&options, storage.clone(), published, epoch, &catch_up, request_senders);
+    let components = components(&options, storage.clone(), published, epoch, &catch_up, request_senders);
     let committer = Committer {
         storage: storage.clone(),
         observer: observer.clone(),
-        events: parts.events.clone(),
-        caches: parts.caches.clone(),
+        events: components.events.clone(),
+        caches: components.caches.clone(),
         unstored: Default::default(),
     };
     let owner = Owner {
         own,
         replica,
-        peer_versions: PeerVersions::new(parts.members.addresses.clone(), storage.disk().versions()),
+        peer_versions: PeerVersions::new(components.members.addresses.clone(), storage.disk().versions()),
         storage,
         observer,
         started: epoch,
-        history: parts.history.clone(),
-        transfer_receiver: parts.transfer_receiver.clone(),
+        history: components.history.clone(),
+        transfer_receiver: components.transfer_receiver.clone(),
         trimming: TrimPolicy::new(options.max_log_bytes),
-        disk_reserve: parts.disk_reserve.clone(),
-        caches: parts.caches.clone(),
-        sync_requests: parts.views.sync_requests.clone(),
+        disk_reserve: components.disk_reserve.clone(),
+        caches: components.caches.clone(),
+        sync_requests: components.views.sync_requests.clone(),
         catch_up,
         removed_nodes,
         orders: order_senders,
-        messages: parts.messages.clone(),
-        events: parts.events.clone(),
-        waiters: parts.waiters.clone(),
-        tombstones: parts.tombstones.clone(),
-        apart: ApartCounter { writes: parts.ordering.apart.clone() },
-        warnings: KeyWarnings::new(parts.incidents.clone()),
+        messages: components.messages.clone(),
+        events: components.events.clone(),
+        waiters: components.waiters.clone(),
+        tombstones: components.tombstones.clone(),
+        apart: ApartCounter { writes: components.ordering.apart.clone() },
+        warnings: KeyWarnings::new(components.incidents.clone()),
         view,
         state: OwnerState::default(),
     };
-    let space_watch = SpaceWatch::start(parts.disk_reserve.clone())?;
+    let space_watch = SpaceWatch::start(components.disk_reserve.clone())?;
     let (ended_sender, ended) = oneshot::channel();
-    let writers = Writers { owner: owner.into(), committer, inbox: parts.inbox.clone() }.spawn(ended_sender)?;
+    let writers = Writers { owner: owner.into(), committer, inbox: components.inbox.clone() }.spawn(ended_sender)?;
     Ok(RunningNode {
-        handle: NodeHandle { shared: parts.into() },
+        handle: NodeHandle { shared: components.into() },
         orders,
         report_requests,
         ended,
@@ -165,7 +165,7 @@ pub fn start(
     })
 }
 
-fn parts(
+fn components(
     options: &NodeOptions,
     storage: Arc<dyn Storage>,
     published: watch::Receiver<Arc<View>>,
@@ -248,7 +248,7 @@ fn disk_reserve(
 ) -> Arc<DiskReserve> {
     let waiting = waiting.map(Arc::clone);
     Arc::new(DiskReserve::new(min_free_bytes, move || {
-        // If the disk does not answer, everything is admitted; a commit will then show what is wrong.
+        // If the query for the free space fails, everything is admitted; a commit will then show what is wrong.
         let free = storage.disk_space().map_or(u64::MAX, |space| space.free);
         let waiting: u64 = waiting.iter().map(|admission| admission.bytes() as u64).sum();
         free.saturating_sub(waiting + transfers.unflushed_bytes())

@@ -11,7 +11,7 @@ use super::NodeHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// With at most this many pending sweeps, the task pauses after each step for as long as the step took. With more, it does not pause.
+/// With at most this many pending sweeps, the task pauses after each round for as long as the round took. With more, it does not pause.
 const FEW_SWEEPS: usize = 4;
 /// While ops are written, the pauses are so many times as long.
 const BUSY_FACTOR: u32 = 4;
@@ -23,14 +23,14 @@ pub async fn keep_sweeping(node: NodeHandle) {
     loop {
         let sweeping = node.clone();
         let began = Instant::now();
-        let step = spawn_blocking(move || sweep(&sweeping)).await;
-        if !is_failing && let Ok(Err(error)) = &step {
+        let round = spawn_blocking(move || sweep(&sweeping)).await;
+        if !is_failing && let Ok(Err(error)) = &round {
             tracing::warn!("can't free or migrate the records of elements; the node keeps trying: {error}");
         }
-        is_failing = matches!(step, Ok(Err(_)));
+        is_failing = matches!(round, Ok(Err(_)));
         let before = std::mem::replace(&mut position, node.view().position);
         let pause = began.elapsed() * if position > before { BUSY_FACTOR } else { 1 };
-        match step {
+        match round {
             Ok(Ok(true)) if node.disk().sweeps() > FEW_SWEEPS => {}
             Ok(Ok(true)) => sleep(pause.min(CHECK_INTERVAL)).await,
             _ => sleep(CHECK_INTERVAL).await,
@@ -38,7 +38,7 @@ pub async fn keep_sweeping(node: NodeHandle) {
     }
 }
 
-/// Does one step of the work. Returns whether the store has advanced a sweep.
+/// Does one round of the work. Returns whether the store has advanced a sweep.
 fn sweep(node: &NodeHandle) -> Result<bool, StorageError> {
     let storage = node.disk();
     if node.versions().may_hold_elements() {

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::{NodeHandle, SubmitError};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The memory of the queue.
+/// The limit for the memory of the queue.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
 /// About the memory of a queued tombstone, besides its key and name.
 const TOMBSTONE_BYTES: usize = 96;
@@ -70,7 +70,7 @@ impl TombstoneQueue {
         }
     }
 
-    /// Takes the tombstones of stable ops, as many as suit one op. Also returns the last of these ops.
+    /// Dequeues tombstones that stable ops have written, as many as one op may remove. Also returns the op that wrote the last one.
     fn take(&self, stable: &StableOps) -> Option<(Dot, Vec<Address>)> {
         let mut queue = self.0.lock();
         let mut batch = TombstoneBatch::default();
@@ -110,7 +110,7 @@ impl TombstoneBatch {
     }
 }
 
-/// Never returns.
+/// Removes the spent tombstones at each [`CHECK_INTERVAL`]. Never returns.
 pub async fn keep_removing_tombstones(node: NodeHandle) {
     let queue = &node.shared.tombstones;
     loop {
@@ -139,7 +139,7 @@ async fn remove_all_spent(node: &NodeHandle, stable: &StableOps) -> Result<(), S
     loop {
         let walking = node.clone();
         let stable = stable.clone();
-        // The store notes a damaged record, and the owner logs it.
+        // A read error needs no handling here: the store notes a damaged record, and the owner logs it.
         let Ok(Ok((found, passed))) = spawn_blocking(move || walk(&walking, &stable, after)).await else {
             return Ok(());
         };
@@ -181,7 +181,7 @@ fn walk(
                 return Ok((batch.addresses, Some(address)));
             }
         }
-        // The key comes after its elements, so that the next step can begin with the next key.
+        // Visits the key's own record after its elements, so that a round that resumes after this address can begin with the next key.
         let address = Address::from(key);
         if is_last(&address, &siblings) {
             return Ok((batch.addresses, Some(address)));

@@ -1,6 +1,6 @@
 //! Transactions: writes that depend on present values. The owner runs a function that reads keys and returns
 //! changes, and stages these before it takes anything else. So a transaction is atomic on this node, and never retried.
-//! At the primary of an ordered database, the same function runs on a draft of the group's next entry.
+//! At the primary of an ordered database, the same function runs on the tentative entry, which the primary computes for its group.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -48,7 +48,7 @@ pub struct KeyReader<'a> {
     pub snapshot: Arc<dyn Snapshot>,
     /// In a transaction, the writes that wait for the disk.
     staged: Option<StagedState<'a>>,
-    /// In a draft, its earlier writes.
+    /// In a proposed batch, the earlier ops of the tentative entry.
     tentative: Option<StagedState<'a>>,
     /// The keys of both. A script may begin thousands of walks.
     staged_keys: OnceCell<BTreeSet<Key>>,
@@ -150,7 +150,8 @@ impl NodeHandle {
         self.shared.inbox.note_join();
     }
 
-    /// Like [`transact`](Self::transact), as one op of a draft. It needs no permit, because only one entry is under way.
+    /// Like [`transact`](Self::transact), but adds one op to the tentative entry. It needs no permit, because only one entry is
+    /// under way.
     pub fn transact_on<T, W, E>(
         &self,
         entry: &mut TentativeEntry<'_>,

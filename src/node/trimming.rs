@@ -72,10 +72,10 @@ impl TrimPolicy {
         failed && !failed_before
     }
 
-    /// The position up to which the log can be dropped, if any of it can. `sections` are its closed parts, oldest first.
+    /// The position up to which the log can be dropped, if any of it can. `sections` are its closed sections, oldest first.
     pub(super) fn through(&self, sections: &[LogSection], view: &View, now: WallMs) -> Option<u64> {
         let mut bytes: u64 = sections.iter().map(|section| section.bytes).sum();
-        // The rest is for the part that is being appended to.
+        // The limit for the closed sections leaves room for the open section, to which ops are appended.
         let open_bytes = (self.max_bytes / 16).max(MIN_SECTION_BYTES);
         let max_bytes = self.max_bytes.saturating_sub(open_bytes).min(self.low_on_space.unwrap_or(u64::MAX));
         let gone = sections.iter().take_while(|section| {

@@ -58,8 +58,8 @@ impl VersionCheck {
         self.views.until(left, |view| addresses.iter().zip(&view.links).all(is_settled)).await;
     }
 
-    /// Checks that no peer is known to be too old for the op. Once this node holds an op of a version, refusing others
-    /// would help no peer.
+    /// Checks that no peer is known to be too old for the op. The check passes if this node already holds an op of the needed
+    /// version: an older peer can't get past that op anyway.
     pub(super) fn check_peers_can_read(&self, write: &Write) -> Result<(), OlderPeer> {
         let needed = write.min_protocol();
         if needed as u32 <= self.allowed.load(Ordering::Relaxed) {
@@ -105,7 +105,7 @@ fn last_spoken(before: &KnownVersions, addresses: &[String], links: &[LinkView])
     addresses.iter().zip(links).filter_map(|(address, link)| Some((address.clone(), version(address, link)?))).collect()
 }
 
-/// Says why a peer gets no ops, if it can't read some that this node holds. `held` is that of [`StoredVersions`].
+/// Says why a peer gets no ops, if it can't read some ops that this node holds. `held` is [`StoredVersions::held`].
 pub(super) fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<String> {
     let node = link.node.filter(|_| link.protocol.is_some_and(|spoken| spoken.newest < held as u32))?;
     Some(format!(
@@ -136,7 +136,7 @@ impl PeerVersions {
     }
 
     /// Returns the newest version of the protocol that this node may use for a write that an older version could express, too. A
-    /// peer that was never heard may run the release before. `held` returns [`StoredVersions::held`].
+    /// peer that was never heard is assumed to speak the oldest supported version. `held` returns [`StoredVersions::held`].
     pub(super) fn writable(&self, held: impl FnOnce() -> MinProtocol) -> u32 {
         let spoken = |address| self.known.get(address).copied().unwrap_or(Protocol::OWN.oldest);
         // Rust 1.95 miscompiles a `match` on `min()` here if `held` is a constant: the result can exceed the newest version.

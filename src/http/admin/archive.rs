@@ -81,7 +81,8 @@ refusals!(ReturnRefusals: query::NONE_KNOWN, problem::OF_WRITE, body::OF_BYTES, 
 pub(super) async fn return_keys(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
     KeyAccess::of(request.extensions()).require(Scope::Write)?;
     query::params(request.uri().query(), [])?;
-    // A full page may end with an element that has filled a request.
+    // A page of a saved key ends only once it has reached `FULL_WEIGHT`, and its last element can be as large as a whole request.
+    // So this body may exceed the usual limit.
     let limit = state.options.limits.request_bytes + 2 * SavedKey::FULL_WEIGHT;
     let body = body::bytes(&state.options, request, limit).await?;
     let keys = UndoRequest::decode(body.as_bytes()).map_err(|error| Problem::new(Kind::BadBody, error.to_string()))?;
@@ -100,7 +101,7 @@ impl From<KeyspaceError> for Problem {
     fn from(error: KeyspaceError) -> Self {
         match error {
             KeyspaceError::Unreadable(why) => Unreadable(why).into(),
-            // Without limits and a supervisor, no other error is possible.
+            // `put_back` uses a keyspace without limits or a supervisor, so a collision of addresses is the only other error.
             _ => Problem::new(Kind::BadBody, "two elements of a key have the same address"),
         }
     }

@@ -1,6 +1,6 @@
 //! `GET /backup`: this node's whole state as of one instant, to be kept elsewhere.
 //!
-//! A blocking thread reads the state in parts, no faster than the client takes them. So memory is bounded, and no other
+//! A blocking thread reads the state in chunks, no faster than the client takes them. So memory is bounded, and no other
 //! request waits. An interrupted backup lacks its end, and the client gets an error. `format::backup` decides how a
 //! backup looks.
 
@@ -28,11 +28,11 @@ use crate::common::refusals::refusals;
 use crate::common::view::NO_STORE;
 use crate::common::{blocking, query, sse};
 
-/// The limit for concurrent backups. Each keeps data on the disk that is overwritten meanwhile.
+/// The limit for concurrent backups. Each holds a snapshot, which keeps overwritten data on the disk until the backup ends.
 pub(super) const MAX_BACKUPS: usize = 2;
 
-/// The size of one part.
-const PART: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 256 << 10 };
+/// The size of one chunk.
+const CHUNK: BatchLimit = BatchLimit { ops: 1 << 16, bytes: 256 << 10 };
 
 refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Kind::CatchingUp]);
 
@@ -65,14 +65,14 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
     })?;
     let (snapshot, head) = snapshot_and_head(&state.node).await?;
     let access = KeyAccess::of(request.extensions());
-    let (parts, from) = mpsc::channel(1);
+    let (chunks, from) = mpsc::channel(1);
     let sending = async move {
         let stopping = state.options.stopping.clone();
         tokio::select! {
             biased;
             () = sse::stopped(stopping) => {}
-            () = parts.closed() => {}
-            _ = send(&state, &access, snapshot, &head, &parts) => {}
+            () = chunks.closed() => {}
+            _ = send(&state, &access, snapshot, &head, &chunks) => {}
         }
         drop(permit);
     };
@@ -108,26 +108,26 @@ async fn snapshot_and_head(node: &NodeHandle) -> Result<(Arc<dyn Snapshot>, Back
     Ok((snapshot, head))
 }
 
-/// A part of the answer.
+/// A chunk of the answer.
 struct BackupChunk {
     bytes: Bytes,
     is_last: bool,
 }
 
-/// Sends the backup in parts. Returns `None` if it is cut off. The log says why, unless the client has closed the connection.
+/// Sends the backup in chunks. Returns `None` if the backup ends early. The log says why, unless the client has closed the connection.
 async fn send(
     state: &AdminState,
     access: &KeyAccess,
     snapshot: Arc<dyn Snapshot>,
     head: &BackupHead,
-    parts: &mpsc::Sender<BackupChunk>,
+    chunks: &mpsc::Sender<BackupChunk>,
 ) -> Option<()> {
     let send = async |bytes: Vec<u8>, is_last| {
         if !access.stands(&state.options.clients) {
             tracing::warn!("a backup was cut off: its token was withdrawn");
             return None;
         }
-        let sent = parts.send(BackupChunk { bytes: bytes.into(), is_last });
+        let sent = chunks.send(BackupChunk { bytes: bytes.into(), is_last });
         let Ok(sent) = timeout(state.options.backup_timeout, sent).await else {
             tracing::warn!("a backup was cut off: its client read nothing for {:?}", state.options.backup_timeout);
             return None;
@@ -140,7 +140,7 @@ async fn send(
     loop {
         let snapshot = snapshot.clone();
         let read = blocking(move || {
-            let chunk = snapshot.chunk(after.as_ref(), PART)?;
+            let chunk = snapshot.chunk(after.as_ref(), CHUNK)?;
             let bytes = if chunk.keys.is_empty() { Ok(Vec::new()) } else { writer.keys(&chunk.keys) };
             let bytes = bytes.map_err(|error| {
                 tracing::error!(%error, "a key is too large for a backup");
@@ -164,7 +164,7 @@ fn answer(body: Body) -> Response {
     ([(CONTENT_TYPE, kind), (CACHE_CONTROL, NO_STORE)], body).into_response()
 }
 
-/// Returns a body of the parts. It ends with an error if the last part does not come.
+/// Returns a body of the chunks. It ends with an error if the last chunk does not come.
 fn body(from: mpsc::Receiver<BackupChunk>) -> Body {
     Body::from_stream(stream::unfold(Some(from), |from| async {
         let mut from = from?;

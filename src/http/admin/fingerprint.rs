@@ -313,9 +313,9 @@ mod tests {
     fn fingerprints_are_made_as_the_documentation_says() {
         let dot = "0.0000000000000007.1";
         let mut bytes = Vec::new();
-        for part in ["k", dot, "value"] {
-            bytes.extend_from_slice(&(part.len() as u64).to_be_bytes());
-            bytes.extend_from_slice(part.as_bytes());
+        for field in ["k", dot, "value"] {
+            bytes.extend_from_slice(&(field.len() as u64).to_be_bytes());
+            bytes.extend_from_slice(field.as_bytes());
         }
         assert_eq!(plain("k", &siblings(&[(0, 1, "value")])), xxh3_128(&bytes));
         assert_eq!(bucket_of("k"), xxh3_64(b"k").to_be_bytes()[0]);

@@ -107,7 +107,8 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
         return Err(Problem::new(Kind::DiskStalled, detail));
     }
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
-    // The waits for peers and for the group can end at any moment. Read after the state, the reason could name the wrong one.
+    // Chooses the message before the state is checked. The waits for peers and for the group can end at any moment, so a message
+    // that was chosen afterwards could name the wrong wait.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {
         "this node waits for the group of its ordered databases: it has no primary yet, does not vote yet, or lags"
     } else {

@@ -1,4 +1,4 @@
-//! The part of `GET /status` and `GET /cluster` that describes a node's ordered databases.
+//! The section of `GET /status` and `GET /cluster` that describes a node's ordered databases.
 
 use causeway_protocol::causality::{NodeId, WallMs};
 use causeway_protocol::format::group::reports::{ApartWrites, GroupStatus};

@@ -314,7 +314,7 @@ fn away(view: &View) -> Vec<bool> {
     view.links.iter().map(|link| link.away_since.is_some()).collect()
 }
 
-/// Returns whether two views are equal, apart from ages and times of contact.
+/// Returns whether two views are equal, except for ages and times of contact.
 fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
     let same_link = |(left, right): (&LinkReportView, &LinkReportView)| {
         let ours = &left.way;

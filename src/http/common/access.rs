@@ -36,7 +36,7 @@ impl KeyAccess {
         self.0.as_ref().is_none_or(|(grant, _)| clients.stands(grant))
     }
 
-    /// Returns whether an answer may name this key, although its call needs another scope than `read`.
+    /// Returns whether the token may read this key. Calls that don't need the scope `read` check this before they name a key.
     pub(crate) fn may_read(&self, key: &str) -> bool {
         self.0.as_ref().is_none_or(|(grant, _)| grant.has(Scope::Read) && grant.is_for(key))
     }

@@ -16,12 +16,12 @@ use super::options::{HttpLimits, HttpOptions};
 use super::problem::{Kind, Problem, shown};
 
 /// Memory that a parsed key, or key and value, takes besides its bytes.
-const PART_BYTES: usize = 96;
+const ENTRY_BYTES: usize = 96;
 
 /// Bodies up to this size need no admission before they are read: most of such a body arrives with the head.
 const SHORT_BYTES: usize = 32 << 10;
 
-/// While bodies use more than half of their memory, at least `MIN_PROGRESS_BYTES` of each must arrive in this time.
+/// While more than half of the budget for bodies is in use, at least `MIN_PROGRESS_BYTES` of each body must arrive in this time.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const MIN_PROGRESS_BYTES: usize = 64 << 10;
 
@@ -29,7 +29,7 @@ impl HttpLimits {
     /// Returns the memory that the largest request takes. With a smaller budget, the node would refuse that
     /// request each time and ask the client to try again.
     pub fn largest_request_bytes(&self) -> usize {
-        self.request_bytes + self.entries * PART_BYTES
+        self.request_bytes + self.entries * ENTRY_BYTES
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) const OF_BYTES: &[Kind] = &[Kind::RequestTooLarge, Kind::BodyTooSlow,
 /// Counts the memory of entries that were not parsed from a body. Their keys have `bytes` in all.
 pub(crate) fn hold_entries(options: &HttpOptions, entries: usize, bytes: usize) -> Result<Lease, Problem> {
     let mut held = options.bodies.lease(0);
-    grow(&mut held, bytes + entries * PART_BYTES, options)?;
+    grow(&mut held, bytes + entries * ENTRY_BYTES, options)?;
     Ok(held)
 }
 
@@ -82,11 +82,11 @@ impl RequestBody<'_> {
         decode(&self.bytes)
     }
 
-    /// Drops the body, of which `parts` entries were parsed. Returns a value that counts the memory of these entries.
-    pub(crate) fn made_into(self, parts: usize) -> Result<Lease, Problem> {
+    /// Drops the body after the caller has parsed `entries` entries from it. Returns the lease that counts the memory of the entries.
+    pub(crate) fn made_into(self, entries: usize) -> Result<Lease, Problem> {
         let Self { bytes, mut held, options } = self;
         drop(bytes);
-        grow(&mut held, parts * PART_BYTES, options)?;
+        grow(&mut held, entries * ENTRY_BYTES, options)?;
         Ok(held)
     }
 }
@@ -135,7 +135,7 @@ async fn read<'a>(
     body: Body,
     limit: BodyLimit<'_>,
 ) -> Result<RequestBody<'a>, Problem> {
-    // A client that sent `Expect` need not send a body that is refused here.
+    // Checks the announced length before the first read, so that a client with `Expect: 100-continue` need not send the body.
     if length(headers).is_some_and(|length| length > limit.bytes) {
         return Err(limit.exceeded());
     }
@@ -157,7 +157,7 @@ fn length(headers: &HeaderMap) -> Option<usize> {
 #[derive(Clone, Copy)]
 struct BodyLimit<'a> {
     bytes: usize,
-    /// The key, if this is the limit of values and not that of requests.
+    /// Set if `bytes` is the limit for one value and not for a request: the key of that value, for the error message.
     value_of: Option<&'a str>,
 }
 
@@ -199,7 +199,8 @@ async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>)
         if first.is_empty() {
             first = frame;
         } else {
-            // Each growth copies the body, but a length that is only announced must not take memory.
+            // Each reallocation copies the body, so the buffer grows to up to four times the received bytes. Reserving the
+            // announced length at once would let a client take memory without sending anything.
             if rest.capacity() < held.counted() {
                 rest.reserve_exact(announced.clamp(held.counted(), 4 * held.counted()) - rest.len());
             }

@@ -37,7 +37,7 @@ pub(crate) fn single(
     if values.next().is_some() { Err(if_repeated()) } else { Ok(first) }
 }
 
-/// Refuses conditions, which writes don't support: ignoring one would change what the write means.
+/// Refuses conditional headers such as `If-Match`. Writes don't support them, and ignoring one would change what the write means.
 pub(crate) fn no_conditions(headers: &HeaderMap) -> Result<(), Problem> {
     for (name, shown) in
         [(IF_MATCH, "If-Match"), (IF_NONE_MATCH, "If-None-Match"), (IF_UNMODIFIED_SINCE, "If-Unmodified-Since")]
@@ -80,17 +80,17 @@ pub(crate) fn wants_json(headers: &HeaderMap) -> bool {
         && quality_of(["application/json", "application/*", "*/*"]) > quality_of(["text/plain", "text/*", "*/*"])
 }
 
-/// Returns how a part of `Accept` rates the range `name`; `None` if it is about another.
-fn quality(part: &str, name: &str) -> Option<f32> {
-    let mut parts = part.split(';').map(str::trim);
-    parts.next().filter(|range| range.eq_ignore_ascii_case(name))?;
-    let q = parts.find_map(|part| part.strip_prefix("q=").or_else(|| part.strip_prefix("Q=")));
+/// Returns the quality value (`q`) of one item of `Accept`; `None` if the item's media range is not `name`.
+fn quality(item: &str, name: &str) -> Option<f32> {
+    let mut pieces = item.split(';').map(str::trim);
+    pieces.next().filter(|range| range.eq_ignore_ascii_case(name))?;
+    let q = pieces.find_map(|piece| piece.strip_prefix("q=").or_else(|| piece.strip_prefix("Q=")));
     Some(q.map_or(1.0, |q| q.parse().unwrap_or(0.0)))
 }
 
 fn uncompressed(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(CONTENT_ENCODING).iter().map(HeaderValue::as_bytes);
-    // The server has already decoded the chunks. Other codings may be below them.
+    // The server has already decoded `chunked`, but `Transfer-Encoding` may list further codings, such as `gzip`.
     let on_the_way = headers.get_all(TRANSFER_ENCODING).iter().flat_map(|value| value.as_bytes().split(|b| *b == b','));
     let mut on_the_way = on_the_way.map(<[u8]>::trim_ascii);
     if codings.any(|coding| !coding.eq_ignore_ascii_case(b"identity"))
@@ -124,7 +124,7 @@ pub(crate) fn json_body(method: &Method, headers: &HeaderMap) -> Result<(), Prob
     Err(match *method {
         Method::PATCH => problem.with_header(ACCEPT_PATCH, JSON),
         Method::POST => problem.with_header(ACCEPT_POST, JSON),
-        // Other methods have no such header.
+        // HTTP defines no header like `Accept-Patch` for the other methods.
         _ => problem,
     })
 }
@@ -141,18 +141,18 @@ pub(crate) fn causal_context(headers: &HeaderMap) -> Result<Option<CausalContext
 }
 
 fn is_json(content_type: &str) -> bool {
-    let mut parts = content_type.split(';').map(str::trim);
-    let json = parts.next().is_some_and(|name| name.eq_ignore_ascii_case("application/json"));
+    let mut pieces = content_type.split(';').map(str::trim);
+    let json = pieces.next().is_some_and(|name| name.eq_ignore_ascii_case("application/json"));
     let utf8 = |parameter: &str| {
         let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
         !name.eq_ignore_ascii_case("charset") || value.trim_matches('"').eq_ignore_ascii_case("utf-8")
     };
-    json && parts.all(utf8)
+    json && pieces.all(utf8)
 }
 
 /// Returns the strong entity tag of a body: a hash of its bytes.
 pub(crate) fn etag(body: &[u8]) -> HeaderValue {
-    // `format!` would take a fifth of the time of a read's handler.
+    // Writes the hex digits in a loop, because `format!` would take a fifth of the time that the handler of a read needs.
     let mut tag = [b'"'; 34];
     for (digits, byte) in tag[1..].chunks_exact_mut(2).zip(xxh3_128(body).to_be_bytes()) {
         digits.copy_from_slice(&[byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]));
@@ -168,7 +168,7 @@ pub(crate) fn unchanged(headers: &HeaderMap, etag: &HeaderValue) -> bool {
     })
 }
 
-/// Returns the status and the body for a client that may have the body with this tag already.
+/// Returns `304` with an empty body if `If-None-Match` names `etag`, and otherwise `200` with `body`.
 pub(crate) fn revalidate(headers: &HeaderMap, etag: &HeaderValue, body: Bytes) -> (StatusCode, Bytes) {
     if unchanged(headers, etag) { (StatusCode::NOT_MODIFIED, Bytes::new()) } else { (StatusCode::OK, body) }
 }

@@ -70,7 +70,7 @@ impl AllowedHosts {
             || self.names(name)
     }
 
-    /// Returns whether the settings allow the name, apart from `*`.
+    /// Returns whether the settings allow the name, except for `*`.
     fn names(&self, name: &str) -> bool {
         self.names.iter().any(|known| known.eq_ignore_ascii_case(name))
             || self.endings.iter().any(|ending| is_below(name, ending))

@@ -1,4 +1,4 @@
-//! The parts that all groups of routes use: access control, parsers, limits, errors, metrics and spans. They import no
+//! The modules that all groups of routes use: access control, parsers, limits, errors, metrics and spans. They import no
 //! handler.
 
 pub(super) mod access;

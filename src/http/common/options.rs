@@ -49,9 +49,9 @@ impl Default for HttpLimits {
 #[derive(Clone, Debug)]
 pub struct HttpOptions {
     pub limits: HttpLimits,
-    /// For all request bodies in memory. A body counts from its arrival until its request is processed.
+    /// The memory budget for all request bodies. A body counts from its arrival until its request is processed.
     pub bodies: Arc<Budget>,
-    /// For all large answers in memory. An answer counts until its client has taken it.
+    /// The memory budget for all large answers. An answer counts until its client has taken it.
     pub answers: Arc<Budget>,
     /// How long a request's body may take to arrive.
     pub body_timeout: Duration,
@@ -69,7 +69,7 @@ pub struct HttpOptions {
     pub revision: Option<&'static str>,
     /// The URL of a trace, for the console and the answers to writes. `{trace_id}` in it stands for the trace's id.
     pub traces_url: Option<String>,
-    /// Whether a span names its first key.
+    /// Whether the span of a request records the request's first key.
     pub traces_keys: bool,
     /// Which of several siblings a read shows if the request does not say.
     pub resolve: Resolve,

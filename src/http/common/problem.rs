@@ -22,7 +22,7 @@ use serde_json::{Map, Value};
 use super::{spans, view};
 
 impl Kind {
-    /// Returns the setting on which such a refusal depends, if it is always the same.
+    /// Returns the setting that controls refusals of this kind; `None` if there is no setting, or if it depends on the case.
     pub(crate) fn setting(self) -> Option<&'static str> {
         match self {
             Self::CrossOrigin | Self::WrongHost => Some("CAUSEWAY_HOSTS"),
@@ -42,7 +42,7 @@ impl Kind {
             Self::ContextNotReached | Self::Overloaded | Self::CatchingUp | Self::Draining | Self::Stopping => {
                 Some((RETRY_AFTER, HeaderValue::from_static("1")))
             }
-            // Somebody has to free space first.
+            // The client should wait longer here, because somebody has to free space first.
             Self::InsufficientStorage => Some((RETRY_AFTER, HeaderValue::from_static("10"))),
             Self::NotAuthenticated => Some((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))),
             Self::BodyTooSlow => Some((CONNECTION, HeaderValue::from_static("close"))),
@@ -110,7 +110,7 @@ pub(crate) fn key_too_long(key: &str, limit: usize) -> Problem {
     Problem::new(Kind::KeyTooLong, detail).about(key).with("limit", limit)
 }
 
-/// Returns a client's text as an answer may repeat it: cut if it is long.
+/// Truncates a client's text to a length that an error message can quote.
 pub(crate) fn shown(text: &str) -> String {
     const MAX_BYTES: usize = 1024;
     if text.len() <= MAX_BYTES {
@@ -123,7 +123,7 @@ pub(crate) fn shown(text: &str) -> String {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let ProblemFields { kind, mut detail, mut members, setting, header } = *self.0;
-        let (status, uri, title) = kind.parts();
+        let (status, uri, title) = kind.fields();
         if let Some(setting) = setting {
             if !detail.contains(setting) {
                 detail.push_str(&format!(" ({setting})"));

@@ -75,17 +75,17 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Problem> {
     Ok(Cow::Owned(percent_decoded(&text.replace('+', " "), "query")?.into_owned()))
 }
 
-/// Decodes a piece of a URL. `part` names its place, for messages.
-pub(crate) fn percent_decoded<'a>(text: &'a str, part: &str) -> Result<Cow<'a, str>, Problem> {
+/// Decodes a piece of a URL. `place` says where in the URL it stands, for error messages.
+pub(crate) fn percent_decoded<'a>(text: &'a str, place: &str) -> Result<Cow<'a, str>, Problem> {
     // The decoder keeps a stray '%'. The request would then be about another key than the one meant.
     let is_escape =
         |rest: &str| matches!(rest.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
     if !text.split('%').skip(1).all(is_escape) {
-        let detail = format!("a '%' in the {part} is not followed by two hex digits; write a percent sign as %25");
+        let detail = format!("a '%' in the {place} is not followed by two hex digits; write a percent sign as %25");
         return Err(Problem::new(Kind::BadQuery, detail));
     }
     let decoded = percent_decode_str(text).decode_utf8();
-    decoded.map_err(|_| Problem::new(Kind::BadQuery, format!("the {part} is not UTF-8 after percent-decoding")))
+    decoded.map_err(|_| Problem::new(Kind::BadQuery, format!("the {place} is not UTF-8 after percent-decoding")))
 }
 
 /// Parses a parameter that is `true` or `false`. A missing one is false.

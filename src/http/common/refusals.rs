@@ -42,7 +42,7 @@ pub(crate) fn answers(kinds: &[&[Kind]], more: &[(&str, Kind)]) -> AnswersByStat
     let mut by_status: BTreeMap<StatusCode, Vec<Kind>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for kind in kinds.iter().copied().chain([ANY]).flatten() {
-        let (status, name, _) = kind.parts();
+        let (status, name, _) = kind.fields();
         if seen.insert(name) {
             by_status.entry(status).or_default().push(*kind);
         }
@@ -52,7 +52,7 @@ pub(crate) fn answers(kinds: &[&[Kind]], more: &[(&str, Kind)]) -> AnswersByStat
 
 /// The answer of one status.
 fn answer(kinds: &[Kind], more: &[(&str, Kind)]) -> Response {
-    let titles: Vec<&str> = kinds.iter().map(|kind| kind.parts().2).collect();
+    let titles: Vec<&str> = kinds.iter().map(|kind| kind.fields().2).collect();
     let schema: RefOr<Schema> = match kinds {
         [one] => reference(*one).into(),
         several => {
@@ -103,7 +103,7 @@ pub(crate) fn schemas() -> Map<String, Value> {
 }
 
 fn schema(kind: Kind) -> Value {
-    let (status, name, title) = kind.parts();
+    let (status, name, title) = kind.fields();
     let mut properties = json!({
         "type": {"type": "string", "const": name},
         "title": {"type": "string", "examples": [title]},

@@ -7,7 +7,7 @@ pub(crate) const READ: &str = "/read";
 pub(crate) const SET: &str = "/set";
 pub(crate) const KEYS: &str = "/keys";
 pub(crate) const KEY: &str = "/keys/{key}";
-/// In [`KEY`], the key is all that follows this, slashes included.
+/// The fixed prefix of [`KEY`]. The whole rest of the path is the key, slashes included.
 pub(crate) const BEFORE_KEY: &str = "/keys/";
 pub(crate) const ELEMENTS: &str = "/elements";
 pub(crate) const GROUPS: &str = "/groups";

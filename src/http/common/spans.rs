@@ -74,7 +74,7 @@ impl Tracing {
             causeway.key = Empty,
         );
         if let Some(parent) = parent {
-            // This fails if nothing collects spans.
+            // `set_parent` fails if nothing collects spans, and the parent is then not needed.
             let _ = span.set_parent(parent);
         }
         span

@@ -203,7 +203,7 @@ impl ValueDetails {
         (text, Self { expires_at: sibling.expiry.end().map(time), ..details })
     }
 
-    /// Like [`Self::of`], for a value without an expiry.
+    /// Like [`Self::of`], but leaves `expires_at` unset.
     pub(crate) fn split(
         encoded: EncodedValue,
         counter: bool,

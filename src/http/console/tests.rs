@@ -85,8 +85,8 @@ fn assets_are_listed_small_and_self_contained() {
         // Paths must be relative, because a proxy may add a prefix.
         assert!(!text.contains("\"/console/"), "{}", asset.path);
         let named = ["\"./", "\"console/"].into_iter().flat_map(|start| text.split(start).skip(1));
-        for part in named {
-            let path = format!("/console/{}", part.split('"').next().unwrap());
+        for piece in named {
+            let path = format!("/console/{}", piece.split('"').next().unwrap());
             assert!(ASSETS.iter().any(|asset| asset.path == path), "{} names {path}", asset.path);
         }
     }

@@ -135,10 +135,10 @@ pub(super) async fn delete_prefix(State(state): SharedDataState, request: Reques
     }))
 }
 
-/// The parameters `prefix` and `database`. A prefix such as `db` begins the keys of all Redis databases.
+/// The parameters `prefix` and `database`. A prefix can span Redis databases: `db` matches all keys of the databases 1 to 15.
 struct DeleteScope {
     prefix: String,
-    /// The only database whose keys may go, if the request names one.
+    /// The only database whose keys may be deleted, if the parameter `database` or the prefix names one.
     database: Option<usize>,
 }
 

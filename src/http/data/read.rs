@@ -197,7 +197,7 @@ impl KeyRead<'_> {
     }
 }
 
-/// Copies only short values, for which that is cheaper than sharing them.
+/// Returns a value's bytes as a body. Shares the buffer of a large string, and copies a short value, for which a copy is cheaper.
 fn body_of(value: &ShownValue) -> Bytes {
     match value {
         ShownValue::String(string) if value.size() >= Value::LARGE_BYTES => {

@@ -60,7 +60,8 @@ impl RequestSession {
         }
     }
 
-    /// Like [`state`](Self::state), on a blocking thread. So a read of many keys holds no snapshot while it waits for its turn.
+    /// Like [`state`](Self::state), for a caller on a blocking thread. A read of many keys takes its snapshot there, so that it
+    /// holds no snapshot while it is still queued.
     pub(super) fn blocking_state(&self, state: &DataState, scope: ReadScope<'_>) -> Result<SessionState, Problem> {
         Handle::current().block_on(self.state(state, scope))
     }

@@ -137,7 +137,8 @@ fn gone() -> Problem {
     Problem::new(Kind::CursorGone, detail)
 }
 
-/// Returns the published view. A state transfer replaces the log before its view is published; this waits for it.
+/// Returns the published view. A state transfer replaces the log before the owner publishes the matching view; in that gap, this
+/// function waits for the new view.
 async fn current(node: &NodeHandle) -> Result<Arc<View>, Problem> {
     let view = node.view();
     match node.disk().log_start() {
@@ -260,7 +261,8 @@ impl WatchStream {
 
     /// Returns why the log no longer contains the next op.
     fn lost(&self) -> StreamEnd {
-        // Only the installation of a state makes positions leap. Its view may not be published yet.
+        // A gap of at least `LEAP` positions means that a state transfer has replaced the log. This reads the log's start,
+        // because the view that counts the transfer may not be published yet.
         match self.state.node.disk().log_start().saturating_sub(self.cursor.position()) {
             LEAP.. => StreamEnd::Reset,
             _ => StreamEnd::TooSlow,

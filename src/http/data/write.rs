@@ -118,7 +118,7 @@ impl<'a> WriteRequest<'a> {
     }
 }
 
-/// Returns the page that shows a trace, if this node records it.
+/// Returns the URL at which a user can view the trace, if this node records the trace.
 fn trace_url(options: &HttpOptions, trace: Option<TraceContext>) -> Option<String> {
     let url = options.traces_url.as_ref().filter(|_| !Span::current().is_disabled())?;
     Some(url.replace("{trace_id}", &view::trace_id(trace)?))

@@ -139,7 +139,7 @@ fn problem_members_match_the_docs() {
     let rows: Vec<&str> = documented.lines().filter(|line| line.starts_with("| `/problems/")).collect();
     assert_eq!(rows.len(), Kind::ALL.len());
     for kind in Kind::ALL {
-        let name = kind.parts().1;
+        let name = kind.fields().1;
         let row = rows.iter().find(|row| row.starts_with(&format!("| `{name}` |"))).unwrap();
         let members = row.split('|').nth(4).unwrap();
         let is_documented: BTreeSet<&str> = members.split('`').skip(1).step_by(2).collect();

@@ -15,11 +15,11 @@ use crate::NodeHandle;
 use crate::command::Command;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The limits of one step. Other writes wait while the owner deletes its keys.
+/// The limits of one round. Other writes wait while the owner deletes the keys that the round has found.
 const MAX_VISITS: usize = 4_096;
 const MAX_RECORDS: u64 = 256;
 
-/// What a walk has found in one snapshot. Each step takes a new one, because a snapshot keeps replaced tables on the disk.
+/// The result of one round of a search. Each round takes a new snapshot, because a snapshot keeps replaced tables on the disk.
 #[derive(Default)]
 struct SearchPage {
     found: Vec<Key>,
@@ -47,9 +47,9 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
         loop {
             let searching = node.clone();
             let view = view.clone();
-            let step = spawn_blocking(move || step(&searching, &view, database, after)).await.ok()?;
+            let page = spawn_blocking(move || search_page(&searching, &view, database, after)).await.ok()?;
             // The store notes a damaged record. The state transfer that repairs the record begins another search.
-            let SearchPage { found, after: passed } = step.unwrap_or_default();
+            let SearchPage { found, after: passed } = page.unwrap_or_default();
             if !found.is_empty() {
                 let (reply, staged) = oneshot::channel();
                 node.shared.inbox.send(Command::CleanUp(found, reply)).ok()?;
@@ -64,7 +64,7 @@ async fn search(node: &NodeHandle, view: &Arc<View>, databases: Vec<usize>) -> O
     Some(())
 }
 
-fn step(node: &NodeHandle, view: &View, database: usize, after: Option<Key>) -> Result<SearchPage, Unreadable> {
+fn search_page(node: &NodeHandle, view: &View, database: usize, after: Option<Key>) -> Result<SearchPage, Unreadable> {
     let search = view.suspect_search(node.members().own).expect("the caller has got a search from this view");
     let snapshot = node.snapshot()?;
     let mut found = Vec::new();

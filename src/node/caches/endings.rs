@@ -9,9 +9,10 @@ use std::ops::AddAssign;
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::Siblings;
 
-/// An end is rounded up to a step of about the time to live divided by this number, so that there are few groups.
-const STEPS_PER_TTL: u64 = 32;
-const MIN_STEP_MS: u64 = 32;
+/// An end is rounded up to a multiple of an interval, so that there are few groups. The interval is about the time to live
+/// divided by this number.
+const INTERVALS_PER_TTL: u64 = 32;
+const MIN_INTERVAL_MS: u64 = 32;
 
 #[derive(Clone, Copy, Default, PartialEq)]
 struct KeySizes {
@@ -42,8 +43,8 @@ impl Endings {
         let key = KeySizes { own_bytes: sign * own_bytes, records: sign * siblings.tally.records() as i64 };
         self.all += key;
         if let Some(end) = expiry.end() {
-            let step_ms = (expiry.ttl_ms / STEPS_PER_TTL).max(MIN_STEP_MS).next_power_of_two();
-            self.add_group(WallMs(end.0.saturating_add(step_ms - end.0 % step_ms)), key);
+            let interval_ms = (expiry.ttl_ms / INTERVALS_PER_TTL).max(MIN_INTERVAL_MS).next_power_of_two();
+            self.add_group(WallMs(end.0.saturating_add(interval_ms - end.0 % interval_ms)), key);
         }
     }
 

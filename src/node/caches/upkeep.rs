@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const COUNT_PAUSE_FACTOR: u32 = 10;
 /// While expired keys take more than the limit divided by this number, the hand evicts no other keys. With fewer expired keys, it
 /// would take long to find them.
-const EXPIRED_PART: u64 = 32;
+const EXPIRED_DIVISOR: u64 = 32;
 
 /// The headroom has the bytes that a compaction may take, and some more for the writes that are under way.
 const MAX_COMPACTION_BYTES: u64 = 1_280 << 20;
@@ -128,7 +128,7 @@ async fn keep_evicting(node: &NodeHandle) {
         }
         let searching = node.clone();
         // If the hand finds none of the expired keys, cluster time has gone back.
-        let spares_live_keys = expired_bytes > limit / EXPIRED_PART && hand.idle_laps < 2;
+        let spares_live_keys = expired_bytes > limit / EXPIRED_DIVISOR && hand.idle_laps < 2;
         let round = move || (find_victims(&searching, &mut hand, own_limit, spares_live_keys), hand);
         let Ok((victims, moved)) = spawn_blocking(round).await else { return };
         hand = moved;

@@ -1,7 +1,7 @@
 //! The conflicts that need a person's choice. Equal values need none, HyperLogLogs merge, and any value in a cache is good enough.
 //!
-//! The store's index has all keys with several values, which can be millions. So each walk reads only a part of it, and the count
-//! goes on where the last one has stopped.
+//! The store's index has all keys with several values, which can be millions. So each walk reads only one range of the index, and
+//! the next walk resumes the count after that range.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::{Finding, FindingKind, add_key};
 use crate::NodeHandle;
 
 /// The most keys that one walk reads.
-const MAX_STEPS: usize = 1_000;
+const MAX_VISITS: usize = 1_000;
 
 /// A walk over the keys with a prefix whose conflicts need a choice.
 pub struct ConflictWalk<'a> {
@@ -24,7 +24,7 @@ pub struct ConflictWalk<'a> {
     caches: CacheDatabases,
     now: WallMs,
     stored: StoredKeys<'a>,
-    steps: usize,
+    visits: usize,
     last_read: Option<Key>,
 }
 
@@ -37,17 +37,17 @@ impl<'a> ConflictWalk<'a> {
             caches: node.caches().configured(),
             now: node.cluster_time(),
             stored,
-            steps: 0,
+            visits: 0,
             last_read: None,
         }
     }
 
     /// Returns the next key that needs a choice; `None` at the end, and when the walk has [stopped](Self::stopped_at).
     pub fn next_conflict(&mut self) -> Result<Option<(Key, Siblings)>, Unreadable> {
-        while self.steps < MAX_STEPS
+        while self.visits < MAX_VISITS
             && let Some((key, stored)) = self.stored.next().transpose()?
         {
-            self.steps += 1;
+            self.visits += 1;
             self.last_read = Some(key.clone());
             if !self.caches.has_key(&key) {
                 if stored.needs_choice(self.now, &key, self.snapshot.records())? {
@@ -60,9 +60,9 @@ impl<'a> ConflictWalk<'a> {
         Ok(None)
     }
 
-    /// Returns the last key that the walk has read, if it has used up its steps.
+    /// Returns the last key that the walk has read, if the walk has reached its limit of keys.
     pub fn stopped_at(&self) -> Option<Key> {
-        self.last_read.clone().filter(|_| self.steps >= MAX_STEPS)
+        self.last_read.clone().filter(|_| self.visits >= MAX_VISITS)
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) struct ConflictCounter {
 }
 
 impl ConflictCounter {
-    /// Counts the next part of the index, and returns a finding for each database with conflicts. If the index is larger than one
+    /// Counts the next range of the index, and returns a finding for each database with conflicts. If the index is larger than one
     /// walk reads, the result can be a lap old.
     pub(super) fn findings(&mut self, node: &NodeHandle) -> Vec<Finding> {
         if node.view().totals.conflicts == 0 {

@@ -18,7 +18,7 @@ impl Severity {
 
 macro_rules! kinds {
     ($($kind:ident $name:literal $severity:ident $effect:literal $remedy:literal)*) => {
-        /// Within a severity, causes come before their consequences.
+        /// Findings are sorted by severity, and then in the order of these variants. So list a cause before its consequences.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FindingKind {
             $($kind),*
@@ -187,7 +187,8 @@ kinds! {
 }
 
 impl FindingKind {
-    /// Returns the remedy for a cluster with so many members. A node with the majority setting does not start with fewer than three.
+    /// Returns the remedy for a cluster of `members` nodes. A node with the majority setting does not start with fewer than three
+    /// members, so a remedy that could lead to that case gets a further sentence.
     pub(super) fn remedy_in(self, members: usize, needs_majority: bool) -> String {
         let condition = match self {
             Self::WritingApart | Self::WroteApart | Self::ConcurrentOrderedWrites | Self::DoublePops if members < 3 => {

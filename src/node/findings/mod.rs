@@ -28,7 +28,7 @@ pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
 use super::{Inspector, wall_now};
 
-/// An older report says nothing about the present. A node asks its peers every 15 s.
+/// The verdict ignores a peer's report that is older than this. A node asks its peers for reports every 15 s.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(20);
 /// A finding names at most this many keys, and leaves out keys that are longer than [`MAX_KEY_BYTES`].
 const MAX_KEYS: usize = 5;
@@ -52,7 +52,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Returns a finding without a remedy, which depends on the cluster.
+    /// Returns a finding with an empty remedy. [`Inspector::findings`] fills the remedy in, because it depends on the cluster.
     pub fn new(kind: FindingKind, nodes: Vec<u32>, message: String) -> Self {
         Self {
             kind,
@@ -130,7 +130,7 @@ impl Inspector {
     fn current_reports(&self) -> Vec<Arc<NodeReport>> {
         let mut current = Vec::new();
         for (link, report) in self.node.view().links.iter().zip(self.last_reports()) {
-            // A stalled peer answers no push, so it counts as away. Only its report tells the cause.
+            // A peer with a stalled disk answers no push, so it counts as away. Its report is kept, because nothing else tells the cause.
             if let Some(report) = report
                 && (link.away_since.is_none() || FindingKind::DiskStalled.is_in(&report.content))
                 && link.node.is_some_and(|node| node.0 == report.content.node)

@@ -55,7 +55,8 @@ pub(super) fn symptoms(node: &NodeHandle, data_bytes: u64) -> Vec<Symptom> {
     symptoms
 }
 
-/// Names the peers that a removed node waits for. The others may have undone the removal already.
+/// Returns a symptom if this node is removed. The text names only the peers that still refuse this node, because the other peers
+/// may have undone the removal already.
 fn removal(own: u32, view: &View, addresses: &[String]) -> Option<Symptom> {
     let name = |link: &LinkId| match view.links[link.0].node {
         Some(peer) => format!("node {peer}"),

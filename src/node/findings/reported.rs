@@ -6,7 +6,7 @@ use causeway_protocol::format::report::{LinkReport, NodeReport, Symptom};
 
 use super::FindingKind;
 
-/// Replication lags if a write has waited so long for a peer that answers.
+/// Replication lags if a write has waited longer than this for a peer that answers.
 const MAX_LAG_MS: u64 = 10_000;
 
 /// `made` is the time of the report by its node's clock.
@@ -14,7 +14,7 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     let node = report.node;
     let members = report.members.clone().unwrap_or_default();
     let mut symptoms = Vec::new();
-    // Release 0.6.0 reports only the flag.
+    // A node of release 0.6.0 sets `is_removed` but sends no symptom for it, so the symptom is added here.
     if members.is_removed && !FindingKind::Removed.is_in(report) {
         symptoms.push(FindingKind::Removed.at(node, "a process still runs, although the other nodes have removed it"));
     }
@@ -35,7 +35,7 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
     for id in &report.duplicate_ids {
         symptoms.push(FindingKind::DuplicateId.at(*id, "two running processes have the same id"));
     }
-    // The links and the group of a removed node fail because of its removal.
+    // The links and the group of a removed node fail because of its removal, so they get no symptoms of their own.
     if !members.is_removed {
         symptoms.extend(report.links.iter().filter_map(|link| lag(link, made)));
         symptoms.extend(report.group.iter().flat_map(|group| of_group(node, group)));
@@ -59,7 +59,7 @@ fn lag(link: &LinkReport, made: WallMs) -> Option<Symptom> {
 
 fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
     let of_standing = match group.standing {
-        // A search ends within six seconds, with a primary or with another standing.
+        // `Searching` is no symptom, because the search for a primary ends within six seconds, with a primary or with another standing.
         Standing::Led | Standing::Alone | Standing::Searching => None,
         Standing::CutOff => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
         Standing::Apart => Some(FindingKind::WritingApart.at(node, "ordered writes run without a majority")),

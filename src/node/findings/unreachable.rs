@@ -38,7 +38,7 @@ fn is_stalled(link: &LinkReport, current: &[&NodeReport]) -> bool {
     current.iter().any(|report| Some(report.node) == link.to && FindingKind::DiskStalled.is_in(report))
 }
 
-/// Returns a clause about the writes that a node without peers takes.
+/// Returns the end of the sentence "Node 1 reaches no peer", which says which writes the node still takes.
 fn writes_of(report: &NodeReport) -> &'static str {
     use FindingKind::{DiskFull, DiskStalled, ReadOnly};
     let is_draining = report.members.as_ref().is_some_and(|members| members.draining);

@@ -49,7 +49,7 @@ fn is_consequence(symptom: &Symptom, current: &[&NodeReport], of_links: &[Findin
 fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
     let mut groups = BTreeMap::<_, Vec<&Symptom>>::new();
     for symptom in symptoms {
-        // A peer with a newer release may know more kinds. That difference is a finding itself.
+        // Skips unknown kinds, which a peer with a newer release may send. `VersionsDiffer` reports the difference of releases.
         if let Some(kind) = FindingKind::of(symptom) {
             groups.entry((kind, symptom.database, &symptom.text)).or_default().push(symptom);
         }
@@ -67,7 +67,7 @@ fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
         }
         let counts = group.iter().filter_map(|symptom| symptom.count);
         let count = match kind {
-            // Several nodes notice the same event.
+            // Several nodes notice the same event, so a sum would count it more than once.
             FindingKind::DoublePops | FindingKind::LostUpdates | FindingKind::ConcurrentOrderedWrites => counts.max(),
             _ => counts.reduce(u64::saturating_add),
         };
@@ -79,7 +79,7 @@ fn merge(symptoms: &[Symptom]) -> Vec<Finding> {
 
 fn member_list(report: &NodeReport, made: WallMs) -> MemberList {
     let members = report.members.clone().unwrap_or_default();
-    // A node remembers an unlisted sender until it restarts, even if that sender was stopped long ago.
+    // Only recent senders count: a node remembers an unlisted sender until its own restart, even if that sender was stopped long ago.
     let recent_ms = made.0.saturating_sub(MAX_REPORT_AGE.as_millis() as u64);
     let running = members.unknown.iter().filter(|unknown| unknown.heard_ms >= recent_ms);
     MemberList {

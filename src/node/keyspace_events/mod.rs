@@ -4,7 +4,8 @@
 //! leave just before its messages. A task announces the keys that expire, from a [`schedule`]. Its events join the same
 //! queue, so the events of a key keep their order.
 //!
-//! The same two sources tell the clients that track keys. Their invalidations need no order, so they leave at once.
+//! The committer and that task also send invalidations to the clients that track keys. Invalidations need no order, so they skip
+//! the queue.
 
 mod commit;
 mod schedule;
@@ -31,9 +32,10 @@ use super::views::Views;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that a task handles while it keeps commits waiting, and the most events in one delivery.
 const BATCH_KEYS: usize = 256;
-/// Lets subscribers read while many keys expire at once.
+/// The pause between two batches of expired keys. It gives subscribers time to read while many keys expire at once.
 const BATCH_PAUSE: Duration = Duration::from_millis(1);
-/// If cluster time goes back by more, keys that were announced are shown again, and will be announced again.
+/// If cluster time goes back by more than this, the schedule is rebuilt: expired keys are visible again, so their expiry must be
+/// announced again.
 const MAX_CLOCK_STEP_BACK_MS: u64 = 1_000;
 
 pub struct KeyspaceEvents {
@@ -46,9 +48,9 @@ pub struct KeyspaceEvents {
 
 struct EventState {
     schedule: ExpirySchedule,
-    /// During a commit, the state before it. The schedule still describes that one.
+    /// During a commit, the snapshot from before the commit. A walk must use it, because the schedule does not reflect the commit yet.
     before_commit: Option<Arc<dyn Snapshot>>,
-    /// Events, each with the op for which it waits. Those of the schedule wait only for the ones before them.
+    /// Events, each with the op that must be visible first. Events from the schedule have no op, and wait only for earlier events.
     queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
 }
 
@@ -73,12 +75,12 @@ impl KeyspaceEvents {
     pub async fn keep_announcing_expired(self: Arc<Self>) {
         let mut walk: Option<JoinHandle<()>> = None;
         loop {
-            // A commit may hold the lock while it reads from the disk.
+            // Uses a blocking thread, because a commit may hold the lock of `state` while it reads from the disk.
             let events = self.clone();
             let may_walk = walk.as_ref().is_none_or(JoinHandle::is_finished);
-            let step =
+            let round =
                 spawn_blocking(move || (events.announce_expired(), may_walk.then(|| events.begin_walk()).flatten()));
-            let Ok((is_busy, snapshot)) = step.await else { return };
+            let Ok((is_busy, snapshot)) = round.await else { return };
             if let Some(snapshot) = snapshot {
                 let events = self.clone();
                 walk = Some(spawn_blocking(move || events.walk(&*snapshot)));
@@ -111,7 +113,8 @@ impl KeyspaceEvents {
         let mut state = self.state.lock();
         state.before_commit = None;
         outcome?;
-        // Only now: a client that subscribes during the commit may still read the old state.
+        // Looks for subscribers only after the commit. A client that subscribes during the commit may still read the old state,
+        // so it needs the events.
         let flags = self.wanted();
         let trackers = self.trackers();
         let now = || self.views.cluster_time();
@@ -216,7 +219,8 @@ impl EventState {
                 if entry.removes_only_tombstones() {
                     continue;
                 }
-                // Such a delete removes a value whose expiry was announced, or it flushes.
+                // A delete without events needs no invalidation of its key. Either it removes a value whose expiry was announced
+                // already, or it belongs to a flush, which invalidates all keys below.
                 let is_silent_delete = events.is_empty() && update.siblings.value_count() == 0;
                 changed.extend(trackers.filter(|_| !is_silent_delete).map(|_| update.key.clone()));
                 let wanted = events.into_iter().filter(|event| flags.sends(*event));

@@ -71,17 +71,17 @@ impl ExpirySchedule {
         }
     }
 
-    fn count(&mut self, deadline: Deadline, step: i8) {
+    fn count(&mut self, deadline: Deadline, delta: i8) {
         if deadline < self.taken || deadline >= self.known {
             return;
         }
         let bytes = size_of(&deadline);
         match self.counts.entry(deadline) {
             Entry::Vacant(new) => {
-                new.insert(step);
+                new.insert(delta);
                 self.bytes += bytes;
             }
-            Entry::Occupied(old) if *old.get() == -step => {
+            Entry::Occupied(old) if *old.get() == -delta => {
                 old.remove();
                 self.bytes -= bytes;
             }
@@ -149,7 +149,7 @@ mod tests {
 
     use super::*;
 
-    /// A schedule, with the keys of a store and a walk over them that takes several steps.
+    /// A schedule, with the keys of a store and a walk over them that advances a few keys at a time.
     struct Model {
         schedule: ExpirySchedule,
         ends: BTreeMap<Key, WallMs>,
@@ -172,7 +172,7 @@ mod tests {
             self.schedule.change(&key, old, end);
         }
 
-        fn step_walk(&mut self, now: WallMs, keys: usize) {
+        fn advance_walk(&mut self, now: WallMs, keys: usize) {
             if let Some(mut rest) = self.walk.take() {
                 let found = rest.split_off(rest.len().saturating_sub(keys));
                 match self.schedule.add_walked(found) && !rest.is_empty() {
@@ -195,7 +195,7 @@ mod tests {
 
         fn take_all(&mut self, now: WallMs) {
             for _ in 0..100 {
-                self.step_walk(now, usize::MAX);
+                self.advance_walk(now, usize::MAX);
                 self.take(now, usize::MAX);
             }
             assert_eq!(self.unheard, BTreeMap::new());
@@ -213,7 +213,7 @@ mod tests {
             for (action, key, amount) in steps {
                 match action {
                     0..8 => model.write(key, WallMs(now.0 + amount)),
-                    8..14 => model.step_walk(now, amount as usize),
+                    8..14 => model.advance_walk(now, amount as usize),
                     14..17 => model.take(now, amount as usize),
                     17..19 => now.0 += 1,
                     _ => model.schedule.clear(),
@@ -229,7 +229,7 @@ mod tests {
         let end = WallMs(10 * WALK_LEAD_MS);
         (0..1_000).for_each(|key| model.write(key, end));
         for now in (0..end.0).step_by(1_000).map(WallMs) {
-            model.step_walk(now, usize::MAX);
+            model.advance_walk(now, usize::MAX);
             model.take(now, usize::MAX);
         }
         assert_eq!((model.walks, model.unheard.len()), (1, 1_000));

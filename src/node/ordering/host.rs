@@ -1,4 +1,4 @@
-//! The parts of a node that its consensus group uses.
+//! The components of a node that its consensus group uses.
 
 use std::io;
 use std::sync::Arc;

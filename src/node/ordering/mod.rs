@@ -1,5 +1,5 @@
 //! The writes of ordered databases. [`causeway_consensus`] decides where they run and when they are answered; [`host`] gives it the
-//! parts of this node.
+//! components of this node.
 //!
 //! The Redis port [opens](OrderedWrites::open) a write and passes it a batch. The [`BatchRunner`] of the primary runs the batch.
 //!
@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::roles::OrderedRole;
 use super::{NodeHandle, NodeHealth, Roles, StalledJoin, SubmitError, Views};
 
-/// The pause before a node asks a peer again that has declined.
+/// The pause after a batch was declined, before the caller tries again. Also how often a resigning node checks if it is still needed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// A node that stops has `RESIGN_TIMEOUT` to hand its role over, and `STOP_TIMEOUT` for that and its clients' last writes
 /// together. The whole stop then stays under Docker's ten seconds.
@@ -110,7 +110,8 @@ impl NodeHandle {
     }
 
     /// Removes the journal. Call this at a start without ordered databases: the peers then count this node's voter as dead, so
-    /// that voter must never return. Unless the settings name the ordered databases, be it as `none`, that counts as a mistake.
+    /// that voter must never return. `has_setting` says whether `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`. If the
+    /// node had ordered databases and the setting is missing, the node reports a finding.
     pub fn disable_ordering(&self, has_setting: bool) -> io::Result<()> {
         let journal = self.disk().journal();
         let was_ordered = journal.remove()?;
@@ -136,7 +137,7 @@ impl OrderedWrites {
         }
     }
 
-    /// Whether the node had ordered databases, and has started without any such setting.
+    /// Whether the node had ordered databases, and has started without `CAUSEWAY_REDIS_ORDERED`.
     pub(super) fn lacks_setting(&self) -> bool {
         self.lacks_setting.load(Ordering::Relaxed)
     }
@@ -209,7 +210,7 @@ impl OrderedWrites {
             }
             drop(gate);
             match &mut changes {
-                // Most writes have a route at once, and need no receiver.
+                // Subscribes to the group's views only now, because most writes have a route at once.
                 None => changes = Some(group.views()),
                 Some(views) => _ = timeout(CHECK_INTERVAL, views.changed()).await,
             }

@@ -52,7 +52,7 @@ impl Owner {
         self.feed(Input::WantsState(keys));
     }
 
-    /// Tells the parts that free space how urgent that is.
+    /// Tells the replica, the store and the trim policy whether the disk is short of space, so that they can free some.
     pub(super) fn note_shortage(&mut self) {
         let shortage = self.disk_reserve.shortage(self.transfer_receiver.is_receiving());
         let is_low = shortage != DiskShortage::Nothing || self.caches.is_short_of_disk();

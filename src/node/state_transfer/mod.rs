@@ -1,4 +1,4 @@
-//! The node's part of a state transfer: it receives a peer's chunks, and records the progress in both directions.
+//! The node's side of a state transfer: it receives a peer's chunks, and records the progress in both directions.
 //! `replication::state_transfer` sends the chunks.
 
 mod progress;
@@ -40,7 +40,7 @@ impl NodeHandle {
         // the replay can't keep up. The transfer then ends some minutes after that load, and loses nothing.
         let _claim = if chunk.is_last { Some(self.account().claim_for_unknown_write().await) } else { None };
         let shared = self.shared.clone();
-        let step = tokio::task::spawn_blocking(move || {
+        let receiving = tokio::task::spawn_blocking(move || {
             let view = shared.views.latest().clone();
             let own = shared.members.own;
             let storage = &*shared.storage;
@@ -51,7 +51,7 @@ impl NodeHandle {
             shared.transfer_receiver.take(chunk, bytes as u64, &view, &shared)
         });
         let failed = |error: StorageError| PushError::Rejected(Rejection::Unreadable(error.to_string()));
-        match step.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {
+        match receiving.await.map_err(|_| PushError::Stopping)?.map_err(failed)? {
             ReceiveAction::Answer(outcome) => Ok(ChunkAnswer { answer, outcome }),
             ReceiveAction::Complete(builder, progress) => {
                 // The installation replays the last ops.

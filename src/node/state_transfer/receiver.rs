@@ -67,7 +67,7 @@ struct OpenTransfer {
     /// Names the sending process, because node ids may be duplicate.
     boot: u64,
     builder: Box<StateBuilder>,
-    /// The peer's version vector, of which this node lacks a part. `None` if the transfer replaces damaged keys.
+    /// The peer's version vector, which includes ops that this node lacks. `None` if the transfer replaces damaged keys.
     lacked: Option<VersionVector>,
     /// All records up to this one were received.
     through: Option<Address>,

@@ -11,18 +11,18 @@ macro_rules! kinds {
         }
 
         impl Kind {
-            /// Every kind, for the document.
+            /// Every kind, for the OpenAPI document.
             pub(crate) const ALL: [Self; [$($slug),*].len()] = [$(Self::$name),*];
 
-            /// The end of its `type`.
+            /// Returns the last segment of the problem's `type`, after `/problems/`.
             pub(crate) const fn slug(self) -> &'static str {
                 match self {
                     $(Self::$name => $slug,)*
                 }
             }
 
-            /// Status, `type`, `title`.
-            pub(crate) const fn parts(self) -> (StatusCode, &'static str, &'static str) {
+            /// Returns the problem's fields `status`, `type` and `title`.
+            pub(crate) const fn fields(self) -> (StatusCode, &'static str, &'static str) {
                 match self {
                     $(Self::$name => (StatusCode::$status, concat!("/problems/", $slug), $title),)*
                 }

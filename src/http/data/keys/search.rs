@@ -10,9 +10,9 @@ use causeway_storage::{Snapshot, StoredKeys};
 use crate::common::problem::Problem;
 use crate::common::query;
 
-/// The limit for the work of one request. Each key that it reads is a step.
-const MAX_STEPS: usize = 10_000;
-/// Reading or comparing so many bytes counts as one more step.
+/// The limit for one request, in units of work. Each key that the request reads costs one unit.
+const MAX_WORK: usize = 10_000;
+/// Reading or comparing this number of bytes costs one more unit of work.
 const BYTES_PER_WORK_UNIT: usize = 4 << 10;
 
 /// The parameters `database` and `match`.
@@ -55,7 +55,7 @@ impl KeySearch {
         }
     }
 
-    fn steps_for(&self, key: &str, stored: &Siblings) -> usize {
+    fn work_for(&self, key: &str, stored: &Siblings) -> usize {
         1 + (stored.size() + key.len() * self.pattern.len()) / BYTES_PER_WORK_UNIT
     }
 }
@@ -66,7 +66,7 @@ pub(super) struct SearchWalk<'a> {
     prefix: &'a str,
     search: Option<&'a KeySearch>,
     stored: StoredKeys<'a>,
-    steps: usize,
+    work: usize,
     last_read: Option<Key>,
 }
 
@@ -77,15 +77,15 @@ impl<'a> SearchWalk<'a> {
         after: Option<&str>,
         search: Option<&'a KeySearch>,
     ) -> Self {
-        Self { snapshot, prefix, search, stored: snapshot.walk(prefix, after), steps: 0, last_read: None }
+        Self { snapshot, prefix, search, stored: snapshot.walk(prefix, after), work: 0, last_read: None }
     }
 
     pub(super) fn next_match(&mut self) -> Result<Option<(Key, Siblings)>, Problem> {
         let Some(search) = self.search else { return Ok(self.stored.next().transpose()?) };
-        while self.steps < MAX_STEPS
+        while self.work < MAX_WORK
             && let Some((key, stored)) = self.stored.next().transpose()?
         {
-            self.steps += search.steps_for(&key, &stored);
+            self.work += search.work_for(&key, &stored);
             self.last_read = Some(key.clone());
             let database = database_of(&key);
             if database == search.database {
@@ -99,8 +99,8 @@ impl<'a> SearchWalk<'a> {
         Ok(None)
     }
 
-    /// Returns the last key that the walk has read, if it has used up its steps.
+    /// Returns the last key that the walk has read, if the walk has reached its limit of work.
     pub(super) fn stopped_at(&self) -> Option<String> {
-        self.last_read.as_deref().filter(|_| self.steps >= MAX_STEPS).map(str::to_owned)
+        self.last_read.as_deref().filter(|_| self.work >= MAX_WORK).map(str::to_owned)
     }
 }

@@ -42,7 +42,8 @@ pub(super) struct LoggedChange {
     sums: Vec<EntrySum>,
     /// The size of the op in the log.
     pub(super) bytes: usize,
-    /// The event with all entries of the op, if it shows no collection. Most watches that get one entry get all.
+    /// Caches the encoded event with all entries of the op, unless the event shows a collection. Watches can share it, because
+    /// most watches that match one key of an op match all its keys.
     whole: OnceLock<Bytes>,
 }
 
@@ -58,7 +59,7 @@ struct ChangeView<'a> {
 #[derive(Default, Serialize)]
 struct EntryView<'a> {
     key: &'a str,
-    /// The dot under which the value stays, unless that is the op's.
+    /// The dot under which the client must keep the value; `None` if that is the dot of the op.
     #[serde(skip_serializing_if = "Option::is_none")]
     dot: Option<String>,
     value: Option<Arc<str>>,
@@ -118,7 +119,7 @@ impl<'a> EntryView<'a> {
 struct KeyEntries<'a> {
     /// The value that the op wrote; `None` if it only removes.
     written: Option<EntryView<'a>>,
-    /// What stays of the key's counter and collections.
+    /// One entry for each counter or collection of the key that the op has removed only in part, with the value that remains.
     rests: Vec<EntryView<'a>>,
     replaces: Vec<Dot>,
 }
@@ -222,7 +223,7 @@ impl LoggedChange {
         }
     }
 
-    /// Like [`Self::event`], for any watch. It may read for long.
+    /// Like [`Self::event`], but the event may show collections. Reading them from the store can take long.
     pub(super) fn event_with(
         &self,
         keys: &WatchedKeys,

@@ -54,12 +54,12 @@ impl Cursor {
 
     /// Only the spelling that this node writes is valid.
     fn parse(text: &str) -> Result<Self, Problem> {
-        let cursor = if text == "0" { Some(Self::Start) } else { Self::parse_parts(text) };
+        let cursor = if text == "0" { Some(Self::Start) } else { Self::parse_fields(text) };
         let cursor = cursor.filter(|cursor| cursor.to_string() == text);
         cursor.ok_or_else(|| bad(&format!("'{}' is not the id of an event of a watch", shown(text))))
     }
 
-    fn parse_parts(text: &str) -> Option<Self> {
+    fn parse_fields(text: &str) -> Option<Self> {
         let (position, rest) = text.split_once('-')?;
         let (there, log) = rest.split_once('-')?;
         let position = position.parse().ok().filter(|position| *position > 0)?;
