@@ -47,7 +47,7 @@ impl NodeHandle {
         // so the time of this request serves as the horizon.
         let horizon = if view.links.is_empty() { Some(Horizon { majority: asked, all: asked }) } else { view.horizon };
         let peers = self.members().addresses.iter().zip(&view.links);
-        let is_ordered = |database: &usize| self.ordering().settings().is_some_and(|ordered| ordered.has(*database));
+        let is_ordered = |database: &usize| self.ordering().is_ordered(*database);
         Ok(FetchedOps {
             cluster: self.members().cluster.to_string(),
             node: self.members().own,

@@ -176,7 +176,7 @@ impl DeleteScope {
     fn spares(&self, state: &DataState, database: usize) -> bool {
         match self.database {
             Some(named) => named != database,
-            None => state.node.ordering().settings().is_some_and(|ordered| ordered.has(database)),
+            None => state.node.ordering().is_ordered(database),
         }
     }
 }

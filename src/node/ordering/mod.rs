@@ -146,6 +146,11 @@ impl OrderedWrites {
         self.roles.ordered().map(|ordered| ordered.settings)
     }
 
+    /// Whether this node's settings declare the database as ordered, even if no group exists yet.
+    pub fn is_ordered(&self, database: usize) -> bool {
+        self.settings().is_some_and(|ordered| ordered.has(database))
+    }
+
     pub fn group(&self) -> Option<&ConsensusGroup> {
         self.roles.ordered().map(|ordered| &*ordered.group)
     }

@@ -46,7 +46,7 @@ impl KeySearch {
 
     pub(super) fn database_kind(&self, node: &NodeHandle) -> &'static str {
         let caches = CacheDatabases(node.caches().report().map_or(0, |report| report.common));
-        if node.ordering().settings().is_some_and(|ordered| ordered.has(self.database)) {
+        if node.ordering().is_ordered(self.database) {
             "ordered"
         } else if caches.has(self.database) {
             "cache"
