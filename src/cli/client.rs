@@ -1,7 +1,7 @@
 //! Sends the requests of commands with `causeway_client`, and turns refusals into errors.
 //!
 //! Commands use single requests, not the crate's sessions: they report a refusal at once, and print the node's JSON
-//! unchanged. They try the next node only if the last one got no request, so that no request is executed twice.
+//! unchanged. A command tries the next node only if the request never reached the previous one, so that no request runs twice.
 
 use std::path::Path;
 use std::time::Duration;
@@ -47,7 +47,7 @@ impl NodeClient {
         if let Some(token) = token()? {
             builder = builder.token(token.trim());
         }
-        // `resolve` has checked all other settings.
+        // `resolve` has checked all other settings, so an error of the builder must come from the token.
         let bad_token = |error| CliError::Usage(format!("{error}; check CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE"));
         Ok(Self { client: builder.build().map_err(bad_token)?, nodes })
     }
@@ -78,8 +78,8 @@ impl NodeClient {
         Err(NoAnswer { tried: failures.join(", ") + hint, sent: false })
     }
 
-    /// Like [`send`](Self::send). With `binary`, the answer includes the siblings that are not text. An older node
-    /// refuses the parameter for this, but it holds only text, so it gets the plain request.
+    /// Like [`send`](Self::send). With `binary`, the answer includes the siblings that are not text. An older node refuses the
+    /// parameter `values` that asks for them. That node holds only text, so the request is repeated without the parameter.
     pub(super) async fn read(&self, request: &RawRequest, binary: bool) -> Result<RawResponse, NoAnswer> {
         let answer = self.send(&request.clone().query("values", binary.then_some("base64"))).await?;
         match answer.problem() {
@@ -132,22 +132,23 @@ pub(super) fn token() -> Result<Option<String>, CliError> {
     }
 }
 
-/// An empty file is no error, because the node may need no token.
+/// Reads the token from a file. An empty file yields `None` and no error, because the node may need no token.
 fn token_in_file(path: &Path) -> Result<Option<String>, CliError> {
     let token = bare_token(&fs::read(path).map_err(CliError::file(path))?);
     Ok(Some(token).filter(|token| !token.trim_start_matches('\u{feff}').trim().is_empty()))
 }
 
-/// Says that the file for the token has none, if that is so.
+/// Returns a hint for the user if `CAUSEWAY_TOKEN_FILE` names a file that contains no token.
 pub(super) fn empty_token_file() -> Option<String> {
     let path = env::var_os("CAUSEWAY_TOKEN_FILE").filter(|path| !path.is_empty() && matches!(token(), Ok(None)))?;
     Some(format!("{} (CAUSEWAY_TOKEN_FILE) is empty or no text: save your token in it", path.display()))
 }
 
-/// Returns a token without the quotes, the byte order mark or the line for the nodes that were saved with it.
+/// Extracts the token from the text that the user has saved. The text may also have quotes, a byte order mark, or the line that
+/// `causeway token` prints for the nodes' tokens file.
 fn bare_token(saved: &[u8]) -> String {
     let text = text::decode(saved).unwrap_or_default();
-    // A line of the nodes' file is no token, but the node explains that mistake.
+    // If the user has saved only the line for the tokens file, send that line: the node's refusal explains the mistake.
     let line_for_nodes = || text.lines().find(|line| auth::ends_with_hash(line));
     auth::token_in(&text).or_else(line_for_nodes).unwrap_or(&text).to_owned()
 }

@@ -68,7 +68,7 @@ async fn delete_batches(write: &WriteArgs, client: &NodeClient, request: &RawReq
         let DeleteBatchAnswer { deleted, more, spared_databases } = parse(&answer)?;
         total += deleted;
         acknowledged = acknowledged.and(check_acks(&answer));
-        // Printed at the end, so that a closed output does not stop the deletes.
+        // Collect the answers and print them at the end, so that a closed standard output does not stop the deletes.
         answers.extend(answer.body().trim_ascii_end().iter().chain(b"\n"));
         if !more {
             for number in spared_databases {

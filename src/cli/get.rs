@@ -106,7 +106,8 @@ async fn elements(get: &GetArgs, client: &NodeClient) -> Result<bool, CliError> 
     }
 }
 
-/// Tabs separate the name, the value, the score and the fields. None contains one, because control characters are escaped.
+/// Formats an element as one line, with tabs between its name, value, score and fields. No column contains a tab, because control
+/// characters are escaped.
 fn line_of(element: &Element, has_name: bool) -> String {
     let name = has_name.then(|| output::escaped_bytes(&element.name));
     let columns = [name, element.value.as_deref().map(output::escaped_bytes), element.score.map(output::score)];

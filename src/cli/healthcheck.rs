@@ -98,7 +98,7 @@ mod tests {
 
     #[tokio::test]
     async fn refused_connection_is_reported_with_the_address() {
-        // The socket does not listen, and keeps other tests from its port.
+        // A bound socket that does not listen refuses connections, and prevents other tests from taking the port.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let free = socket.local_addr().unwrap();

@@ -320,9 +320,9 @@ fn tip_for(command: &clap::Command, word: &str) -> Option<String> {
     Some(format!("there is '{meant}'"))
 }
 
-/// Splits the text of a setting that is a list. Trims each part, and drops empty parts.
+/// Splits the text of a setting that is a list. Trims each item, and drops empty items.
 fn comma_separated(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|part| !part.is_empty())
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 #[cfg(test)]

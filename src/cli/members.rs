@@ -48,7 +48,7 @@ pub(super) async fn run(members: &MembersArgs) -> Result<(), CliError> {
     if problems.is_empty() { Ok(()) } else { Err(CliError::Negative(problems.join("; "))) }
 }
 
-/// The parts of the answer that are about members.
+/// The fields of the answer that are about members.
 #[derive(Clone, Debug, Deserialize)]
 struct MembersAnswer {
     node: u32,

@@ -35,7 +35,7 @@ pub(super) struct NodeAddresses {
     nodes: Vec<String>,
     /// A PEM file with the authorities that certify nodes at https://; the authorities of the system are not trusted
     #[arg(long, env = "CAUSEWAY_TLS_CA_FILE", hide_env_values = true, value_name = "FILE")]
-    // A text and not a path, since an empty variable counts as not set.
+    // A `String`, because clap refuses an empty `PathBuf`, and an empty variable must count as not set.
     ca_file: Option<String>,
 }
 

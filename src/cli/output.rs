@@ -40,7 +40,7 @@ pub(super) fn line(text: impl fmt::Display) -> Result<(), CliError> {
 
 /// Prints a message that is not part of the result.
 pub(super) fn note(text: impl fmt::Display) {
-    // If standard error is closed, nobody can read the message.
+    // Ignore a failure: if standard error is closed, nobody can read the message.
     let _ = writeln!(io::stderr(), "causeway: {text}");
 }
 
@@ -76,7 +76,7 @@ pub(super) fn escaped_bytes(value: &[u8]) -> String {
     str::from_utf8(value).map_or_else(|_| value.escape_ascii().to_string(), escaped)
 }
 
-/// Returns the fewest digits that give the same score again, or `inf` or `-inf`.
+/// Formats a score with the fewest digits that parse back to the same number, or as `inf` or `-inf`.
 pub(super) fn score(score: f64) -> String {
     // Unlike `Display`, `Debug` gives very large and very small numbers an exponent.
     format!("{score:?}").trim_end_matches(".0").to_owned()

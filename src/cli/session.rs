@@ -82,11 +82,11 @@ impl SavedSession {
             "/problems/context-not-reached" => {
                 let lacking = problem.lacking();
                 let waiting = lacking.iter().any(|lacking| lacking.obtainable);
-                let mut parts: Vec<String> = lacking.iter().take(MAX_LACKING).map(describe).collect();
+                let mut hints: Vec<String> = lacking.iter().take(MAX_LACKING).map(describe).collect();
                 let more = lacking.len().saturating_sub(MAX_LACKING);
-                parts.extend((more > 0).then(|| format!("{more} more origins")));
-                parts.extend(waiting.then(|| "--wait SECONDS lets the node wait longer".to_owned()));
-                Some(parts.join("; "))
+                hints.extend((more > 0).then(|| format!("{more} more origins")));
+                hints.extend(waiting.then(|| "--wait SECONDS lets the node wait longer".to_owned()));
+                Some(hints.join("; "))
             }
             "/problems/too-many-siblings" => {
                 Some("to replace the siblings, get and then set the key with the same --context-file".to_owned())

@@ -4,7 +4,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::CliError;
 
-/// Once this exists, SIGINT and SIGTERM no longer end the process.
+/// Receives SIGINT and SIGTERM. Once a `StopSignals` has been created, these signals no longer end the process.
 pub(super) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,

@@ -70,7 +70,7 @@ pub(super) struct CommandBatch {
 pub(super) enum BatchOrder {
     /// The batch runs at its client's node, and must not write to an ordered database.
     Local,
-    /// The batch runs at the primary, on the draft of the next Raft entry.
+    /// The batch runs at the primary, on the group's tentative entry.
     Proposed,
     /// The batch writes *apart*: without Raft, at the node that takes the ordered writes of a side that has no primary.
     Apart,

@@ -107,7 +107,7 @@ pub(super) enum UnfinishedCommand {
     /// A removal that takes several ops; with the spans that are left, and how many elements it has removed.
     Removal(Arc<[Span]>, u64),
     /// A command for a consumer group that takes several ops; with how many pending entries it has removed.
-    Part(usize),
+    GroupChange(usize),
     Pop(Arc<BlockedPop>),
 }
 
@@ -146,8 +146,8 @@ impl ClientSession {
 
     /// Whether a command has written some of its ops, and has more to write.
     pub(super) fn is_half_done(&self) -> bool {
-        use UnfinishedCommand::{Flush, Flushed, Part, Removal};
-        matches!(self.unfinished, Some(Flush(_) | Flushed | Removal(..) | Part(_)))
+        use UnfinishedCommand::{Flush, Flushed, GroupChange, Removal};
+        matches!(self.unfinished, Some(Flush(_) | Flushed | Removal(..) | GroupChange(_)))
     }
 
     /// Whether the connection must be able to tell its own writes by their dot.

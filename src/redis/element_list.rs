@@ -12,17 +12,17 @@ use super::numbers::integer;
 use super::reply::{Reply, Resp};
 use super::turn::Turn;
 
-/// What an element counts towards the limit of a reply, besides its name and value.
+/// The bytes that each element counts towards the size limit of a reply, in addition to its name and value.
 pub(super) const ELEMENT_BYTES: usize = 16;
-/// A list with room for so many short elements seldom has to grow.
+/// The initial capacity of a list, in short elements. Most lists never grow beyond it.
 const USUAL_ELEMENTS: usize = 16;
 
-/// The size of a reply that is no [`ElementList`], as its limit counts it.
+/// Counts the size of a reply towards the size limit, for replies that are not built as an [`ElementList`].
 #[derive(Default)]
 pub(super) struct ReplySize(usize);
 
 impl ReplySize {
-    /// Adds elements whose names and values have so many bytes in all. Refuses if the reply is over its limit already.
+    /// Counts `elements` more elements, whose names and values total `bytes`. Fails if the reply is already over its limit.
     pub(super) fn add(&mut self, turn: &Turn, elements: usize, bytes: usize) -> Result<()> {
         turn.check_reply(self.0)?;
         self.0 += elements * ELEMENT_BYTES + bytes;
@@ -72,8 +72,8 @@ pub(super) enum ElementCell<'a> {
 }
 
 impl From<ElementCell<'_>> for Reply {
-    fn from(part: ElementCell<'_>) -> Self {
-        match part {
+    fn from(cell: ElementCell<'_>) -> Self {
+        match cell {
             ElementCell::Bytes(bytes) => bytes.into(),
             ElementCell::Score(score) => score.into(),
         }
@@ -89,7 +89,7 @@ pub(super) struct ElementList {
     pub(super) hides_scores: bool,
 }
 
-/// The limit of a reply is far below 4 GiB.
+/// The position of an element in the list's buffer. `u32` is enough, because the size limit of a reply is far below 4 GiB.
 #[derive(Clone, Copy, Debug)]
 struct ElementOffsets {
     name: u32,
@@ -140,7 +140,7 @@ impl ElementList {
         Ok(list)
     }
 
-    /// Refuses to add to a list that is over the limit of a reply already.
+    /// Appends an element. Fails if the list is already over the size limit of a reply.
     pub(super) fn push(&mut self, turn: &Turn, name: &[u8], value: &[u8]) -> Result<()> {
         let hidden_bytes = if self.hides_scores { self.len() * size_of::<Score>() } else { 0 };
         turn.check_reply(self.size() - hidden_bytes)?;
@@ -148,7 +148,7 @@ impl ElementList {
         Ok(())
     }
 
-    /// Adds to a list that is no reply. The caller must bound its [size](Self::size).
+    /// Appends an element without checking the size limit of a reply. The caller must bound the list's [size](Self::size).
     pub(super) fn push_unchecked(&mut self, name: &[u8], value: &[u8]) {
         let start = self.bytes.len() as u32;
         if self.columns != Columns::Values {
@@ -161,7 +161,7 @@ impl ElementList {
         self.offsets.push(ElementOffsets { name: start, value: middle, end: self.bytes.len() as u32 });
     }
 
-    /// Returns about the memory of the elements.
+    /// Returns the approximate memory of the elements.
     pub(super) fn size(&self) -> usize {
         self.bytes.len() + self.len() * ELEMENT_BYTES
     }
@@ -202,7 +202,7 @@ impl ElementList {
         })
     }
 
-    /// Returns at least the length of the elements' encoding.
+    /// Returns an upper bound for the length of the elements' RESP encoding.
     pub(super) fn max_encoded_bytes(&self) -> usize {
         let framing = match self.columns {
             Columns::Names | Columns::Values => "$99\r\n\r\n".len(),
@@ -211,7 +211,7 @@ impl ElementList {
                 "*2\r\n$99\r\n\r\n$24\r\n-2.2250738585072014e-308\r\n".len() - size_of::<Score>()
             }
         };
-        // The length of a longer string has at most one more digit for each 100 bytes.
+        // `framing` allows two digits for a string's length. A longer string needs at most one more digit for each 100 bytes.
         self.bytes.len() + self.bytes.len() / 100 + self.len() * framing
     }
 
@@ -223,7 +223,7 @@ impl ElementList {
         fastrand::shuffle(&mut self.offsets);
     }
 
-    /// Sorts by the bytes of the values, then by name. The bytes of scores have their order.
+    /// Sorts by the bytes of the values, then by name. Scores are encoded so that their byte order is their numeric order.
     pub(super) fn sort_by_value(&mut self) {
         self.offsets.sort_unstable_by_key(|member| (member.value(&self.bytes), member.name(&self.bytes)));
     }
@@ -239,7 +239,7 @@ impl ElementList {
         Reply::Elements(self.into(), grouping)
     }
 
-    /// Replies with an array. RESP3 has two columns in pairs.
+    /// Replies with an array. In RESP3, each element with two columns becomes a nested pair; otherwise the array is flat.
     pub(super) fn listed(self, resp: Resp) -> Reply {
         let has_pairs = resp == Resp::Three && self.columns.count() == 2;
         self.grouped(if has_pairs { Grouping::Nested } else { Grouping::Flat })

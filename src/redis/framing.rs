@@ -202,19 +202,19 @@ impl Parser {
     fn take_word(&mut self, input: &mut &[u8]) -> Result<()> {
         let is_early = self.command.size() < FIRST_BYTES && self.missing_bytes > ALLOWANCE_BYTES && !self.is_skipping;
         let wanted = if is_early { FIRST_BYTES - self.command.size() } else { self.missing_bytes };
-        let (part, rest) = input.split_at(wanted.min(input.len()));
+        let (piece, rest) = input.split_at(wanted.min(input.len()));
         *input = rest;
         if self.is_skipping {
-            self.missing_bytes -= part.len();
+            self.missing_bytes -= piece.len();
             return Ok(());
         }
         let bytes = &mut self.command.bytes;
         if bytes.len() + wanted > bytes.capacity() {
-            // A word gets its room at once: each step of growth would leave a freed buffer with the allocator.
+            // A word gets its room at once: each reallocation would leave a freed buffer with the allocator.
             bytes.reserve(wanted + OPTION_BYTES);
         }
-        bytes.extend_from_slice(part);
-        self.missing_bytes -= part.len();
+        bytes.extend_from_slice(piece);
+        self.missing_bytes -= piece.len();
         if self.missing_bytes == 0 {
             if !bytes.ends_with(b"\r\n") {
                 return Err(protocol_error("a bulk string is longer or shorter than announced"));
@@ -226,15 +226,15 @@ impl Parser {
 
     fn take_line(&mut self, input: &mut &[u8], limit: SizeLimit) -> Result<()> {
         let end = input.iter().position(|byte| *byte == b'\n');
-        let part = &input[..end.unwrap_or(input.len())];
-        *input = input.get(part.len() + 1..).unwrap_or_default();
-        if self.line.len() + part.len() > MAX_LINE_BYTES.min(limit.bytes) {
+        let piece = &input[..end.unwrap_or(input.len())];
+        *input = input.get(piece.len() + 1..).unwrap_or_default();
+        if self.line.len() + piece.len() > MAX_LINE_BYTES.min(limit.bytes) {
             return Err(protocol_error("too big inline request"));
         }
         if end.is_some() && self.line.is_empty() {
-            return self.read_line(part, limit);
+            return self.read_line(piece, limit);
         }
-        self.line.extend_from_slice(part);
+        self.line.extend_from_slice(piece);
         if end.is_none() {
             return Ok(());
         }

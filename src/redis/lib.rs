@@ -5,9 +5,9 @@
 //! [`batch`], on a [`Keyspace`](causeway_protocol::types::Keyspace) that collects their net effect. Only waiting is async: parsing, running and
 //! encoding are plain functions.
 //!
-//! A batch that only reads uses a snapshot, and most are done in one call. Any other [needs](need) something first, which the
-//! [`executor`] gets for it: a thread, a [`turn`], memory, or the primary. A batch that may write is a transaction of the node, and becomes
-//! one op, or a part of a [`shared_op`]. [`forwarding`] takes the writes of ordered databases to the primary.
+//! A batch that only reads uses a snapshot, and usually finishes in one call. Any other batch first [needs](need) a resource,
+//! which the [`executor`] acquires: a thread, a [`turn`], memory, or the primary. A batch that may write is a transaction of the
+//! node. It becomes one op, or joins a [`shared_op`]. [`forwarding`] takes the writes of ordered databases to the primary.
 //!
 //! Messages travel in ops, too, and reach subscribers through [`pubsub`]. [`tracking`] and [`monitor`] send [`notices`].
 //! The port also answers as a Redis Sentinel ([`sentinel`]). The node can have a second port that is only a Sentinel.
@@ -97,7 +97,8 @@ pub struct RedisOptions {
     pub bodies: Arc<Budget>,
     /// The memory budget for the replies to all clients.
     pub answers: Arc<Budget>,
-    /// The limit for subscriptions and unread messages. Tracked keys and unread notices may each take half as much again.
+    /// The memory limit for subscriptions and unread messages. Tracked keys and unread notices each have a separate budget of
+    /// half this size.
     pub pubsub_bytes: usize,
     /// The port that `INFO` names.
     pub port: u16,
@@ -107,7 +108,7 @@ pub struct RedisOptions {
     pub clients: ClientAccess,
     /// Whether only a token with the scope `admin` may empty a database that is no cache.
     pub flush_needs_admin: bool,
-    /// Decides which batches get a span. Without it, none does.
+    /// Decides which batches get a span. With `None`, no batch gets one.
     pub sampler: Option<Sampler>,
     /// Whether a span names its first key.
     pub traces_keys: bool,
@@ -161,7 +162,7 @@ impl ServerState {
 }
 
 impl RedisServer {
-    /// `listener` has the options with which the server will be served.
+    /// `listener` must be the options of the listener that will accept this server's connections.
     pub fn new(node: NodeHandle, options: RedisOptions, listener: &ListenOptions) -> Self {
         let tracking = Arc::new(TrackingTable::new(options.pubsub_bytes / 2));
         let broker = Broker::start(options.pubsub_bytes, tracking.clone(), options.metrics.dropped_subscribers.clone());

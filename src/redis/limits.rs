@@ -13,10 +13,10 @@ use super::scripts::ScriptLimits;
 
 pub(super) const RESULT_SETTING: &str = "CAUSEWAY_MAX_RESULT_BYTES";
 pub(super) const MEMORY_SETTING: &str = "CAUSEWAY_MEMORY_BYTES";
-/// Stands for the setting of a limit that has none.
+/// The placeholder for the setting's name in logs and metrics, if a limit is not configurable.
 pub(super) const NO_SETTING: &str = "fixed";
 
-/// All that a refusal can name.
+/// All settings that a refusal can name. They are the values of the label `setting` in the metric of refusals.
 pub(super) const SETTINGS: [&str; 11] = [
     "CAUSEWAY_MAX_BODIES_BYTES",
     "CAUSEWAY_MAX_ENTRIES",
@@ -61,8 +61,8 @@ impl RedisLimits {
         self.scripts.time.max(MIN_TRANSACTION_TIME)
     }
 
-    /// Returns the size of each part of a command that works in parts, such as a scan or a removal.
-    pub(super) fn part_bytes(&self) -> usize {
+    /// Returns the size at which a command splits its work: the bytes of one page of a scan, or of one op of a multi-op command.
+    pub(super) fn split_bytes(&self) -> usize {
         (self.result_bytes / 10).min(8 << 20)
     }
 }
@@ -79,7 +79,7 @@ impl RefusalLog {
         Self { counts, last_lines: Mutex::default() }
     }
 
-    /// Ignores other errors.
+    /// Counts a refusal by a limit, and logs at most one line per setting and [`LOG_INTERVAL`]. Ignores all other errors.
     pub(super) fn note(&self, error: &CommandError) {
         let Some(LimitRefusal { setting, command, key }) = error.limit.as_deref() else { return };
         debug_assert!(SETTINGS.contains(setting), "{setting}");

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 
 const MAX_NAMES: usize = 100;
-/// No command of Redis or of its usual modules has a longer word. Client tokens are longer, so the log never shows one.
+/// The longest word that is logged. All command names of Redis and of its usual modules fit. Client tokens are longer, so the log
+/// never shows one.
 const MAX_WORD_BYTES: usize = 32;
 /// Commands that are not logged: libraries send them at each connect, and work without them.
 const PROBES: [&str; 2] = ["CLIENT CAPA", "CLIENT MAINT_NOTIFICATIONS"];

@@ -1,4 +1,4 @@
-//! Notices: what a connection sends unasked, apart from the messages of channels. These are the invalidations of
+//! Notices: what a connection sends unasked, except the messages of channels. Notices are the invalidations of
 //! [tracking](super::tracking), and the lines of [`MONITOR`](super::monitor).
 //!
 //! Any thread may add one to a connection's queue. The connection's socket takes them when its client has read the earlier bytes.
@@ -66,9 +66,9 @@ pub(super) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
     to.bytes
 }
 
-fn push(to: &mut ReplyBuffer, parts: &[Reply], session: &ClientSession) {
-    to.begin_push(parts.len(), session.resp);
-    parts.iter().for_each(|part| to.push(part, session.resp));
+fn push(to: &mut ReplyBuffer, items: &[Reply], session: &ClientSession) {
+    to.begin_push(items.len(), session.resp);
+    items.iter().for_each(|item| to.push(item, session.resp));
 }
 
 #[derive(Default)]

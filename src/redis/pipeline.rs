@@ -10,11 +10,12 @@ use super::framing::{Parser, RawCommand, Request, SizeLimit, Words};
 use super::memory::ALLOWANCE_BYTES;
 use super::missing::MissingNames;
 
-/// The limits of the steps that are parsed ahead.
+/// The limits for the number and the total size of the steps that are parsed ahead.
 const MAX_STEPS: usize = 512;
 const MAX_STEP_BYTES: usize = 256 << 10;
 
-/// A queued command counts at least so much towards the size of its transaction. This bounds their number, and so their memory.
+/// The fewest bytes that a queued command counts towards the size limit of its transaction. The minimum bounds the number of
+/// queued commands, and so their memory.
 const MIN_QUEUED_BYTES: usize = 80;
 
 const ONLY_LISTENS: &str = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
@@ -39,7 +40,7 @@ impl Invocation {
         self.spec.keys(self.args())
     }
 
-    /// Names this command in a refusal by a limit.
+    /// If `error` is a refusal by a limit, adds this command's name and first key to it.
     pub(super) fn blame(&self, error: CommandError) -> CommandError {
         self.spec.blame(error, self.args())
     }
@@ -67,7 +68,7 @@ impl Step {
         self.commands().iter().any(|command| is_wanted(command.spec))
     }
 
-    /// Names the first command in a refusal of the step.
+    /// If `error` is a refusal by a limit, attributes it to the step's first command.
     pub(super) fn blame(&self, error: CommandError) -> CommandError {
         match self.commands().first() {
             Some(command) => command.blame(error),
@@ -185,7 +186,7 @@ impl Pipeline {
         activity.buffers.incomplete = self.parser.memory_bytes();
     }
 
-    /// Drops what is unfinished, and returns the connection's last step.
+    /// Drops any incomplete command and open transaction. Returns the connection's last step, which replies with `error`.
     pub(super) fn end(&mut self, error: CommandError) -> Step {
         *self = Self { has_ended: true, ..Self::new(self.request_bytes, self.only_sentinel, self.missing.clone()) };
         Step::Fail(error)
@@ -197,7 +198,7 @@ impl Pipeline {
                 return self.fail(format!("unknown command '{}': {ONLY_SENTINEL}", spec.name).into());
             }
             Ok(spec) => spec,
-            // Any web page can make a browser send a request to this port, with commands in its body.
+            // Close the connection on HTTP: any web page can make a browser send a request to this port, with commands in its body.
             Err(_) if is_named(&raw, "post") || is_named(&raw, "host:") => {
                 return self.end(error("this port speaks the Redis protocol, not HTTP"));
             }

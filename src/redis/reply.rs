@@ -216,8 +216,8 @@ impl ReplyBuffer {
             if grouping == Grouping::Nested {
                 self.begin_array(list.columns.count());
             }
-            for part in row {
-                match part {
+            for cell in row {
+                match cell {
                     ElementCell::Bytes(bytes) => self.string(b'$', bytes),
                     ElementCell::Score(score) => self.push(&score.into(), resp),
                 }
@@ -226,7 +226,7 @@ impl ReplyBuffer {
     }
 
     pub(super) fn push_error(&mut self, error @ CommandError { code, message, .. }: &CommandError) {
-        // A message may quote the client, and a line break would end it.
+        // Replace control characters: the message may quote the client's input, and a line break would end the reply early.
         self.line(b'-', format!("{code} {message}").replace(char::is_control, " ").as_bytes());
         self.errors.push(Cow::Borrowed(code));
         if error.limit.is_some() {
@@ -238,7 +238,7 @@ impl ReplyBuffer {
         self.number(b'*', items);
     }
 
-    /// Begins what the server sends unasked. RESP2 has only arrays for that.
+    /// Writes the header of a RESP3 push, which the server sends without a request. RESP2 has no push type, and uses an array.
     pub(super) fn begin_push(&mut self, items: usize, resp: Resp) {
         self.number(if resp == Resp::Three { b'>' } else { b'*' }, items);
     }
@@ -249,7 +249,7 @@ impl ReplyBuffer {
     }
 
     pub(super) fn string(&mut self, kind: u8, bytes: &[u8]) {
-        // Most strings of a long reply are short, and a header of a fixed size is written without a call.
+        // Fast path for lengths below 100, as most strings of a long reply have: a fixed-size header is copied without a function call.
         match bytes.len() {
             length @ ..10 => self.bytes.extend_from_slice(&[kind, b'0' + length as u8, b'\r', b'\n']),
             length @ 10..100 => {

@@ -1,10 +1,12 @@
 //! Shared ops: short writes of several clients become one transaction of the node, and so one op.
 //!
-//! Most of what a short write costs is paid for each op, here and at the peers. While the disk is busy, a transaction waits in the
-//! node's inbox anyway. So until the transaction runs, further batches of the same thread join it. Joining delays no batch.
+//! Most of the cost of a short write is overhead per op, at this node and at its peers. While the disk is busy, a transaction
+//! waits in the node's inbox anyway. So until the transaction runs, further batches of the same thread join it. Joining delays no
+//! batch.
 //!
-//! Only single commands for one key join, and each key only once. So they can't see each other, and each has an entry of its own,
-//! with its own events. If a command turns out to write much, or the node refuses the op, the command runs again by itself.
+//! A batch joins only if it is a single command for one key, and no other command in the op has that key. So the commands can't
+//! see each other's writes, and each has its own entry in the op, with its own keyspace events. If a command turns out to write
+//! much, or the node refuses the op, the command runs again by itself.
 //!
 //! Forwarded commands share no op. Neither does a command whose trace is sampled.
 
@@ -28,10 +30,10 @@ use super::step_runner::TIME_SLICE;
 
 /// The most commands that share one op.
 const MAX_BATCHES: usize = 64;
-/// For a longer command, the cost of an op matters little.
+/// The longest command that joins a shared op. For a longer command, the overhead of a separate op matters little.
 const MAX_COMMAND_BYTES: usize = 2 << 10;
-/// The size that an op announces before its commands are known. It is small, because many announced bytes end the node's wait for
-/// more writes, and each serving thread has an op of its own.
+/// The size that a shared op announces to the node before its commands are known. The estimate is low, because a busy node stops
+/// collecting writes for a commit once many bytes are announced, and each serving thread announces an op of its own.
 const EXPECTED_OP_BYTES: usize = 256;
 
 thread_local! {
@@ -47,7 +49,7 @@ struct Members {
     results: Vec<ResultSender>,
 }
 
-/// A batch goes to the writer thread and back, and is not copied on the way.
+/// A batch is boxed, so that it moves to the writer thread and back without being copied.
 type MovedBatch = Box<CommandBatch>;
 type ResultSender = oneshot::Sender<Result<MovedBatch>>;
 
@@ -58,7 +60,7 @@ struct OpenOp {
     members: SharedMembers,
 }
 
-/// The hash of a key's name. It is the same in all databases, because `MOVE` writes to two.
+/// The hash of a key's name. The hash leaves out the database, because `MOVE` writes the same name in two databases.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct JoiningKey(u64);
 

@@ -17,7 +17,7 @@ use super::slow_log::SlowLog;
 use super::stats::BatchStats;
 use super::turn::{SHORT_WORK, Turn};
 
-/// A batch leaves its remaining steps to the next one after this long, so that other clients get their turn.
+/// After this long, a batch leaves its remaining steps to the next batch, so that other clients can run.
 pub(super) const TIME_SLICE: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy)]
@@ -42,7 +42,8 @@ pub(super) struct StepRunner<'r, 'a> {
 }
 
 impl StepRunner<'_, '_> {
-    /// Runs steps until the batch is large enough. Returns the time of the last one.
+    /// Runs steps until all are done, a command stays unfinished, or the batch reaches its size limit or [`TIME_SLICE`]. Returns
+    /// the timing of the last step that ran.
     pub(super) fn steps(&mut self, steps: &[Step]) -> Result<StepTime> {
         let first_began = self.stats.clock();
         loop {
@@ -145,7 +146,7 @@ impl StepRunner<'_, '_> {
         });
         let result = result.and_then(|reply| {
             if session.unfinished.is_none() {
-                // A reply needs its room before its values are copied.
+                // Reserve the reply's memory in the budget before its values are copied into the buffer.
                 let bytes = reply.estimated_bytes();
                 reply_memory.grow_to(replies.bytes.len() + bytes, &server.options.answers)?;
                 replies.bytes.reserve(bytes);

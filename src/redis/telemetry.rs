@@ -38,7 +38,8 @@ pub struct RedisMetrics {
     commands: IntCounterVec,
     errors: IntCounterVec,
     durations: HistogramVec,
-    /// The series that are in use, by the index of their label. A command finds its own here without a lock.
+    /// Caches the metric series that are in use, by the command's index in the table, so that a command finds its series without
+    /// a lock.
     commands_found: Vec<OnceLock<IntCounter>>,
     durations_found: Vec<OnceLock<Histogram>>,
 }
@@ -125,7 +126,7 @@ impl RedisMetrics {
 
 pub(super) struct BatchTelemetry<'a> {
     metrics: &'a RedisMetrics,
-    /// `None` if the batch does not use keys. Pools and monitors send such commands all the time.
+    /// `None` if the batch uses no keys. Such batches are not timed, because connection pools and monitors send them all the time.
     duration: Option<&'a Histogram>,
     span: Option<Span>,
     began: Instant,
@@ -149,7 +150,7 @@ impl<'a> BatchTelemetry<'a> {
         Self { metrics, duration: Some(duration), span, began }
     }
 
-    /// Continues the trace of the client's node, which measures the duration.
+    /// Continues the trace of the client's node. Records no duration, because the client's node does that.
     pub(super) fn begin_at_primary(
         options: &'a RedisOptions,
         steps: &[Step],
@@ -186,7 +187,8 @@ impl<'a> BatchTelemetry<'a> {
     }
 }
 
-/// The span from a batch's draft until the primary has applied its entry. If it is dropped before that, the term has ended.
+/// The span from a batch's run on the tentative entry until the primary has applied that entry. If the span is dropped earlier,
+/// the primary's term has ended.
 pub(super) struct CommitSpan {
     span: Span,
     is_applied: bool,
@@ -201,7 +203,7 @@ impl CommitSpan {
             error.type = Empty,
             causeway.dot = dot.map(display),
         );
-        // This fails if there are no traces.
+        // Ignore the error: `set_parent` fails if tracing is off.
         let _ = span.set_parent(Context::new().with_remote_span_context(span_context(&parent)));
         Self { span, is_applied: false }
     }

@@ -5,14 +5,14 @@
 //!
 //! | turn | allows | at a time |
 //! |---|---|---|
-//! | long, for a read | any number of steps and bytes, on a snapshot and a thread of its own | 4 |
-//! | long, for a script | the whole time limit | 1, and 1 for the group's drafts |
+//! | long, for a read | any amount of work and bytes, on a snapshot and a thread of its own | 4 |
+//! | long, for a script | the whole time limit | 1, and 1 for proposed batches |
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
 //! A turn can be both long and large. It becomes large without a new attempt if no other turn is large, and the
 //! [account](Account) has the memory. Long pushes of peers take large turns, too.
 //!
-//! In this module, a *step* is the keyspace's unit of work, such as one lookup. It is not a step of a pipeline.
+//! The keyspace counts the *work* of a read in units, such as one lookup.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -28,8 +28,8 @@ use super::error::{CommandError, Result, refusal, within};
 use super::limits::{RESULT_SETTING, RedisLimits};
 use super::need::Need;
 
-/// The most steps of a read in a short turn. The limit is low, because each long read first takes this many steps on a serving
-/// thread, and many can begin at once.
+/// The most units of work of a read in a short turn. The limit is low, because each long read first does this much work on a
+/// serving thread, and many can begin at once.
 pub(super) const SHORT_WORK: u64 = 1_024;
 /// A read whose reply exceeds this size needs a long turn to go on.
 const SHORT_REPLY_BYTES: usize = 2 << 20;
@@ -52,8 +52,8 @@ pub(super) struct Turns {
     long_reads: Arc<Semaphore>,
     /// The queue of long scripts. Holds the time at which the next script may begin.
     long_script: Arc<Mutex<Option<Instant>>>,
-    /// A separate queue for scripts on drafts. These wait while their primary is cut off, and must not block scripts in local
-    /// databases.
+    /// A separate queue for the scripts of proposed batches. These scripts wait while their primary is cut off, and must not
+    /// block scripts in local databases.
     long_proposed_script: Arc<Mutex<Option<Instant>>>,
     account: Arc<Account>,
 }
@@ -148,7 +148,7 @@ pub(super) struct Turn<'a> {
     largest_of_members: OnceCell<usize>,
     /// Why the node takes no writes, if scripts run on a snapshot for that reason.
     pub(super) write_refusal: Option<&'a CommandError>,
-    /// The number of the keyspace's steps at which the running read needs a long turn.
+    /// Once the keyspace has counted more units of work than this, the running read needs a long turn.
     pub(super) max_work: Cell<Option<u64>>,
     /// When the running script or transaction must end.
     pub(super) deadline: Cell<Option<Instant>>,

@@ -122,7 +122,7 @@ impl MergedValues {
         let Some(value) = self.merged.get(key) else { return Some(None) };
         let parsed = match &value.kind {
             ValueKind::String(text) => parse(text),
-            // Only the file has other types. A number or a list is not converted to a text.
+            // Only the TOML file can supply a value that is not a string. A number or a list is refused, not converted to text.
             _ => Err("a text in quotes".to_owned()),
         };
         match parsed {
@@ -190,29 +190,29 @@ impl MergedValues {
         if self.merged.contains_key(key) { self.list(key, expected) } else { Some(Vec::new()) }
     }
 
-    /// Parses a required list: a TOML array, or a string with commas. Trims each part, and drops empty parts.
+    /// Parses a required list: a TOML array, or a string with commas. Trims each item, and drops empty items.
     pub(super) fn list(&mut self, key: &str, expected: &str) -> Option<Vec<String>> {
         let value = self.required(key, expected)?;
-        let parts = match &value.kind {
-            ValueKind::Array(parts) => parts.iter().map(as_text).collect::<Option<Vec<_>>>(),
+        let items = match &value.kind {
+            ValueKind::Array(items) => items.iter().map(as_text).collect::<Option<Vec<_>>>(),
             _ => as_text(value).map(|text| comma_separated(&text).map(str::to_owned).collect()),
         };
-        let Some(parts) = parts else { return self.invalid(key, expected) };
-        let parts = parts.into_iter().map(|part| part.trim().to_owned());
-        Some(parts.filter(|part| !part.is_empty()).collect())
+        let Some(items) = items else { return self.invalid(key, expected) };
+        let items = items.into_iter().map(|item| item.trim().to_owned());
+        Some(items.filter(|item| !item.is_empty()).collect())
     }
 
-    /// Records a problem for each part of a list that `check` rejects. The error of `check` says what it expected.
+    /// Records a problem for each item of a list that `check` rejects. The error of `check` says what it expected.
     pub(super) fn check_each(
         &mut self,
         key: &str,
-        parts: &[String],
+        items: &[String],
         mut check: impl FnMut(&str) -> Result<(), &'static str>,
     ) -> Option<()> {
         let mut outcome = Some(());
-        for part in parts {
-            if let Err(expected) = check(part) {
-                outcome = self.invalid_part(key, part, expected);
+        for item in items {
+            if let Err(expected) = check(item) {
+                outcome = self.invalid_item(key, item, expected);
             }
         }
         outcome
@@ -221,14 +221,14 @@ impl MergedValues {
     /// Records that the value of `key` is invalid, and returns `None`.
     pub(super) fn invalid<T>(&mut self, key: &str, expected: &str) -> Option<T> {
         let value = self.merged.get(key).map(|value| value.kind.to_string()).unwrap_or_default();
-        self.invalid_part(key, if key.ends_with("_file") { shown_path(&value) } else { &value }, expected)
+        self.invalid_item(key, if key.ends_with("_file") { shown_path(&value) } else { &value }, expected)
     }
 
-    /// Records that one part of a value is invalid, and returns `None`.
-    fn invalid_part<T>(&mut self, key: &str, part: &str, expected: &str) -> Option<T> {
+    /// Records that one item of a value is invalid, and returns `None`.
+    fn invalid_item<T>(&mut self, key: &str, item: &str, expected: &str) -> Option<T> {
         let origin = self.merged.get(key).and_then(Value::origin);
         let name = origin.map_or_else(|| variable(key), str::to_owned);
-        self.problems.push(ConfigProblem::Invalid { name, value: part.to_owned(), expected: expected.to_owned() });
+        self.problems.push(ConfigProblem::Invalid { name, value: item.to_owned(), expected: expected.to_owned() });
         None
     }
 }

@@ -1,6 +1,6 @@
 //! The configuration has four layers: defaults, file, environment, command line. Each overrides the ones before it.
 //!
-//! [`load`] returns one [`Config`]. `main` splits it into small option structs for the parts of the node.
+//! [`load`] returns one [`Config`]. `main` splits it into small option structs for the components of the node.
 //! [`load`] reports every problem, not only the first. Each problem names the setting as the user wrote it, the value,
 //! and what was expected. Parsing is strict: `007` is not 7, and an unknown name is an error.
 
@@ -62,7 +62,7 @@ pub struct Config {
     pub redis_advertise: Option<(String, u16)>,
     /// `None` if no database is ordered.
     pub ordered: Option<OrderedSettings>,
-    /// Whether the user has said which databases are ordered, be it `none`.
+    /// Whether the user has set `redis_ordered` explicitly, even if to `none`.
     pub has_ordered_setting: bool,
     pub caches: CacheDatabases,
     /// The limit for the keys and values of all cache databases.
@@ -107,7 +107,7 @@ pub struct Config {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take on disk.
     pub max_log_bytes: u64,
-    /// The memory for all caches.
+    /// The memory for all read caches of the storage. Cache databases have a separate limit, `redis_cache_max_bytes`.
     pub cache_bytes: u64,
     /// The file with the cluster's secrets, and its content at the start.
     pub secrets: Option<(PathBuf, Secrets)>,
@@ -140,7 +140,7 @@ impl Config {
         limits.into_iter().map(|(key, value)| (layers::variable(key), value.to_string())).collect()
     }
 
-    /// Returns the part of the memory for all requests, replies and ops under way.
+    /// Returns how much of the node's memory all requests, replies and ops in progress may use together.
     pub fn account_bytes(&self) -> usize {
         self.memory.account_bytes(self.limits, self.max_result_bytes, self.max_bodies_bytes + self.max_answers_bytes)
     }
@@ -379,7 +379,9 @@ fn take_telemetry(values: &mut MergedValues, input: &ConfigSources) -> Telemetry
     }
 }
 
-/// The URL serves docker-compose.yml: its users can send the spans elsewhere, and Compose 1.29 has no conditions.
+/// Returns whether spans name their first key. The setting is a switch, or a collector's URL, which means "only if spans go to
+/// this collector". docker-compose.yml uses the URL form: its users can send the spans elsewhere, and Compose 1.29 has no
+/// conditional expression that could then turn a switch off.
 fn take_trace_keys(values: &mut MergedValues, input: &ConfigSources) -> bool {
     let Some(url) = values.peek_text("trace_keys").filter(|text| text.contains("://")) else {
         return values.switch("trace_keys").unwrap_or_default();

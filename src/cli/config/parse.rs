@@ -10,7 +10,7 @@ use ipnet::IpNet;
 
 use super::{LogStyle, PeerListen};
 
-/// The longest name of a cluster, or for Sentinel clients.
+/// The length limit for the name of a cluster, and for a master name that Sentinel clients ask for.
 const MAX_NAME_BYTES: usize = 64;
 
 /// Parses digits without leading zeros: a user who writes `007` may not mean 7.
@@ -64,8 +64,9 @@ pub(super) fn peer_listen(text: &str) -> ParseResult<PeerListen> {
 pub(super) fn client_address(text: &str) -> ParseResult<(String, u16)> {
     let address =
         text.parse::<SocketAddr>().ok().filter(|address| !address.ip().is_unspecified() && address.port() != 0);
-    let parts = address.map(|address| (address.ip().to_string(), address.port())).or_else(|| name_and_port(text));
-    parts.ok_or_else(|| {
+    let host_and_port =
+        address.map(|address| (address.ip().to_string(), address.port())).or_else(|| name_and_port(text));
+    host_and_port.ok_or_else(|| {
         "NAME:PORT or ADDRESS:PORT as clients use it, such as node0.example:6379; not 0.0.0.0".to_owned()
     })
 }
@@ -104,7 +105,6 @@ pub(super) fn event_flags(text: &str) -> ParseResult<EventFlags> {
     EventFlags::parse(text.as_bytes()).ok_or_else(|| format!("some of the letters {}", EventFlags::VALID_LETTERS))
 }
 
-/// Returns whether log lines are JSON.
 pub(super) fn log_format(text: &str) -> ParseResult<LogStyle> {
     match text.to_ascii_lowercase().as_str() {
         "short" => Ok(LogStyle::Short),

@@ -71,9 +71,9 @@ fn tls_mismatch(own: &Uri, (_, material): &TlsSettings) -> Option<String> {
 
 fn take_urls(values: &mut MergedValues, own: Option<NodeId>) -> Option<Vec<PeerAddress>> {
     let mut members: Vec<PeerAddress> = Vec::new();
-    let parts = values.list("peers", EXPECTED_LIST)?;
-    values.check_each("peers", &parts, |part| {
-        let member = parse_member(part).ok_or("ID=http://HOST:PORT, or https://")?;
+    let items = values.list("peers", EXPECTED_LIST)?;
+    values.check_each("peers", &items, |item| {
+        let member = parse_member(item).ok_or("ID=http://HOST:PORT, or https://")?;
         if members.iter().any(|other| other.id == member.id) {
             return Err("each id once");
         }
@@ -97,7 +97,7 @@ fn url_of(values: &mut MergedValues, id: NodeId) -> Option<Uri> {
         return None;
     }
     let members = values.optional_list("peers", EXPECTED_LIST)?;
-    let own = members.iter().filter_map(|part| parse_member(part)).find(|member| member.id == Some(id))?;
+    let own = members.iter().filter_map(|item| parse_member(item)).find(|member| member.id == Some(id))?;
     own.url.parse().ok()
 }
 
@@ -109,8 +109,8 @@ pub(super) fn take_removed(
 ) -> Option<BTreeSet<NodeId>> {
     let mut removed = BTreeSet::new();
     let is_listed = |id| peers.is_some_and(|peers| peers.iter().any(|peer| peer.id == Some(id)));
-    let parts = values.optional_list("removed", "ids of nodes, such as 3,4")?;
-    let checked = values.check_each("removed", &parts, |part| match number(part).map(NodeId) {
+    let items = values.optional_list("removed", "ids of nodes, such as 3,4")?;
+    let checked = values.check_each("removed", &items, |item| match number(item).map(NodeId) {
         None => Err("ids of nodes, such as 3,4"),
         Some(id) if own == Some(id) => Err("ids of other nodes, not this node's own id"),
         Some(id) if is_listed(id) => Err("ids that CAUSEWAY_PEERS does not have"),
@@ -141,9 +141,9 @@ fn address(url: &str) -> Option<&str> {
 /// Returns the nodes at `PEER_PORTS` on this machine, without this node itself.
 fn take_ports(values: &mut MergedValues, own_port: Option<u16>, tls: Option<&TlsSettings>) -> Option<Vec<PeerAddress>> {
     let mut ports = BTreeSet::new();
-    let parts = values.list("peers", "ports, such as 8000,8001")?;
-    values.check_each("peers", &parts, |part| {
-        let port = port_number(part).ok_or("ports from 1 to 65535, such as 8000,8001")?;
+    let items = values.list("peers", "ports, such as 8000,8001")?;
+    values.check_each("peers", &items, |item| {
+        let port = port_number(item).ok_or("ports from 1 to 65535, such as 8000,8001")?;
         ports.insert(port).then_some(()).ok_or("each port once")
     })?;
     let own_port = own_port?;

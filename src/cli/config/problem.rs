@@ -9,7 +9,7 @@ pub enum ConfigProblem {
     Invalid {
         /// The setting as the user wrote it: a variable, a key in the file, or an argument.
         name: String,
-        /// The value, or its invalid part.
+        /// The value or, for a list, its invalid item.
         value: String,
         /// A description of valid values.
         expected: String,

@@ -72,7 +72,7 @@ fn read<T>(
 /// The configured files for TLS, and their content.
 pub(super) type TlsSettings = (TlsFiles, Arc<TlsMaterial>);
 
-/// Returns `None` after recording a problem.
+/// Reads the configured TLS files. Returns `None` after recording a problem.
 pub(super) fn take_tls(values: &mut MergedValues) -> Option<TlsSettings> {
     let certificate = values.optional_text("tls_cert_file", parse::path);
     let key = values.optional_text("tls_key_file", parse::path);
@@ -104,8 +104,8 @@ fn tls_setting(role: Role) -> (&'static str, &'static str) {
     }
 }
 
-/// Describes why a file can't be used. A missing relative path gets a hint: it starts at the working directory, but users
-/// expect it to start at the configuration file.
+/// Describes why a file can't be used. Adds a hint if a relative path is not found: the node resolves the path against its
+/// working directory, but users expect the directory of the configuration file.
 fn file_fault(path: &Path, error: &SecretsError) -> String {
     match error {
         SecretsError::Io(cause) if cause.kind() == ErrorKind::NotFound && path.is_relative() => {
@@ -166,7 +166,8 @@ fn are_local(peers: &PeerListen) -> bool {
         // The check of the clients' address covers this case.
         PeerListen::WithClients => true,
         PeerListen::Address { address, .. } => is_local(*address),
-        // For any other name, the node listens on all addresses, and the name may resolve to others later.
+        // Only `localhost` is local. For any other name, the node listens on all addresses, and the name may later resolve to an
+        // address that other machines can reach.
         PeerListen::Name { host, .. } => host.eq_ignore_ascii_case("localhost"),
     }
 }

@@ -143,7 +143,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         Some("201326592"),
         "Memory for caches: 2/9 for frequently read keys, 1/9 for elements, 3/9 each for versions of keys and for blocks on disk",
     ),
-    // Tuning: few deployments need the rest.
+    // The remaining settings are for tuning. Few deployments need them.
     setting("max_entries", Some("250000"), "Maximum number of entries in a write"),
     setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
     setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),

@@ -24,9 +24,9 @@ pub(super) fn changed(script: &str, leaving: &[SiteHost], staying: &[HostFolder]
     while let Some(line) = rest.lines().next() {
         match after_assignment(rest).map(first_word) {
             Some((list, after)) => {
-                let parts = list.split([',', '\\']).map(str::trim);
+                let items = list.split([',', '\\']).map(str::trim);
                 // In a script of 0.4.0, each added host has a line that extends the variable.
-                let added = parts.filter(|url| !matches!(*url, "" | "$CAUSEWAY_NODE" | "${CAUSEWAY_NODE}"));
+                let added = items.filter(|url| !matches!(*url, "" | "$CAUSEWAY_NODE" | "${CAUSEWAY_NODE}"));
                 urls.extend(added.map(str::to_owned));
                 if let Some(next_command) = after.trim_start_matches([' ', '\t']).strip_prefix(';') {
                     rest = next_command.trim_start();
@@ -63,12 +63,12 @@ fn first_word(text: &str) -> (String, &str) {
             break;
         }
         let (first, after) = rest.split_at(next.len_utf8());
-        let part;
-        (part, rest) = match next {
+        let piece;
+        (piece, rest) = match next {
             '"' | '\'' => after.split_once(next).unwrap_or(("", after)),
             _ => (first, after),
         };
-        word.push_str(part);
+        word.push_str(piece);
     }
     (word, rest)
 }

@@ -43,7 +43,7 @@ pub(super) struct SharedFiles {
 const OF_TEMPLATE: &str = "node_id cluster peers removed redis_ordered redis_ordered_majority redis_cache redis_cache_max_bytes \
                            peer_listen listen redis_listen redis_advertise data_dir secret_file tokens_file tls_cert_file \
                            tls_key_file tls_ca_file";
-/// Other settings whose values suit only one host.
+/// Settings outside the template whose values are specific to one host. A new host never inherits them.
 const OF_ONE_HOST: [&str; 3] = ["hosts", "sentinel_listen", "sentinel_advertise"];
 
 /// The settings that say who a node is, who its peers are, and which databases they order.
@@ -71,23 +71,23 @@ pub(super) struct MemberSettings {
     pub(super) own: OwnSettings,
 }
 
-/// Returns the parts of a setting. As for a node, it may be a list, a number, or a text with commas.
-fn parts(setting: &Value) -> Vec<String> {
+/// Returns the items of a list setting. Accepts the same forms as a node: a TOML array, a number, or a text with commas.
+fn items(setting: &Value) -> Vec<String> {
     let text = match &setting.kind {
         ValueKind::Nil => String::new(),
-        ValueKind::Array(parts) => Vec::from_iter(parts.iter().map(Value::to_string)).join(","),
+        ValueKind::Array(items) => Vec::from_iter(items.iter().map(Value::to_string)).join(","),
         other => other.to_string(),
     };
     comma_separated(&text).map(str::to_owned).collect()
 }
 
 fn list<'de, D: Deserializer<'de>, T: FromStr, List: FromIterator<T>>(from: D) -> Result<List, D::Error> {
-    let parse = |part: String| part.parse().map_err(|_| serde::de::Error::custom("removed must have whole numbers"));
-    parts(&Value::deserialize(from)?).into_iter().map(parse).collect()
+    let parse = |item: String| item.parse().map_err(|_| serde::de::Error::custom("removed must have whole numbers"));
+    items(&Value::deserialize(from)?).into_iter().map(parse).collect()
 }
 
 fn databases_text(setting: &Value) -> String {
-    Some(parts(setting).join(",")).filter(|text| !text.is_empty()).unwrap_or_else(|| "none".to_owned())
+    Some(items(setting).join(",")).filter(|text| !text.is_empty()).unwrap_or_else(|| "none".to_owned())
 }
 
 impl MemberSettings {
@@ -98,7 +98,7 @@ impl MemberSettings {
             redis_ordered_majority: u8::from(init.ordered_majority),
             redis_cache: Value::from(init.cache.as_str()),
             redis_cache_max_bytes: Some(Value::from(init.cache_max_bytes)),
-            // This counts as an added setting, so a later host gets it only if the others have it.
+            // `flush_needs_admin` counts as added by the user, so a host that joins later gets it only if all others still have it.
             added: BTreeMap::from([("flush_needs_admin".to_owned(), "1".to_owned())]),
             ..Self::default()
         }
@@ -108,7 +108,7 @@ impl MemberSettings {
         let file = File::from_str(text.trim_start_matches('\u{feff}'), FileFormat::Toml);
         let is_added = |key: &String| OF_TEMPLATE.split(' ').all(|known| known != key);
         let as_text = |value: Value| {
-            if let ValueKind::Array(_) = value.kind { parts(&value).join(",") } else { value.to_string() }
+            if let ValueKind::Array(_) = value.kind { items(&value).join(",") } else { value.to_string() }
         };
         let all = file.collect()?.into_iter().map(|(key, value)| (key, as_text(value)));
         let (added, own) = all.partition(|(key, _)| is_added(key));
@@ -133,7 +133,7 @@ impl MemberSettings {
         all.filter(|key| !self.added.contains_key(*key)).cloned().collect()
     }
 
-    /// Refuses to go on without the folder of a member, because that host would not get the change.
+    /// Fails if the folder of a member is missing, because that host would not get the change.
     pub(super) fn check_folders(&self, dir: &Path, folders: &[HostFolder]) -> Result<(), CliError> {
         let lacks_folder = |(id, _): &(u32, SiteHost)| folders.iter().all(|folder| folder.settings.node_id != *id);
         let Some((_, host)) = self.members().find(lacks_folder) else { return Ok(()) };
@@ -151,7 +151,7 @@ impl MemberSettings {
         self.peers.len()
     }
 
-    /// Returns the settings without a host, and the id that it had. Its folder may be gone.
+    /// Returns the settings with `host` removed from the members, and the host's node id. The host's folder need not exist.
     pub(super) fn without(&self, host: &SiteHost) -> Result<(Self, u32), CliError> {
         let Some((id, _)) = self.members().find(|(_, member)| member == host) else {
             let members = Vec::from_iter(self.members().map(|(_, member)| member.to_string())).join(", ");
@@ -262,7 +262,7 @@ impl HostFolder {
         port_of(self.settings.own.get(setting)?)
     }
 
-    /// Returns the names for the node's certificate: its host, those for clients on that host, and the setting `hosts`.
+    /// Returns the names for the node's certificate: its host, the loopback names for local clients, and the setting `hosts`.
     pub(super) fn names(&self) -> Vec<String> {
         let mut names = BTreeSet::from([self.host.to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()]);
         for name in self.settings.hosts.iter().filter(|name| *name != "*") {

@@ -1,7 +1,7 @@
 //! The folder that runs `causeway backup --follow` as a service.
 //!
-//! It is no part of a host's folder. So its machine needs no secret of the nodes, and `docker compose down --volumes` for
-//! a node can't delete the archive.
+//! This folder is separate from the hosts' folders. So the backup machine does not need the nodes' secrets, and
+//! `docker compose down --volumes` for a node can't delete the archive.
 
 use std::path::{Path, PathBuf};
 
@@ -27,7 +27,7 @@ pub(super) fn file(name: &str) -> PathBuf {
     Path::new(FOLDER).join(name)
 }
 
-/// Plans the folder, and returns the line by which the nodes know its token.
+/// Adds the folder's files to `plan`. Returns the line for the nodes' tokens file that admits the backup's token.
 pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder]) -> Result<String, CliError> {
     if members.iter().any(|member| member.name == Path::new(FOLDER)) {
         return Err(CliError::Usage(format!(
@@ -40,7 +40,7 @@ pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder]) -> R
     plan.create(file(CA), ca);
     plan.create(file(UNIT), concat!(include_str!("follower.service"), include_str!("sandbox.service")));
     plan.create(file(COMPOSE), include_str!("follower.yml").replace("VERSION", env!("CARGO_PKG_VERSION")));
-    // `causeway undo` runs beside the archive, and needs `write`.
+    // The token also gets the scope `write`, because `causeway undo` runs on the backup machine with the same token.
     create_token(plan, file(TOKEN), "backup", &["write", "admin"])
 }
 

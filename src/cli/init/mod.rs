@@ -37,10 +37,10 @@ const ADMIN_TOKEN: &str = "admin.token";
 const APP_TOKEN: &str = "app.token";
 const CLIENT_ENV: &str = "client.env";
 
-/// With fewer members, a majority needs every node.
+/// The fewest hosts for `redis_ordered_majority`. In a smaller cluster, a majority needs every node.
 const MIN_MAJORITY_HOSTS: usize = 3;
 
-/// What people type after a flag that takes no value.
+/// Words that users mistakenly type after a flag that takes no value. Unless refused, they would become host names.
 const SWITCH_VALUES: [&str; 6] = ["true", "false", "yes", "no", "on", "off"];
 
 const MAJORITY_ADVICE: &str = "\nA node that is cut off will go on writing to the ordered databases, and ids can repeat.\n\
@@ -98,12 +98,12 @@ fn cache_size(text: &str) -> Result<u64, String> {
 
 fn databases(text: &str) -> Result<String, String> {
     let text = text.to_ascii_lowercase();
-    let parts: Vec<&str> = text.split(',').map(str::trim).collect();
-    let is_database = |part: &&str| (0..DATABASES.len()).any(|number| number.to_string() == *part);
-    match parts[..] {
+    let items: Vec<&str> = text.split(',').map(str::trim).collect();
+    let is_database = |item: &&str| (0..DATABASES.len()).any(|number| number.to_string() == *item);
+    match items[..] {
         [""] | ["none"] => Ok("none".to_owned()),
         ["all"] => Ok("all".to_owned()),
-        _ if parts.iter().all(is_database) => Ok(parts.join(",")),
+        _ if items.iter().all(is_database) => Ok(items.join(",")),
         _ => Err(format!("expected all, none, or numbers from 0 to {}, such as 0,2", DATABASES.len() - 1)),
     }
 }
@@ -192,7 +192,7 @@ fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     ))
 }
 
-/// Plans the file of a new token for all keys, and returns the line by which the nodes know it.
+/// Adds a file with a new token for all keys to `plan`. Returns the token's line for the nodes' tokens file.
 fn create_token(plan: &mut FilePlan, file: PathBuf, name: &str, scopes: &[&str]) -> Result<String, CliError> {
     let scopes = Vec::from_iter(scopes.iter().copied().map(String::from));
     let (token, line) = credentials::issue_token(name, &scopes, &[])?;
@@ -200,7 +200,7 @@ fn create_token(plan: &mut FilePlan, file: PathBuf, name: &str, scopes: &[&str])
     Ok(line + "\n")
 }
 
-/// Whether the value of `--ordered` or `--cache` has a database.
+/// Whether `databases`, the value of `--ordered` or `--cache`, includes the database `number`.
 fn lists(databases: &str, number: &str) -> bool {
     databases == "all" || databases.split(',').any(|listed| listed == number)
 }
@@ -244,7 +244,8 @@ fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     )
 }
 
-/// Copies a service's files into a volume, because its user can't read the private files of the folder's owner.
+/// Copies a service's files into a volume and makes them group-readable. The service runs as a user that can't read the private
+/// originals in `folder`.
 fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
     if [CLIENT_ENV, COMPOSE].iter().any(|name| volume.join(name).exists()) {
         return Err(CliError::Usage(format!("{} has original files: --dir must name a volume", volume.display())));

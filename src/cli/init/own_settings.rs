@@ -1,5 +1,5 @@
-//! The settings of `config.template` that each host has for itself: its addresses and paths. A new host follows the edits that all
-//! hosts share, so that it does not open a port that the operator has moved or closed.
+//! The per-host settings of `config.template`: addresses and paths. A new host inherits the edits that the operator has made for
+//! all existing hosts, so that it does not open a port that the operator has moved or closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -32,7 +32,8 @@ pub(super) fn defaults(host: &SiteHost) -> OwnSettings {
     settings.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// Returns the settings for a new host. It keeps the default where the members suggest no single value; `unclear` gets these names.
+/// Derives the settings of a new host from those of the members. If the members suggest no single value for a setting, the
+/// setting keeps its default, and its name is added to `unclear`.
 pub(super) fn like_members(host: &SiteHost, members: &[HostFolder], unclear: &mut BTreeSet<String>) -> OwnSettings {
     let mut settings = defaults(host);
     settings.retain(|key, value| {
@@ -61,7 +62,7 @@ fn suggestion(key: &str, member: &HostFolder, host: &SiteHost) -> SuggestedValue
     let old_default = &defaults(&member.host)[key];
     let new_default = &defaults(host)[key];
     let Some(((address, _), port)) = value.rsplit_once(':').zip(port_of(value)) else {
-        // The new folder has its files under the default names.
+        // The value is a path. A new folder has its files under the default names, so only a custom `data_dir` carries over.
         let fits = key == "data_dir" || value == old_default;
         return if fits { SuggestedValue::Text(value.clone()) } else { SuggestedValue::Unknown };
     };

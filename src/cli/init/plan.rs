@@ -12,13 +12,13 @@ use super::follower;
 use crate::failure::CliError;
 use crate::output;
 
-/// Has a numbered folder for each action that replaced files. No host has such a name.
+/// The directory that keeps replaced files, in one numbered folder for each action. Its name can't collide with a host's folder.
 const REPLACED: &str = ".replaced";
 
-/// Only the owner may read other files than these.
+/// The files that everybody may read. All other files are readable only by their owner.
 const PUBLIC: [&str; 6] = [CA, CERTIFICATE, COMPOSE, CONFIG, UNIT, follower::UNIT];
 
-/// The content of files, by their paths from the cluster's directory.
+/// The files that an action will write, and the folders that it will remove. Paths are relative to the cluster's directory.
 pub(super) struct FilePlan {
     dir: PathBuf,
     new: BTreeMap<PathBuf, String>,
@@ -56,7 +56,7 @@ impl FilePlan {
         for (file, text) in &self.new {
             let path = self.dir.join(file);
             create_parent(&path)?;
-            // A hard link never replaces a file.
+            // Use a hard link instead of a rename, because a link fails if the file already exists.
             write_atomically(&path, text, mode(file), |new| fs::hard_link(new, &path))
                 .map_err(CliError::file(&path))?;
         }

@@ -53,7 +53,7 @@ pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
         true => output::raw_line(answer.body()),
         false => output::line(report(&findings, &cluster)),
     };
-    // A closed output counts as a success, which must not hide a finding.
+    // Check the findings before returning `printed`: a closed output leads to exit code 0, which would hide a finding.
     if status.check {
         findings?.check(&status.ignore)?;
     }
@@ -93,7 +93,7 @@ async fn watch(status: &StatusArgs, client: &NodeClient) -> Result<(), CliError>
 }
 
 async fn show(status: &StatusArgs, client: &NodeClient, mut events: RawResponse) -> Result<(), CliError> {
-    // The findings can take longer than the next event. The channel then skips events, so that the tables don't fall behind.
+    // New events can arrive while `print` fetches the findings. The channel keeps only the newest, so the tables don't fall behind.
     let (sender, mut newest) = tokio::sync::watch::channel(String::new());
     let receive = async move {
         while let Ok(Some(event)) = events.event().await {

@@ -13,7 +13,7 @@ use crate::output::{BAD, Cell, GOOD, Table, WAITING, counted, escaped, shown};
 /// A report of this age is out of date: if the node could be reached, there would be a newer one.
 const OLD_MS: u64 = 5_000;
 
-/// The parts of the answer that are shown.
+/// The fields of the answer that are shown.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct StatusAnswer {
     node: u32,

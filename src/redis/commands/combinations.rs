@@ -56,7 +56,7 @@ impl<'a> Operand<'a> {
     }
 }
 
-/// Finds the members of one operand in another. They must come in the order of their addresses.
+/// Looks up the members of one operand in another operand. The caller must ask for the members in the order of their addresses.
 enum MemberFinder<'a> {
     /// `last` has the name and the weighted score of the member at which the walk has stopped.
     Walk {
@@ -67,7 +67,7 @@ enum MemberFinder<'a> {
 }
 
 impl MemberFinder<'_> {
-    /// Each open walk takes memory, so further operands get lookups.
+    /// The most operands that are searched by a walk. Each open walk takes memory, so further operands use point lookups.
     const MAX_WALKS: usize = 8;
 
     /// Returns the weighted score that a name has in the operand.

@@ -1,4 +1,4 @@
-//! What the commands of all collections share.
+//! Code shared by the commands of all collection types.
 
 use causeway_protocol::types::{
     CollectionType, CompactBytes, Element, Elements, MAX_SORTED_ELEMENTS, Name, NameRange, sort_in_redis_order,
@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::numbers::double_text;
 use crate::reply::Reply;
 
-/// About the memory of an element that a scan has found, besides its name and value.
+/// The approximate memory overhead of an element that a scan has found, in addition to its name and value.
 const SCANNED_BYTES: usize = 2 * size_of::<Element>();
 
 /// Replies with all elements of a collection.
@@ -38,7 +38,7 @@ pub(super) fn look_up(
     reply: fn(Option<CompactBytes>) -> Reply,
 ) -> Result<Reply> {
     let key = call.key()?;
-    // The number of names alone may be over the limit.
+    // Refuse before any lookup if the number of names alone puts the reply over its size limit.
     call.turn.check_reply(call.args.len().saturating_sub(1) * ELEMENT_BYTES)?;
     let item = call.keys.collection(&key, kind)?;
     if let Some(name) = fastrand::choice(call.args.clone()) {
@@ -79,7 +79,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
         return Ok(Reply::array(["0".into(), Reply::Array(Vec::new())]));
     }
     let options = ScanOptions::take(call, false)?;
-    // Redis returns a small collection in one step, and some programs rely on that.
+    // Redis returns a small collection in one page, whatever `COUNT` says, and some programs rely on that.
     let is_small = call.keys.is_at_most(&key, kind, MAX_SORTED_ELEMENTS)?;
     let mut range = NameRange::with_prefix(kind, &options.pattern.prefix());
     match call.server.cursors.find(cursor).and_then(|name| Name::from_bytes(&name)) {
@@ -95,7 +95,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     let mut cursor = 0;
     for (visited, element) in call.keys.elements(&key, kind, &range)?.enumerate() {
         let element = element?;
-        if let Some(last) = last.filter(|_| visited >= count || bytes > limits.part_bytes()) {
+        if let Some(last) = last.filter(|_| visited >= count || bytes > limits.split_bytes()) {
             cursor = call.server.cursors.remember(last.as_bytes().into());
             break;
         }

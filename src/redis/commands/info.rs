@@ -106,7 +106,7 @@ fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
     text.field("causeway_node", server.node.members().own);
     membership(&server.node, text);
     let system = rustix::system::uname();
-    let os = [system.sysname(), system.release(), system.machine()].map(|part| part.to_string_lossy());
+    let os = [system.sysname(), system.release(), system.machine()].map(|word| word.to_string_lossy());
     text.status("os", os.join(" "));
     text.field("arch_bits", usize::BITS);
     text.status("process_id", std::process::id());
@@ -150,7 +150,7 @@ fn clients(Call { server, .. }: &Call, text: &mut InfoText) {
 
 fn memory(call @ Call { server, .. }: &Call, text: &mut InfoText) {
     let process = usage::status();
-    // `redis-cli --stat` takes the first field whose name begins with `used_memory`.
+    // `used_memory` must come first: `redis-cli --stat` takes the first field whose name begins with that text.
     text.status_bytes("used_memory", process.resident_bytes);
     text.status_bytes("used_memory_rss", process.resident_bytes);
     text.status_bytes("used_memory_peak", process.peak_resident_bytes);

@@ -75,12 +75,12 @@ fn channels(call: &mut Call, topic: Topic) -> Result<Reply> {
 fn numbers(call: &mut Call, topic: Topic) -> Result<Reply> {
     call.check_key_count(call.args.len())?;
     let registry = call.server.broker.registry();
-    let mut parts = Vec::new();
+    let mut items = Vec::new();
     for channel in call.args.clone() {
         call.check_covered(text_of(channel), "the channel")?;
-        parts.extend([channel.into(), registry.subscribers_of(topic, channel).into()]);
+        items.extend([channel.into(), registry.subscribers_of(topic, channel).into()]);
     }
-    Ok(Reply::Array(parts))
+    Ok(Reply::Array(items))
 }
 
 /// Returns the beginning of a name that is text. The prefixes of tokens are text, so the rest does not matter to them.

@@ -11,14 +11,14 @@ use crate::element_list::{Columns, DistinctElements, ElementList};
 use crate::error::{Result, SYNTAX, within};
 use crate::reply::Reply;
 
-/// A choice from so many elements is uniform.
+/// Choices are uniform if the collection has at most this many elements.
 const SMALL_COLLECTION: usize = 128;
-/// A choice ends among so many elements.
+/// [`choose`] stops descending, and picks uniformly, once its range has at most this many elements.
 const LEAF_ELEMENTS: usize = 16;
-/// More elements than this are taken in runs of neighbours.
+/// The most random starting points for one sample. A larger sample takes a run of neighbouring elements from each point.
 const MAX_CHOICES: usize = 32;
 
-/// `HRANDFIELD` and `ZRANDMEMBER`. `option` asks for the values.
+/// `HRANDFIELD` and `ZRANDMEMBER`. `option` is the keyword with which a client asks for the values or scores, too.
 pub(super) fn names(call: &mut Call, kind: CollectionType, option: &str) -> Result<Reply> {
     let key = call.key()?;
     let count = if call.args.len() > 0 { Some(call.integer_between(-i64::MAX, i64::MAX)?) } else { None };
@@ -81,7 +81,8 @@ fn take_uniform(call: &Call, key: &str, kind: CollectionType, count: i64, column
     Ok(list)
 }
 
-/// The collection has more than `wanted` elements, so each run adds some.
+/// Samples `wanted` distinct elements, as runs of neighbours from random starting points. The collection must have more than
+/// `wanted` elements: then each run adds at least one, and the loop ends.
 fn take_runs(call: &Call, key: &str, kind: CollectionType, wanted: usize, columns: Columns) -> Result<ElementList> {
     let mut taken = DistinctElements::new(columns);
     let all = NameRange::of(kind);
@@ -119,7 +120,7 @@ fn choose(call: &Call, key: &str, kind: CollectionType) -> Result<Option<Name>> 
         let high = &last.as_bytes()[1..];
         // All names in the range share these bytes. The next one chooses the branch.
         let shared = low.iter().zip(high).take_while(|(one, other)| one == other).count();
-        // Ranges can't tell apart what follows the start of long names.
+        // An address has only the first `SHORT_BYTES` of a name and then a hash, so a longer prefix can't narrow the range.
         if shared >= Name::SHORT_BYTES {
             return Ok(fastrand::choice(read(&range, LEAF_ELEMENTS + 1)?));
         }

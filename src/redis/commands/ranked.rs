@@ -1,4 +1,4 @@
-//! What the commands of lists and sorted sets share: ranks, pops, and the removal of ranges.
+//! Code shared by the commands of lists and sorted sets: ranks, pops, and the removal of ranges.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,9 +15,10 @@ use crate::element_list::{Columns, ElementList, Grouping};
 use crate::error::{Result, SYNTAX};
 use crate::reply::Reply;
 
-/// About what the removal of an element takes in an op, besides its name.
+/// The approximate bytes that the removal of an element adds to an op, in addition to the element's name.
 const REMOVAL_BYTES: usize = 64;
-/// A member that many origins have incremented needs a reset for each. A push has room for so many, beside the names.
+/// The most resets in one op of a removal. Removing a member writes one reset for each origin that has incremented its score, and
+/// the resets must fit into a push together with the names.
 const MAX_RESETS: usize = 300_000;
 
 /// The first and the last rank that a client asks for. Negative ones count from the last element.
@@ -29,7 +30,7 @@ impl Ranks {
         Ok(Self(call.integer()?, call.integer()?))
     }
 
-    /// Returns those that a collection of this length has.
+    /// Returns the requested ranks that exist in a collection of this length, counted from the first element.
     pub(super) fn within(self, length: u64) -> Range<u64> {
         let from_first = |rank: i64| i128::from(rank) + if rank < 0 { i128::from(length) } else { 0 };
         let [start, end] = [from_first(self.0), from_first(self.1) + 1].map(|it| it.clamp(0, length.into()) as u64);
@@ -37,7 +38,7 @@ impl Ranks {
     }
 }
 
-/// Returns the elements with these ranks, the first one first.
+/// Returns the elements with these ranks, in ascending order of rank.
 pub(super) fn range(
     call: &Call,
     key: &str,
@@ -117,8 +118,8 @@ pub(super) fn pop_many(call: &mut Call, kind: CollectionType, waits: bool) -> Re
     Ok(reply?.unwrap_or(Reply::NullArray))
 }
 
-/// Which elements a removal takes. It removes as many as suit one op. If more remain, it notes that in the session, and its
-/// command is called again. Its methods return how many elements the command has removed so far.
+/// Describes which elements a command removes. One call removes as many elements as fit one op. If more remain, the call saves
+/// its progress in the session, and the command runs again. The methods return how many elements the command has removed so far.
 pub(super) struct RangeRemoval<'a> {
     pub(super) kind: CollectionType,
     pub(super) from: End,
@@ -144,7 +145,8 @@ impl RangeRemoval<'_> {
         self.of_spans(call, key, spans, earlier)
     }
 
-    /// `ranks` gets the length of the collection. Later ops go by the elements that had these ranks, which writes don't shift.
+    /// Removes the rank ranges that `ranks` computes from the collection's length. If the removal needs several ops, the first op
+    /// converts the ranks to spans of elements, because writes between the ops would shift the ranks.
     pub(super) fn of_ranks<const N: usize>(
         &self,
         call: &mut Call,
@@ -204,7 +206,7 @@ impl RangeRemoval<'_> {
             (bytes, read_bytes) = (bytes + REMOVAL_BYTES + name.len(), read_bytes + value.len());
             if call.transaction.is_none() {
                 all_resets += call.keys.resets_of_removal(key, &address)?;
-                let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.part_bytes()
+                let is_full = bytes + read_bytes / READ_BYTES_PER_BYTE > call.server.options.limits.split_bytes()
                     || all_resets > MAX_RESETS;
                 if is_full && !names.is_empty() {
                     return Ok(RemovalBatch { names, is_last: false });

@@ -17,20 +17,20 @@ use crate::error::{CommandError, Result, SYNTAX, error};
 use crate::reply::{OK, Reply};
 
 const DEFAULT_COUNT: usize = 10;
-/// `SCAN` counts so many expired keys as one, so that a client needs few requests to get past them.
+/// `SCAN` counts this many expired keys as one key towards `COUNT`, so that a client needs few requests to get past them.
 const EXPIRED_PER_KEY: usize = 1_000;
-/// The store can't find the n-th key, so `RANDOMKEY` chooses among the first ones.
+/// `RANDOMKEY` chooses among this many keys from the start of the database, because the store can't find the n-th key.
 const RANDOM_CHOICES: usize = 1_000;
 
 pub(super) const UNKNOWN_CURSOR: CommandError =
     error("invalid cursor: it is too old or from another node; begin again with 0");
 
-/// What a walk knows of a key.
+/// The state in which a walk finds a key.
 enum KeyVisit {
     Live(Outline),
-    /// It has expired, or was just deleted.
+    /// The key has expired, or was just deleted.
     Gone,
-    /// It does not match the pattern, so its record was not decoded.
+    /// The key does not match the pattern, so its record was not decoded.
     Unmatched,
 }
 
@@ -50,7 +50,7 @@ struct KeyWalk<'a> {
     ahead: Option<(Key, Siblings)>,
     /// The next key that may differ from the snapshot.
     changed: Option<Key>,
-    /// The bytes of the values that came with their keys.
+    /// The total size of the values that the walk has read because they are stored inline, in their keys' records.
     read_bytes: usize,
 }
 
@@ -175,7 +175,7 @@ pub(super) fn scan(call: &mut Call) -> Result<Reply> {
     let mut bytes = 0;
     let cursor = loop {
         let Some((key, item)) = walk.next(call)? else { break 0 };
-        let is_full = visited / EXPIRED_PER_KEY >= options.count.min(limits.entries) || bytes > limits.part_bytes();
+        let is_full = visited / EXPIRED_PER_KEY >= options.count.min(limits.entries) || bytes > limits.split_bytes();
         if let Some(last) = last.filter(|_| is_full) {
             break call.server.cursors.remember(last.into());
         }
@@ -206,7 +206,8 @@ pub(super) fn dbsize(call: &mut Call) -> Result<Reply> {
     call.check_covered(DATABASES[database], "all keys with the prefix")?;
     let counted =
         call.reader.counted.clone().map_or_else(|| call.server.node.disk().count_keys(now).map(Arc::new), Ok)?;
-    // In a transaction, the counted state may already have some of the staged writes.
+    // In a transaction, the counted snapshot may already include some staged writes. So correct the count by comparing each
+    // changed key with that snapshot, not with the transaction's own.
     let before = Keyspace::new(counted.snapshot.records(), call.keys.limits(), now);
     let mut count = counted.databases[database].keys.cast_signed();
     for key in changed_keys(call, Bound::Unbounded).filter(|key| database_of(key) == database) {
@@ -233,9 +234,10 @@ fn flushed_databases(database: Option<usize>) -> Range<usize> {
     database.map_or(0..DATABASES.len(), |only| only..only + 1)
 }
 
-/// Deletes as many keys as suit one op. If more remain, it notes in the session where it stopped, and is called again.
+/// `FLUSHDB` and `FLUSHALL`. Deletes as many keys as fit one op. If more remain, saves the last key in the session, and the
+/// command runs again.
 pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
-    /// The most bytes of values that one part of a flush reads. Short values come with their keys' records, and other writes
+    /// The most bytes of values that a flush reads for one op. Short values are stored in their keys' records, and other writes
     /// wait while the flush reads them.
     const MAX_READ_BYTES: usize = 16 << 20;
     if call.args.len() > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
@@ -259,7 +261,7 @@ pub(super) fn flush(call: &mut Call, database: Option<usize>) -> Result<Reply> {
             call.keys.delete(&key)?;
         }
         op_bytes += OpSize::KEY_WEIGHT + key.len();
-        let is_full = call.keys.is_full() || op_bytes > call.server.options.limits.part_bytes();
+        let is_full = call.keys.is_full() || op_bytes > call.server.options.limits.split_bytes();
         if call.transaction.is_none() && (is_full || walk.read_bytes > MAX_READ_BYTES) {
             call.session.unfinished = Some(UnfinishedCommand::Flush(key));
             return Ok(OK);

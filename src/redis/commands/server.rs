@@ -11,7 +11,7 @@ use crate::error::{CommandError, Result, error, shown, wrong_arity};
 use crate::reply::{OK, Reply};
 use crate::slow_log::SlowEntry;
 
-/// The Redis whose commands and replies the node has. Libraries choose their commands by it.
+/// The version of Redis whose commands and replies the node implements. Libraries choose their commands by this version.
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
 const DEFAULT_SLOW_ENTRIES: i64 = 10;
 
@@ -34,7 +34,7 @@ pub(super) fn no_cluster(_: &mut Call) -> Result<Reply> {
 
 pub(super) fn time(call: &mut Call) -> Result<Reply> {
     let now_ms = call.keys.now().0;
-    Ok(Reply::array([now_ms / 1_000, now_ms % 1_000 * 1_000].map(|part| Reply::from(&part.to_string()[..]))))
+    Ok(Reply::array([now_ms / 1_000, now_ms % 1_000 * 1_000].map(|number| Reply::from(&number.to_string()[..]))))
 }
 
 pub(super) fn command(call: &mut Call) -> Result<Reply> {
@@ -121,8 +121,8 @@ fn document(spec: &CommandSpec) -> Reply {
     Reply::map([("summary", spec.summary.into()), ("group", group.into()), ("arguments", Reply::array(arguments))])
 }
 
-/// A client sees the commands of its own token. With the scope `status` it sees the names of the others, too, and with
-/// `admin` their arguments.
+/// A client sees the slow commands that were sent with its own token. The scope `status` also shows the names of other tokens'
+/// commands, and the scope `admin` their arguments.
 pub(super) fn slowlog(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
     let mut entries = call.server.slow_log.entries();

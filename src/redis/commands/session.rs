@@ -11,10 +11,11 @@ use crate::error::{Result, SYNTAX, coded, error, shown, wrong_arity};
 use crate::numbers::integer;
 use crate::reply::{OK, Reply, Resp};
 
-/// redis-py refuses to cache with an older server, and asks only `HELLO`. Libraries that choose commands by the version ask `INFO`.
+/// `HELLO` reports a newer version than `INFO`, because redis-py refuses client-side caching with an older server, and asks only
+/// `HELLO`. Libraries that choose their commands by the version ask `INFO`.
 const VERSION_IN_HELLO: &str = "7.4.0";
 
-/// Changes nothing if it fails.
+/// A `HELLO` that fails leaves the session unchanged.
 pub(super) fn hello(call: &mut Call) -> Result<Reply> {
     let resp = match call.args.next().map(integer) {
         None => call.session.resp,
@@ -79,7 +80,7 @@ fn password_after_user<'a>(call: &mut Call<'a, '_>) -> Result<&'a [u8]> {
     call.bytes()
 }
 
-/// A node without tokens accepts any password, so that clients can get theirs before the nodes do.
+/// A node without tokens accepts any password, so that an operator can give tokens to the clients first, and to the nodes later.
 fn authenticate(call: &mut Call, password: &[u8]) -> Result<()> {
     let password = String::from_utf8_lossy(password);
     let Some(tokens) = call.server.options.clients.tokens() else {
@@ -123,7 +124,7 @@ pub(super) fn echo(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn reset(call: &mut Call) -> Result<Reply> {
     let library = call.session.library.clone();
-    // As in Redis, `CLIENT REPLY SKIP` still takes this command's reply.
+    // As in Redis, a preceding `CLIENT REPLY SKIP` still suppresses the reply of `RESET`.
     let reply_mode = if call.session.skips_reply() { ReplyMode::SkipOne } else { ReplyMode::On };
     *call.session = ClientSession { library, reply_mode, ..ClientSession::new(call.session.id, call.server) }.into();
     Ok(Reply::Status("RESET"))

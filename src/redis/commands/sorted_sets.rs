@@ -54,7 +54,7 @@ impl AddFlags {
         }
     }
 
-    /// Returns the score that a member gets, unless a flag keeps it as it is.
+    /// Returns the member's new score; `None` if `NX`, `XX`, `GT` or `LT` forbids the write.
     fn new_score(&self, old: Option<Score>, number: f64) -> Result<Option<Score>> {
         if if old.is_some() { self.only_new } else { self.only_existing } {
             return Ok(None);
@@ -70,7 +70,7 @@ impl AddFlags {
     }
 }
 
-/// `ZADD`; if it `increments`, `ZINCRBY`.
+/// `ZADD`, or `ZINCRBY` if `increments` is set.
 pub(super) fn add(call: &mut Call, increments: bool) -> Result<Reply> {
     let key = call.key()?;
     let flags = AddFlags::take(call, increments)?;
@@ -140,7 +140,7 @@ pub(super) fn pop(call: &mut Call, end: End) -> Result<Reply> {
     Ok(if count.is_some() { popped.listed(call.session.resp) } else { popped.grouped(Grouping::Flat) })
 }
 
-/// What the bounds of a range are.
+/// Whether the bounds of a range are ranks, scores or names.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum RangeBy {
     Rank,
@@ -189,7 +189,7 @@ pub(super) fn remove_range(call: &mut Call, by: RangeBy) -> Result<Reply> {
     } else {
         let span = span(by, call.bytes()?, call.bytes()?)?;
         if by == RangeBy::Score {
-            // Nearly always, the scores are times, and the oldest go.
+            // Read ahead at the low end: nearly always, the scores are timestamps, and the client removes the oldest members.
             call.keys.expect_trims(&key, SortedSet, End::First)?;
         }
         RangeRemoval::trim(SortedSet).of_span(call, &key, span)

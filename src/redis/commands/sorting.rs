@@ -17,7 +17,7 @@ use crate::reply::Reply;
 #[derive(Default)]
 struct SortOptions<'a> {
     by: Option<&'a [u8]>,
-    /// Whether a pattern after `BY` has no star.
+    /// Whether the client asks to skip the sorting, which it does with a `BY` pattern that has no `*`.
     keeps_order: bool,
     gets: Vec<&'a [u8]>,
     is_descending: bool,
@@ -47,7 +47,7 @@ impl<'a> SortOptions<'a> {
         Ok(options)
     }
 
-    /// Returns bytes that have the order of the element.
+    /// Returns the element's sort key: bytes whose lexicographic order is the ascending order of the elements.
     fn weight(&self, call: &Call, element: &[u8]) -> Result<Vec<u8>> {
         let found = match self.by {
             None if self.is_alphabetic => return Ok(Vec::new()),
@@ -55,7 +55,7 @@ impl<'a> SortOptions<'a> {
             Some(pattern) => look_up(call, pattern, element)?,
         };
         if self.is_alphabetic {
-            // A missing value comes before an empty one.
+            // The leading byte makes an empty value sort after a missing one.
             return Ok(found.map_or(Vec::new(), |text| [&[1], &*text].concat()));
         }
         let score = found.map_or(Some(Score::ZERO), |text| Score::new(lenient_double(&text)?));
@@ -76,10 +76,10 @@ impl<'a> SortOptions<'a> {
             let elements = call.keys.span_after(key, &Span::all(kind), from, self.offset as u64)?;
             return elements.take(count).try_for_each(|element| take(&text(element?)));
         }
-        // A set has no order to keep, so Redis stores it in the order of the names.
+        // A set has no order to keep. So with `STORE`, Redis sorts it by name even if `BY` asks to skip the sorting.
         let is_sorted = !self.keeps_order || self.target.is_some();
         let length = call.keys.len(key, kind)? as usize;
-        // An offset beyond the end needs no element. Redis still converts all weights.
+        // An offset beyond the end selects nothing. The sort still runs, because Redis reports an invalid weight even then.
         let wanted = if self.offset < length { self.offset..self.offset.saturating_add(count) } else { 0..0 };
         if !is_sorted {
             for (rank, element) in (0..wanted.end).zip(call.keys.elements_in_redis_order(key, kind)?) {

@@ -20,7 +20,7 @@ type Handler = fn(&mut Call) -> Result<Reply>;
 pub(crate) struct CommandSpec {
     pub(super) group: Group,
     pub(crate) name: &'static str,
-    /// The number of words, the name included. If negative, the least number.
+    /// The number of words, including the command's name. `-n` means at least `n` words.
     pub(super) arity: i64,
     pub(crate) access: Access,
     pub(super) key_positions: KeyPositions,
@@ -31,9 +31,9 @@ pub(crate) struct CommandSpec {
     /// Set if the command changes subscriptions. Its function then only checks the arguments.
     pub(crate) subscription: Option<Subscription>,
     pub(crate) script: Option<ScriptArgument>,
-    /// The read-only command that runs instead of this one if no option names a key to write. A read keeps no writes waiting.
+    /// The read-only command that runs instead of this one if no option names a key to write. As a read, it does not delay writes.
     pub(super) without_store: Option<&'static str>,
-    /// Names the keyspace notification, if the effect of the command does not tell it.
+    /// Selects the keyspace notification, if the event can't be derived from the change to the key.
     cause: Option<KeyCause>,
     handler: Handler,
     /// The syntax of the arguments, for help and error messages.
@@ -124,13 +124,13 @@ impl Access {
 pub(crate) enum Flag {
     /// Needs a batch of its own, which sees the writes before it and their dots.
     Alone,
-    /// A read that needs a thread of its own, because the store may skip many deleted records for one of its steps.
+    /// A read that needs a thread of its own, because the store may skip many deleted records each time the walk advances.
     Walks,
     /// Needs the exact number of keys.
     CountsKeys,
-    /// A write that only removes or moves, so a full disk does not refuse it. Redis calls the others `denyoom`.
+    /// A write that only removes or moves data, so the node accepts it when the disk is full. Redis marks other writes `denyoom`.
     AddsNothing,
-    /// A read whose reply no client keeps, so it does not [track](crate::tracking) its keys.
+    /// A read whose reply clients don't cache, so the node does not [track](crate::tracking) its keys.
     Untracked,
     /// An earlier `CLIENT CACHING` still applies after this command.
     KeepsCaching,
@@ -163,7 +163,7 @@ pub(crate) enum Flag {
     /// Is hidden from `MONITOR`.
     Unmonitored,
     /// May have a protocol version as its first argument. `MONITOR` shows the version, and redacts the other arguments.
-    /// The following commands are not parsed ahead, because a subscriber may send fewer of them in RESP2.
+    /// The following commands are not parsed ahead, because the protocol version decides which commands a subscriber may send.
     NamesProtocol,
     /// May end the authentication, so the following commands are not parsed ahead.
     LogsOut,
@@ -225,12 +225,12 @@ impl CommandSpec {
         self.flags & 1 << flag as u32 != 0
     }
 
-    /// Whether the command may have so many words, its name included.
+    /// Whether the command's arity allows this number of words, including the command's name.
     pub(crate) fn takes(&self, words: usize) -> bool {
         words as i64 == self.arity || (self.arity < 0 && words as i64 >= -self.arity)
     }
 
-    /// Iterates over the keys among the arguments, which lack the command's name.
+    /// Iterates over the keys among `args`, which are the words after the command's name.
     pub(crate) fn keys<'a>(&self, args: Words<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let positions = if self.key_positions.has_keys() { self.key_positions } else { KeyPositions::NoKeys };
         positions.select(args)
@@ -306,7 +306,8 @@ impl CommandSpec {
         self.has(Flag::Alone) || self.has(Flag::Walks) || self.group == Group::Connection
     }
 
-    /// Returns how many of the command's lookups count as hits or misses. A command for one key may look it up again.
+    /// Returns how many of the command's lookups count as hits or misses. For a command with one key, only one lookup counts,
+    /// because the command may look that key up several times.
     pub(crate) fn counted_lookups(&self) -> u64 {
         match (self.group, self.access) {
             (Group::Strings | Group::HyperLogLogs | Group::Keys, Access::Read) if self.arity < 0 => u64::MAX,
@@ -328,7 +329,7 @@ impl CommandSpec {
         (self.handler)(call).map_err(|error| self.blame(error, args))
     }
 
-    /// Names this command and its first key in a refusal by a limit.
+    /// If `error` is a refusal by a limit, adds this command's name and first key to it, for the log.
     pub(crate) fn blame(&self, error: CommandError, args: Words) -> CommandError {
         error.of_command(self.name, self.keys(args).next())
     }

@@ -191,15 +191,15 @@ pub(super) fn getrange(call: &mut Call) -> Result<Reply> {
 pub(super) fn setrange(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let offset = call.integer()?;
-    let part = call.bytes()?;
+    let patch = call.bytes()?;
     let offset = usize::try_from(offset).map_err(|_| error("offset is out of range"))?;
     let old = call.keys.string(&key)?;
     let mut bytes = bytes_of(old.as_ref()).into_owned();
-    if !part.is_empty() {
-        let end = offset.saturating_add(part.len());
+    if !patch.is_empty() {
+        let end = offset.saturating_add(patch.len());
         call.keys.check(Limit::ValueBytes, end)?;
         bytes.resize(bytes.len().max(end), 0);
-        bytes[offset..end].copy_from_slice(part);
+        bytes[offset..end].copy_from_slice(patch);
         call.keys.update(&key, old.as_ref(), &bytes)?;
     }
     Ok(bytes.len().into())

@@ -134,7 +134,7 @@ impl Forwarder {
                 *lacking_scripts = scripts;
                 Attempt::Needs(Need::Primary)
             }
-            // The replies of a transaction grow step by step. Twice the room spares many round trips.
+            // The replies of a transaction grow with each command. Doubling the room saves many round trips.
             BatchOutcome::NeedsReplyRoom(bytes) => Attempt::Needs(Need::Replies(bytes.max(2 * reply_bytes))),
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! The executor calls [`split`] to find these steps. A local batch that turns out to use an ordered database, as `MOVE` can,
 //! is dropped and forwarded, too. The steps and a part of their session become a [`message`]. The [`forwarder`] takes it to
-//! the [`primary`], even if this node is the primary. There the steps write to a draft of the group's next entry
+//! the [`primary`], even if this node is the primary. There the steps write to the group's tentative entry
 //! ([`proposed`]). A [`blocking`] command waits at its client's node. `WATCH` notes the state of its keys at the client's node,
 //! and the primary compares that state at `EXEC`.
 //!
@@ -43,7 +43,7 @@ pub(super) struct Forwarding {
     unshared: OrderedSettings,
     advances: Semaphore,
     multi_op: MultiOpLock,
-    /// A separate lock for batches on drafts. These wait while their primary is cut off, and must not block writes that bypass Raft.
+    /// A separate lock for proposed batches. They wait while their primary is cut off, and must not block writes that bypass Raft.
     proposed_multi_op: MultiOpLock,
 }
 

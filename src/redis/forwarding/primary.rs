@@ -1,5 +1,5 @@
 //! Runs a forwarded batch at the primary, with the executor of local batches. Its ops go to
-//! the drafts of the group ([`proposed`](super::proposed)), or outside of a group to this node's own log.
+//! the group's tentative entries ([`proposed`](super::proposed)), or outside of a group to this node's own log.
 
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ async fn run_first_steps(
                 let error = CommandError { code, ..error };
                 total.append(BatchResult::refusal(executor.refused_steps(&error), &error, total.session.clone()));
             }
-            // Only `XREADGROUP` can need more room when it is half done. Its parts have delivered nothing, so it may begin again.
+            // Only `XREADGROUP` can need more room when it is half done. Its earlier ops have delivered nothing, so it may begin again.
             Err(BatchOutcome::NeedsReplyRoom(_)) if total.finished > 0 => break,
             Err(outcome) => {
                 let has_run = !may_give_back || total.finished > 0;

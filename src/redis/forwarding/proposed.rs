@@ -1,8 +1,8 @@
-//! Runs steps at the primary, on a *draft*: the group's next Raft entry, before the primary proposes it.
+//! Runs steps at the primary, on the *tentative entry*: the group's next Raft entry, before the primary proposes it.
 //!
 //! The replies must be in the same entry as the ops: only then can the client's node tell from the log what has run. So a
-//! forwarded batch ends with the draft on which its first steps run. Later steps join that draft if they need no further
-//! resources. Otherwise, the client's node sends them again in its next batch.
+//! forwarded batch ends with the tentative entry on which its first steps run. Later steps join that entry if they need no
+//! further resources. Otherwise, the client's node sends them again in its next batch.
 //!
 //! A command that takes several ops is the exception. Each op has an entry of its own, and the replies follow in a last one.
 //! Other batches [wait meanwhile](super::multi_op).
@@ -30,10 +30,11 @@ use crate::step_runner::TIME_SLICE;
 use crate::telemetry::CommitSpan;
 use crate::turn::TurnPermits;
 
-/// A batch waits for its draft for as long as the primary is cut off. After this time, it leaves its large turn to others.
+/// A batch waits for a tentative entry for as long as the primary is cut off. After this time, the batch releases its large turn.
 const LARGE_TURN_KEPT: Duration = Duration::from_secs(1);
 
-/// Runs the batch on the next draft, and returns when that entry is applied. If the entry carries the replies, the result has none.
+/// Runs the batch on the next tentative entry, and returns when that entry is applied. If the entry carries the replies, the
+/// result has none.
 pub(crate) async fn write_to_entry(
     proposal: &Proposal,
     mut batch: Box<CommandBatch>,
@@ -98,7 +99,7 @@ fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) 
     Ok(())
 }
 
-/// Returns a batch of the steps after those that `first` has finished, if they can join the same draft.
+/// Returns a batch of the steps after those that `first` has finished, if they can join the same tentative entry.
 fn follower(first: &CommandBatch, plan: &Plan, began: Instant) -> Option<CommandBatch> {
     let total = &first.result;
     // Go on past the time slice until an overdue transaction has its error: the next batch would not know that it is overdue.

@@ -38,7 +38,7 @@ pub(super) struct SubscriptionChange {
 
 pub(super) struct ChangeOutcome {
     /// Each name, with the connection's numbers of subscriptions after its change.
-    pub(super) steps: Vec<(Name, [usize; 3])>,
+    pub(super) confirmations: Vec<(Name, [usize; 3])>,
     /// The number of the last run before the change.
     pub(super) last_run: u64,
 }
@@ -135,7 +135,7 @@ impl Dispatcher {
             if subscribes && registry.bytes + names.iter().map(|name| Registry::bytes_of(name)).sum::<usize>() > limit {
                 return Err(SubscriptionLimit(limit));
             }
-            let step = |name| {
+            let apply = |name| {
                 if subscribes {
                     registry.add(&mailbox, topic, &name)
                 } else {
@@ -143,7 +143,7 @@ impl Dispatcher {
                 }
                 (name, registry.counts(mailbox.id))
             };
-            Ok(ChangeOutcome { steps: names.into_iter().map(step).collect(), last_run: self.last_run })
+            Ok(ChangeOutcome { confirmations: names.into_iter().map(apply).collect(), last_run: self.last_run })
         })
     }
 

@@ -47,7 +47,7 @@ impl<'a> Subscriber<'a> {
         let names = command.args().map(Into::into).collect();
         self.server.broker.send(Job::Change(SubscriptionChange { mailbox, topic, subscribes, names }, reply));
         let mut replies = ReplyBuffer::new();
-        let ChangeOutcome { steps, last_run } = match outcome.await.map_err(io::Error::other)? {
+        let ChangeOutcome { confirmations, last_run } = match outcome.await.map_err(io::Error::other)? {
             Ok(outcome) => outcome,
             Err(SubscriptionLimit(limit)) => {
                 let message = format!("over the limit of {limit} bytes of subscriptions (CAUSEWAY_MAX_PUBSUB_BYTES)");
@@ -56,13 +56,13 @@ impl<'a> Subscriber<'a> {
             }
         };
         self.send_through(last_run, socket, session).await?;
-        let nameless = steps.is_empty().then_some((None, session.subscriptions));
-        for (name, counts) in steps.into_iter().map(|(name, counts)| (Some(name), counts)).chain(nameless) {
+        let nameless = confirmations.is_empty().then_some((None, session.subscriptions));
+        for (name, counts) in confirmations.into_iter().map(|(name, counts)| (Some(name), counts)).chain(nameless) {
             let [channels, patterns, shard_channels] = counts;
             let count = if topic == Topic::ShardChannel { shard_channels } else { channels + patterns };
             replies.begin_push(3, session.resp);
-            for part in [spec.name.into(), name.into(), count.into()] {
-                replies.push(&part, session.resp);
+            for item in [spec.name.into(), name.into(), count.into()] {
+                replies.push(&item, session.resp);
             }
             session.subscriptions = counts;
         }
@@ -92,12 +92,12 @@ impl<'a> Subscriber<'a> {
                 written = socket.until(|socket| socket.output.is_empty()) => written?,
                 () = self.mailbox.changed.notified() => continue,
             }
-            self.send_part(last_run, socket, session);
+            self.send_piece(last_run, socket, session);
         }
         Ok(())
     }
 
-    fn send_part(&self, last_run: u64, socket: &mut Socket<'_>, session: &ClientSession) {
+    fn send_piece(&self, last_run: u64, socket: &mut Socket<'_>, session: &ClientSession) {
         let (bytes, is_inside_message) = self.mailbox.take(last_run, session.resp);
         socket.output.push(bytes);
         socket.is_inside_message = is_inside_message;
@@ -107,7 +107,7 @@ impl<'a> Subscriber<'a> {
     pub(crate) async fn send_until_input(&self, socket: &mut Socket<'_>, session: &ClientSession) -> io::Result<()> {
         while !socket.has_input().await? && !socket.has_ended {
             if self.waiting(session)?.is_some() && socket.output.is_empty() {
-                self.send_part(u64::MAX, socket, session);
+                self.send_piece(u64::MAX, socket, session);
             }
             let has_more = self.waiting(session)?.is_some();
             tokio::select! {

@@ -85,7 +85,7 @@ pub(super) fn reply_to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value
 }
 
 fn elements_to_lua(lua: &Lua, list: &ElementList, grouping: Grouping, resp: Resp) -> Result<Value> {
-    let convert = |part| match part {
+    let convert = |cell| match cell {
         ElementCell::Bytes(bytes) => lua.create_string(bytes).map(Value::String),
         ElementCell::Score(score) => reply_to_lua(lua, &score.into(), resp),
     };
@@ -105,7 +105,7 @@ fn elements_to_lua(lua: &Lua, list: &ElementList, grouping: Grouping, resp: Resp
         } else if grouping == Grouping::Nested {
             table.raw_push(row.map(convert).collect::<Result<Vec<_>>>()?)?;
         } else {
-            row.try_for_each(|part| table.raw_push(convert(part)?))?;
+            row.try_for_each(|cell| table.raw_push(convert(cell)?))?;
         }
     }
     if let Some(tag) = tag { tagged(lua, tag, table) } else { Ok(Value::Table(table)) }

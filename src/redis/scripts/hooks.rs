@@ -1,7 +1,7 @@
 //! Checks the limits while Lua code runs.
 //!
-//! Luau's interrupt comes only at calls, returns, loops and the steps of a pattern match. Code without these, such as
-//! `s + s + s …` on a string of several MiB, could run for minutes. So a hook for single steps checks the time, too. mlua does
+//! Luau's interrupt comes only at calls, returns, loops and the iterations of a pattern match. Code without these, such as
+//! `s + s + s …` on a string of several MiB, could run for minutes. So a hook on each instruction checks the time, too. mlua does
 //! not wrap that hook, and its wrapper of the interrupt takes as long as several instructions. So this module uses Luau's C API.
 #![allow(unsafe_code)]
 
@@ -46,7 +46,7 @@ unsafe extern "C-unwind" fn interrupt(state: *mut ffi::lua_State, collector_phas
     if collector_phase >= 0 {
         return;
     }
-    // No instruction runs between the steps of a pattern match.
+    // No instruction runs between the iterations of a pattern match.
     let is_matching = INSTRUCTIONS_AT_INTERRUPT.replace(INSTRUCTIONS.get()) == INSTRUCTIONS.get();
     // SAFETY: Luau passes a valid state. -1 stands for all categories of memory.
     let heap_bytes = unsafe { ffi::lua_totalbytes(state, -1) };

@@ -93,7 +93,7 @@ function redis.log(level, ...)
     end
 end
 
--- A node replicates all effects of a script, and has no debugger.
+-- These functions are stubs, because a node always replicates all effects of a script, and has no debugger.
 function redis.replicate_commands() return true end
 function redis.set_repl() end
 function redis.breakpoint() return false end
@@ -101,7 +101,7 @@ function redis.debug() end
 
 setmetatable(_G, {
     __index = function(_, name)
-        -- The script has these two as locals, but `_G.KEYS` and the code of `loadstring` look here.
+        -- A script has `KEYS` and `ARGV` as locals, but `_G.KEYS` and the code of `loadstring` look them up here.
         if name == "KEYS" then
             return keys
         elseif name == "ARGV" then

@@ -1,4 +1,4 @@
-//! Tests of the parts that need no node. `tests/system/redis` compares the commands with a real Redis.
+//! Tests of the modules that need no node. `tests/system/redis` compares the commands with a real Redis.
 
 #![allow(clippy::unwrap_used)]
 

@@ -71,9 +71,9 @@ fn every_tls_file_problem_is_reported() {
         assert_eq!(found.len(), expected.len(), "{found:?}");
         for (found, expected) in found.iter().zip(expected) {
             let mut rest = found.as_str();
-            for part in expected.split(".*") {
-                let at = rest.find(part).unwrap_or_else(|| panic!("no '{part}' in {found}"));
-                rest = &rest[at + part.len()..];
+            for piece in expected.split(".*") {
+                let at = rest.find(piece).unwrap_or_else(|| panic!("no '{piece}' in {found}"));
+                rest = &rest[at + piece.len()..];
             }
         }
     }
@@ -114,11 +114,11 @@ fn own_url_that_does_not_fit_the_certificate_gets_a_warning() {
 fn certificates_protect_a_separate_peer_port() {
     let files = Files::new();
     let open = [("CAUSEWAY_LISTEN", "0.0.0.0:8000")];
-    let apart = [open[0], ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")];
+    let separate = [open[0], ("CAUSEWAY_PEER_LISTEN", "0.0.0.0:7000")];
     let list = ("CAUSEWAY_PEERS", "0=https://node0:7000,1=https://node1:7000");
-    let config = load(&files.node0("node.pem", "key.pem", "ca.pem", &[apart[0], apart[1], list])).unwrap();
+    let config = load(&files.node0("node.pem", "key.pem", "ca.pem", &[separate[0], separate[1], list])).unwrap();
     assert!(matches!(&config.warnings[..], [only] if only.contains("CAUSEWAY_TOKENS_FILE")), "{:?}", config.warnings);
-    for (ca, variables) in [("ca.pem", &open[..]), ("", &apart)] {
+    for (ca, variables) in [("ca.pem", &open[..]), ("", &separate)] {
         let listed = problems(&files.node0("node.pem", "key.pem", ca, variables));
         assert_eq!(listed.len(), variables.len(), "{listed:?}");
         assert!(listed[0].contains("CAUSEWAY_TLS_CA_FILE"), "{listed:?}");
@@ -153,10 +153,10 @@ fn errors_never_show_file_contents() {
             said.extend(load(&super::node0(&[(name, &broken)])).err().map(|problems| problems.to_string()));
         }
         assert!(said.len() >= 3, "{said:?}");
-        for (part, said) in text.as_bytes().windows(16).flat_map(|part| said.iter().map(move |said| (part, said))) {
-            let numbers = format!("{part:?}");
+        for (piece, said) in text.as_bytes().windows(16).flat_map(|piece| said.iter().map(move |said| (piece, said))) {
+            let numbers = format!("{piece:?}");
             let shown =
-                said.contains(std::str::from_utf8(part).unwrap()) || said.contains(numbers.trim_matches(['[', ']']));
+                said.contains(std::str::from_utf8(piece).unwrap()) || said.contains(numbers.trim_matches(['[', ']']));
             assert!(!shown, "{said}");
         }
     }

@@ -51,8 +51,8 @@ fn tables(way_back: Option<&str>) -> Vec<String> {
     cluster["nodes"].as_array_mut().unwrap().push(silent);
     let text = printed(&cluster);
     text.lines()
-        .map(|line| line.split("  ").filter(|part| !part.is_empty()).map(str::trim).collect::<Vec<_>>())
-        .map(|parts| parts.join("|"))
+        .map(|line| line.split("  ").filter(|cell| !cell.is_empty()).map(str::trim).collect::<Vec<_>>())
+        .map(|cells| cells.join("|"))
         .collect()
 }
 
@@ -113,7 +113,7 @@ fn duplicate_id_is_shown_from_any_fresh_report() {
     knows["twins"] = json!([0]);
     let cluster = cluster(&[facts(&[link(1, None, 0)]), knows]);
     let states = |cluster: &Value| {
-        let state = |line: &str| line.split("  ").filter(|part| !part.is_empty()).nth(1).unwrap().trim().to_owned();
+        let state = |line: &str| line.split("  ").filter(|cell| !cell.is_empty()).nth(1).unwrap().trim().to_owned();
         printed(cluster).lines().skip(3).take(2).map(state).collect::<Vec<_>>()
     };
     assert_eq!(states(&cluster), ["two processes", "up"]);

@@ -100,7 +100,7 @@ impl Area {
         if are_too_small && middle.level > 1 {
             middle = GridCell::around(self.center, middle.level - 1);
         }
-        let reaches = |step: i32, own: RangeInclusive<f64>, least: f64, most: f64| match step {
+        let reaches = |offset: i32, own: RangeInclusive<f64>, least: f64, most: f64| match offset {
             _ if middle.level == 1 => true,
             -1 => least <= *own.start(),
             1 => most >= *own.end(),
@@ -163,8 +163,9 @@ impl GridCell {
 
     /// Returns the cell at this offset. The grid wraps around at its edges.
     fn moved(self, [east, north]: [i32; 2]) -> Self {
-        let wrap =
-            |index: u32, step| if step == 0 { index } else { index.wrapping_add_signed(step) % (1 << self.level) };
+        let wrap = |index: u32, offset| {
+            if offset == 0 { index } else { index.wrapping_add_signed(offset) % (1 << self.level) }
+        };
         Self { column: wrap(self.column, east), row: wrap(self.row, north), ..self }
     }
 

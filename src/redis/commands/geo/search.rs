@@ -72,7 +72,7 @@ pub(in crate::commands) fn georadius(call: &mut Call, center: Center, may_store:
     if search.has_members || center == Center::Point {
         search.take_circle(call)?;
     } else {
-        // Redis does not check this radius.
+        // If the key does not exist, Redis does not validate the radius of `GEORADIUSBYMEMBER`. So skip the radius and its unit.
         call.args.nth(1);
         search.extent = Some(Extent::Circle { radius: 0.0 });
     }
@@ -182,7 +182,7 @@ impl<'a> GeoSearch<'a> {
         let most = self.count.unwrap_or(usize::MAX);
         let mut found = Vec::new();
         let mut size = ReplySize::default();
-        // A member takes the memory of several short elements, first here and then in the reply.
+        // Count each match as several elements towards the reply limit: it takes that much memory, in `found` and then in the reply.
         let elements = 4 + 6 * self.details();
         let has_enough = |found: &[FoundMember]| self.takes_any && found.len() == most;
         for scores in area.score_ranges() {
@@ -222,11 +222,11 @@ impl<'a> GeoSearch<'a> {
         if self.details() == 0 {
             return name.into();
         }
-        let mut parts = Vec::with_capacity(1 + self.details());
-        parts.push(name.into());
-        parts.extend(self.with_distances.then(|| distance(meters / self.unit)));
-        parts.extend(self.with_scores.then(|| Reply::Integer(score.get() as i64)));
-        parts.extend(self.with_points.then(|| coordinates(Point::of_score(score.get()))));
-        Reply::Array(parts)
+        let mut fields = Vec::with_capacity(1 + self.details());
+        fields.push(name.into());
+        fields.extend(self.with_distances.then(|| distance(meters / self.unit)));
+        fields.extend(self.with_scores.then(|| Reply::Integer(score.get() as i64)));
+        fields.extend(self.with_points.then(|| coordinates(Point::of_score(score.get()))));
+        Reply::Array(fields)
     }
 }

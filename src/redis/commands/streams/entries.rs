@@ -2,7 +2,7 @@
 
 use causeway_protocol::types::{End, NewId, StreamId};
 
-use super::{entries_reply, exists, id_part, parse_id, range_end, range_start, take_count, take_ids};
+use super::{entries_reply, exists, id_number, parse_id, range_end, range_start, take_count, take_ids};
 use crate::call::Call;
 use crate::error::{NO_SUCH_KEY, Result, SYNTAX, error, wrong_arity};
 use crate::reply::{OK, Reply};
@@ -87,7 +87,7 @@ impl TrimOptions {
 fn parse_new_id(text: &[u8]) -> Result<NewId> {
     match text {
         b"*" => Ok(NewId::Any),
-        [ms @ .., b'-', b'*'] => id_part(ms).map(NewId::InMillisecond),
+        [ms @ .., b'-', b'*'] => id_number(ms).map(NewId::InMillisecond),
         _ => parse_id(text).map(NewId::Exact),
     }
 }

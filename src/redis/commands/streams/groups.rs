@@ -2,7 +2,7 @@
 
 use causeway_protocol::types::{GroupName, GroupStart, KeyCause, StreamId};
 
-use super::{exists, group_of_stream, help, misused_subcommand, parse_bound, parse_id, part_records};
+use super::{exists, group_of_stream, help, misused_subcommand, parse_bound, parse_id, records_per_op};
 use crate::call::{Call, UnfinishedCommand};
 use crate::commands::server::subcommand_error;
 use crate::error::{Result, coded, error};
@@ -40,7 +40,8 @@ pub(in crate::commands) fn xgroup(call: &mut Call) -> Result<Reply> {
         (b"help", 0) => return Ok(help(call)),
         _ => return Err(subcommand_error(call, subcommand)),
     }
-    let removed = if let Some(UnfinishedCommand::Part(removed)) = call.session.unfinished.take() { removed } else { 0 };
+    let removed =
+        if let Some(UnfinishedCommand::GroupChange(removed)) = call.session.unfinished.take() { removed } else { 0 };
     let at = GroupName { key: &call.key()?, name: call.bytes()? };
     let id_or_consumer = call.args.next().unwrap_or_default();
     let options = StartOptions::take(call, subcommand)?;
@@ -88,8 +89,8 @@ fn destroy(call: &mut Call, at: GroupName) -> Result<Reply> {
 
 /// Removes the records of a group. Returns `false` if the command must go on in another op.
 fn clear(call: &mut Call, at: GroupName) -> Result<bool> {
-    let is_gone = call.keys.destroy_group(at, part_records(call))?;
-    call.session.unfinished = (!is_gone).then_some(UnfinishedCommand::Part(0));
+    let is_gone = call.keys.destroy_group(at, records_per_op(call))?;
+    call.session.unfinished = (!is_gone).then_some(UnfinishedCommand::GroupChange(0));
     Ok(is_gone)
 }
 
@@ -103,8 +104,8 @@ pub(super) fn create_consumer(call: &mut Call, at: GroupName, consumer: &[u8]) -
 }
 
 fn delete_consumer(call: &mut Call, at: GroupName, consumer: &[u8], earlier: usize) -> Result<Reply> {
-    let most = part_records(call);
+    let most = records_per_op(call);
     let removed = call.keys.delete_consumer(at, consumer, most)?;
-    call.session.unfinished = (removed == most).then_some(UnfinishedCommand::Part(earlier + removed));
+    call.session.unfinished = (removed == most).then_some(UnfinishedCommand::GroupChange(earlier + removed));
     Ok((earlier + removed).into())
 }

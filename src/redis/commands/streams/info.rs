@@ -11,7 +11,7 @@ use crate::element_list::ReplySize;
 use crate::error::{NO_SUCH_KEY, Result};
 use crate::reply::Reply;
 
-/// `FULL` lists so many entries, unless the client names a count.
+/// The number of entries that `FULL` lists if the client gives no `COUNT`.
 const DEFAULT_COUNT: usize = 10;
 
 type InfoFields = Vec<(&'static str, Reply)>;
@@ -39,7 +39,7 @@ pub(in crate::commands) fn xinfo(call: &mut Call) -> Result<Reply> {
     }
 }
 
-/// Takes `FULL`, and returns its count.
+/// Parses `[FULL [COUNT count]]`. Returns the most entries to list; `None` without `FULL`.
 fn take_full(call: &mut Call, subcommand: &[u8]) -> Result<Option<usize>> {
     match (call.option().as_deref(), call.option().as_deref(), call.args.len()) {
         (None, ..) => Ok(None),
@@ -69,7 +69,7 @@ impl StreamReport<'_, '_, '_> {
     fn stream(&mut self) -> Result<Reply> {
         let Self { call, key, .. } = *self;
         let StreamSummary { ref state, length, first_id, entries_added } = self.stream;
-        // Libraries expect the size of Redis' tree.
+        // The node has no radix tree, but libraries expect the `radix-tree-*` fields. So estimate them from the stream's length.
         let blocks = length.div_ceil(BLOCK_ENTRIES).cast_signed();
         let mut fields: InfoFields = vec![
             ("length", length.cast_signed().into()),
@@ -125,8 +125,8 @@ impl StreamReport<'_, '_, '_> {
         Ok(Reply::map(fields))
     }
 
-    /// Describes a group's consumers. Both times of a consumer are that of its last delivery, because recording each attempt
-    /// would turn every empty read into a write.
+    /// Describes a group's consumers. A consumer's `seen-time` (`idle`) and `active-time` (`inactive`) both refer to its last
+    /// delivery, because recording each attempt would turn every empty read into a write.
     fn consumers(&mut self, at: GroupName) -> Result<Reply> {
         let counts = self.call.keys.pending_counts(at)?;
         let mut rows = Vec::new();

@@ -1,5 +1,5 @@
-//! Streams: their [`entries`], [`reads`] that may wait, consumer [`groups`], [`pending`] entries, and [`info`]. This file takes the
-//! arguments that these share.
+//! Streams: their [`entries`], [`reads`] that may wait, consumer [`groups`], [`pending`] entries, and [`info`]. This file has the
+//! argument parsers and helpers that those modules share.
 
 pub(super) mod entries;
 pub(super) mod groups;
@@ -20,14 +20,14 @@ use crate::reply::Reply;
 
 const INVALID_ID: CommandError = error("Invalid stream ID specified as stream command argument");
 
-fn id_part(text: &[u8]) -> Result<u64> {
+fn id_number(text: &[u8]) -> Result<u64> {
     str::from_utf8(text).ok().and_then(|text| text.trim_ascii_start().parse().ok()).ok_or(INVALID_ID)
 }
 
 fn id_with_default(text: &[u8], sequence: u64) -> Result<StreamId> {
     Ok(match memchr::memchr(b'-', text) {
-        Some(dash) => StreamId { ms: id_part(&text[..dash])?, sequence: id_part(&text[dash + 1..])? },
-        None => StreamId { ms: id_part(text)?, sequence },
+        Some(dash) => StreamId { ms: id_number(&text[..dash])?, sequence: id_number(&text[dash + 1..])? },
+        None => StreamId { ms: id_number(text)?, sequence },
     })
 }
 
@@ -107,9 +107,10 @@ fn help(call: &Call) -> Reply {
     Reply::array([Reply::Status(call.spec.usage)])
 }
 
-/// Returns how many records a command may change or skip before it goes on in another op. A transaction is one op.
-fn part_records(call: &Call) -> usize {
+/// Returns how many records a command may change or skip before it continues in another op. Inside a transaction there is no
+/// limit, because a transaction must be one op.
+fn records_per_op(call: &Call) -> usize {
     const RECORD_BYTES: usize = 512;
     let limits = &call.server.options.limits;
-    if call.transaction.is_some() { usize::MAX } else { limits.part_bytes().div_ceil(RECORD_BYTES) }
+    if call.transaction.is_some() { usize::MAX } else { limits.split_bytes().div_ceil(RECORD_BYTES) }
 }

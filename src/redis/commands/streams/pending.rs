@@ -192,13 +192,13 @@ pub(in crate::commands) fn xautoclaim(call: &mut Call) -> Result<Reply> {
     group_of_key(call, at, "")?;
     create_consumer(call, at, claim.consumer)?;
     // Look at no more entries than suit one op. The client continues from the cursor in the reply.
-    let attempts = (count * ATTEMPTS_PER_CLAIM).min(super::part_records(call));
+    let attempts = (count * ATTEMPTS_PER_CLAIM).min(super::records_per_op(call));
     let pending = call.keys.pending_entries(at, None, start..=StreamId::MAX)?.take(attempts + 1);
     let mut ids = pending.map(|pending| Ok(pending?.0)).collect::<Result<Vec<_>>>()?.into_iter();
     for id in ids.by_ref().take(attempts) {
         claim.claim(call, id)?;
         if claim.claimed.len() + claim.deleted.len() == count
-            || claim.claimed.max_encoded_bytes() > call.server.options.limits.part_bytes()
+            || claim.claimed.max_encoded_bytes() > call.server.options.limits.split_bytes()
         {
             break;
         }

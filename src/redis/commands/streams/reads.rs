@@ -12,14 +12,14 @@ use causeway_protocol::types::{
 };
 
 use super::groups::create_consumer;
-use super::{exists, group_of_key, no_group, parse_id, part_records, take_count};
+use super::{exists, group_of_key, no_group, parse_id, records_per_op, take_count};
 use crate::call::{Call, UnfinishedCommand};
 use crate::commands::blocking::{self, BlockedPop};
 use crate::element_list::{Columns, ElementList};
 use crate::error::{Result, SYNTAX, coded, error};
 use crate::reply::{Reply, Resp};
 
-/// As in Redis, a client that has waited gets at most so many entries, unless it names a count.
+/// As in Redis, a client that has blocked gets at most this many entries of each stream, unless it gives a `COUNT`.
 const COUNT_AFTER_WAIT: usize = 1_000;
 const ONLY_WITH_GROUP: &str =
     "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
@@ -119,7 +119,7 @@ pub(in crate::commands) fn xread(call: &mut Call) -> Result<Reply> {
     };
     let mut found = FoundEntries::default();
     for (key, last) in read.keys.iter().zip(&ids) {
-        // A client that waits already goes on waiting if its key gets another type.
+        // Skip a key that is not a stream, without an error: a blocked client keeps waiting if its key changes type.
         if let Some(next) = last.successor()
             && is_stream(call, key)?
         {
@@ -177,7 +177,7 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
         // Leave the queue now, so that the next waiter need not wait until this delivery is durable.
         waiter.inspect(|waiter| waiter.leave());
     } else if may_have_more {
-        call.session.unfinished = Some(UnfinishedCommand::Part(0));
+        call.session.unfinished = Some(UnfinishedCommand::GroupChange(0));
     } else if let Some(timeout) = read.timeout {
         blocking::wait(call, read.blocked, &read.keys, awaited, timeout)?;
     }
@@ -208,8 +208,8 @@ impl StreamRead<'_> {
     /// Delivers as many new entries as suit one op. Returns whether the group may have more.
     fn deliver(&self, call: &mut Call, at: GroupName, to: &mut ElementList) -> Result<bool> {
         let share = |all: usize| all.div_ceil(self.keys.len());
-        let records = share(part_records(call));
-        let bytes = share(call.server.options.limits.part_bytes());
+        let records = share(records_per_op(call));
+        let bytes = share(call.server.options.limits.split_bytes());
         let limits = DeliveryLimits { entries: self.count.min(records), bytes, skipped: records };
         let delivery = call.keys.deliver(at, self.find_group(call, at)?, limits)?;
         let pending = PendingEntry::new(self.consumer, call.keys.now().0, 1);

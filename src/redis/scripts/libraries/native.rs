@@ -13,7 +13,7 @@ pub(super) const MAX_NESTING: usize = MAX_VALUES / 2;
 
 /// The meter checks the limits after so many bytes.
 const BYTES_PER_CHECK: usize = 16 << 10;
-/// A step counts as so many bytes. One step can take milliseconds, if a large table grows.
+/// Each operation that the meter counts adds at least this many bytes. One operation can take milliseconds, if a large table grows.
 const CALL_BYTES: usize = BYTES_PER_CHECK / 32;
 
 impl StackValue<'_> {
@@ -105,7 +105,7 @@ pub(super) struct ScriptMeter {
 }
 
 impl ScriptMeter {
-    /// Counts a step that needs `bytes` of memory beside the buffer.
+    /// Counts an operation that needs `bytes` of memory beside the buffer.
     #[inline]
     pub(super) fn count(&mut self, stack: &CallStack, buffer: &[u8], bytes: usize) -> Result<()> {
         self.unchecked_bytes += CALL_BYTES + bytes;

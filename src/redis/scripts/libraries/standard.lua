@@ -1,5 +1,5 @@
 -- Lua 5.1's standard library, made of Luau's. A function is replaced if its results differ, or if one call could run for
--- seconds: Luau looks at the time limit only in Lua code, and between the steps of a pattern match.
+-- seconds: Luau looks at the time limit only in Lua code, and between the iterations of a pattern match.
 local support, globals = ...
 local bad_argument, fail, number_text = support.bad_argument, support.fail, support.number_text
 local integer_argument, string_argument = support.integer_argument, support.string_argument
@@ -45,7 +45,7 @@ local function long_argument(name, position, value, default)
   return if math.abs(integer) < 2 ^ 63 then integer else -2 ^ 63
 end
 
--- Returns a position in a string. No string is long enough to tell larger positions apart.
+-- Returns a position in a string. No string is long enough to distinguish larger positions.
 local function position_argument(name, position, value, default)
   return math.clamp(long_argument(name, position, value, default), 1 - INT_END, INT_END - 1)
 end
@@ -124,7 +124,7 @@ function globals.tostring(...)
   return if rawequal(value, support.null) then "userdata: (nil)" else tostring(...)
 end
 
--- Returns the first and the last index of a part of a list. `position` is that of the argument `first`.
+-- Returns the first and the last index of a range of a list. `position` is that of the argument `first`.
 local function range_arguments(name, position, list, first, last)
   table_argument(name, list)
   first = if first == nil then 1 else int_argument(name, position, first)
@@ -223,7 +223,7 @@ function globals.math.random(...)
   return math.floor(fraction * (high - low + 1)) + low
 end
 
--- One step of a search can compare each byte of the text with each byte of a set such as `[a-z]`, or of a plain
+-- One iteration of a search can compare each byte of the text with each byte of a set such as `[a-z]`, or of a plain
 -- pattern. So many comparisons take some tenths of a second.
 local MAX_COMPARISONS = 2 ^ 27
 
@@ -286,7 +286,7 @@ function globals.string.find(text, pattern, start, is_plain)
     check_sets(text, pattern)
     return string.find(text, pattern, start)
   end
-  -- The capture turns the plain search into a match, which has a step for each position.
+  -- The capture turns the plain search into a match, which has an iteration for each position.
   local first, last = string.find(text, string.gsub(pattern, "%p", "%%%0") .. "()", start)
   if not first then
     return nil
@@ -408,7 +408,7 @@ local function insert_at(list, index, value)
     table.insert(list, index, value)
     return
   end
-  -- Luau would move nothing for an index before the list. A loop from that index could take billions of steps.
+  -- Luau would move nothing for an index before the list. A loop from that index could take billions of iterations.
   local moved, length = { [index] = value }, rawlen(list)
   for key, member in next, list do
     if type(key) == "number" and key % 1 == 0 and key >= index and key <= length then
