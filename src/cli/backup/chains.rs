@@ -12,11 +12,12 @@ use super::BackupSource;
 use crate::client::NodeClient;
 use crate::output::{self, counted};
 
-/// The pause after a failure or a gap doubles between these limits. It starts anew after a time without either.
+/// The pause before the next backup doubles after each failure or gap, between these limits. It is reset once the last pause
+/// has been over for `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
-/// A backup is dropped if most nodes still lack some of its ops so long after it was taken.
+/// If most nodes still lack some ops of a backup this long after it was taken, the ops count as lost and the backup is dropped.
 const LOST_AFTER_MS: u64 = 60_000;
 
 type ChainDownload = Box<(BegunChain, BackupHead)>;
@@ -34,7 +35,7 @@ enum ChainStage {
     Idle,
     /// Dropping the receiver ends the download.
     Downloading(oneshot::Receiver<Result<ChainDownload, String>>),
-    /// The backup waits until the op files have its ops.
+    /// The backup stays unfinished until the op files have all ops that the backup includes.
     Downloaded(ChainDownload),
 }
 
@@ -47,7 +48,8 @@ impl ChainMaker {
         matches!(self.stage, ChainStage::Idle) && self.next_attempt <= Instant::now()
     }
 
-    /// `node` has just continued the archive.
+    /// Starts to download a backup from `node` if the archive needs a new chain. The archive must just have stored an answer of
+    /// `node`, so that the backup includes all archived ops.
     pub(super) fn begin_if_needed(&mut self, archive: &mut ArchiveWriter, node: &NodeClient) {
         if !self.may_begin() || !archive.needs_chain() {
             return;
@@ -68,7 +70,7 @@ impl ChainMaker {
                 () = sender.closed() => return,
             };
             let head = read.and_then(|()| chain.sync());
-            // If the follower has stopped, this deletes the file.
+            // If the follower has stopped, the send fails and drops the chain, which deletes the unfinished file.
             let _ = sender.send(head.map(|head| (chain, head).into()));
         };
         spawn_blocking(|| Handle::current().block_on(download));
@@ -99,7 +101,8 @@ impl ChainMaker {
         }
     }
 
-    /// Finishes a backup that waits for its ops, because these will never come. Returns whether a new chain may begin.
+    /// Prepares for a gap in the archive. A downloaded backup is finished now, because the op files before the gap will never
+    /// get the ops that it waits for. Returns whether a new chain may begin.
     pub(super) fn prepare_gap(&mut self, archive: &mut ArchiveWriter) -> bool {
         match std::mem::take(&mut self.stage) {
             ChainStage::Downloaded(download) => self.finish(archive, download.0),

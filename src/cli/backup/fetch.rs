@@ -40,5 +40,6 @@ pub(crate) async fn fetch_ops(
     }
 }
 
-/// The pause after an answer with all ops. It is also the precision of `restore --until`.
+/// The pause before the next request, after a node has sent all its ops. Each answer becomes one batch of the archive, so this
+/// is also the precision of `restore --until`.
 pub(crate) const FETCH_PAUSE: Duration = Duration::from_millis(250);

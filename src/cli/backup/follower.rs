@@ -1,7 +1,8 @@
 //! `causeway backup --follow`: fetches ops into an archive. This file chooses the node; [`chains`](super::chains) takes the backups.
 //!
-//! The follower stays at a node that continues the archive and is not cut off. Otherwise it asks the others. If the best node
-//! can't continue the archive, the follower waits for `--patience`, and then goes on there after a gap.
+//! A node *continues* the archive if it has all archived ops, and its log still has the ops after them. The follower stays at a
+//! node that continues the archive and is not cut off. Otherwise it asks the other nodes. If the best node can't continue the
+//! archive, the follower waits for `--patience`, and then leaves a gap and follows that node.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ struct Follower<'a> {
     node: String,
     /// The cluster time of the last answer; 0 before the first.
     time: Arc<AtomicU64>,
-    /// Since when only a gap would help.
+    /// Since when the best node has been unable to continue the archive. `--patience` counts from this time.
     stuck_since: Option<Instant>,
     next_search: Instant,
 }
@@ -88,7 +89,7 @@ pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
     let mut reported = String::new();
     let mut reported_at = now;
     loop {
-        let (state, pause) = match follower.step().await {
+        let (state, pause) = match follower.run_round().await {
             Ok(offer) if offer.answer.supply == OpSupply::Part => (offer.describe(), Duration::ZERO),
             Ok(offer) => (offer.describe(), FETCH_PAUSE),
             Err(error) if follower.time.load(Relaxed) == 0 && is_refusal(&error) => return Err(error),
@@ -108,8 +109,8 @@ fn is_refusal(error: &CliError) -> bool {
 }
 
 impl Follower<'_> {
-    /// Stores the next answer, and returns it.
-    async fn step(&mut self) -> Result<NodeOffer, CliError> {
+    /// Fetches the next ops, appends them to the archive, and returns the node's answer. Also begins and finishes chains.
+    async fn run_round(&mut self) -> Result<NodeOffer, CliError> {
         self.chains.tend(&mut self.archive);
         let offer = match self.ask(&self.node).await {
             Ok(offer) if offer.is_good() || (offer.continues && Instant::now() < self.next_search) => offer,
@@ -136,9 +137,10 @@ impl Follower<'_> {
         Ok(NodeOffer { node, continues, is_cut_off: answer.horizon.plus(CUT_OFF_MS) < answer.time, answer })
     }
 
-    /// Most clusters have the default name, so only their ops tell them apart.
+    /// Whether the node has one of the archive's first ops, or the archive has none. Comparing cluster names is not enough,
+    /// because most clusters have the default name.
     async fn shares_history(&self, node: &str) -> Result<bool, CliError> {
-        // Damage must not keep the follower from beginning a new chain.
+        // Errors are ignored, because a damaged archive must not keep the follower from beginning a new chain.
         let first_ops = Archive::open(&self.arguments.file)?.first_ops().unwrap_or_default();
         for dot in &first_ops {
             let (answer, _) = fetch_ops(&self.client.only(node), None, Some(&[*dot].into_iter().collect())).await?;
@@ -203,7 +205,7 @@ fn keep_dropping(directory: PathBuf, keep: Duration, time: Arc<AtomicU64>) {
     thread::spawn(move || {
         loop {
             thread::sleep(DROP_INTERVAL);
-            // One clock that is far ahead must not empty the archive.
+            // Use the earlier of the cluster's time and the local time, so that one clock that is far ahead can't empty the archive.
             let now = WallMs(time.load(Relaxed)).min(times::now());
             if let Err(error) =
                 Archive::open(&directory).and_then(|archive| archive.drop_before(times::earlier(now, keep)))

@@ -86,7 +86,7 @@ fn as_json(survey: &ArchiveSurvey) -> Value {
     json!({"covered": Value::from_iter(covered), "deletes": Value::from_iter(deletes), "faults": Value::from_iter(faults)})
 }
 
-/// An op of an ordered database does not name its client's node.
+/// Returns the node at which a client sent the delete. Returns `None` for an ordered database, whose ops have the group as origin.
 fn node_of(delete: &KeyDeletes) -> Option<u32> {
     Some(delete.dot.origin.node).filter(|node| *node != NodeId::GROUP).map(|node| node.0)
 }

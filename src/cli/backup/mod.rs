@@ -135,7 +135,8 @@ async fn take(backup: &BackupArgs) -> Result<(), CliError> {
     print(file, &summary, *json)
 }
 
-/// Deletes the files `*.backup` beside a new backup that are of its cluster, and more than `keep` older.
+/// Deletes the files `*.backup` in the directory of `file` that belong to the same cluster as `newest`, and were taken more
+/// than `keep` before it.
 fn delete_older(file: &Path, newest: &BackupSummary, keep: Duration) -> Result<(), CliError> {
     let directory = file.with_file_name(".");
     for entry in fs::read_dir(&directory).map_err(CliError::file(&directory))? {
@@ -217,7 +218,8 @@ fn list_files(directory: &Path) -> Result<(), CliError> {
     output::line(table)
 }
 
-/// Opens the stream of a backup. Only a node that refuses gets the parameter `allow_behind`, which older ones don't know.
+/// Opens the stream of a backup. Older nodes don't know the parameter `allow_behind`, so it is sent only after a node has
+/// refused the request because it is catching up.
 async fn request(client: &NodeClient, allow_behind: bool) -> Result<RawResponse, CliError> {
     let request = RawRequest::get("/backup").stream();
     let answer = client.send(&request).await?;

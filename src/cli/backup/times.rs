@@ -1,4 +1,4 @@
-//! Times as people type them.
+//! Parses the times and durations of the command line.
 
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ pub(super) fn moment(text: &str) -> Result<WallMs, String> {
     }
 }
 
-/// A time without a zone has that of `now`. If the clocks show it twice, the earlier one counts.
+/// Parses a time. The zone of `now` is the default. A local time that occurs twice, at the end of daylight saving time, means
+/// the earlier moment.
 fn moment_at<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<WallMs, String> {
     let of_millis = |millis: i64| WallMs(millis.max(0).unsigned_abs());
     let text = cleaned(text);

@@ -1,4 +1,4 @@
-//! Redis URLs, as redis-cli and libraries read them. No message quotes one, because it may contain a password.
+//! Parses Redis URLs as redis-cli and libraries do. No message quotes a URL, because it may contain a password.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
@@ -90,7 +90,7 @@ impl ServerAddress {
             "ssl" | "tls" => self.is_tls |= !["false", "no", "0"].contains(&&*value.to_ascii_lowercase()),
             "ssl_ca_certs" => self.ca_file = Some(value.into()),
             "host" | "port" | "path" => return Err("its query names a server"),
-            // Each library has its own parameters for timeouts, pools and the like.
+            // Other parameters are ignored, because each library has its own for timeouts, pools and the like.
             _ => {}
         }
         Ok(())
@@ -108,9 +108,10 @@ impl ServerAddress {
     }
 }
 
-/// Splits at the last `@` before the query. redis-cli allows `/`, `?` and `#` in a password, so only `?name=` begins one.
+/// Splits the credentials from the server, at the last `@` before the query. redis-cli allows `/`, `?` and `#` in a password,
+/// so only `?name=` begins the query.
 fn split_credentials(text: &str) -> (&str, &str) {
-    let begins_query = |at: &usize| text[*at..].split('@').next().is_some_and(|part| part.contains('='));
+    let begins_query = |at: &usize| text[*at..].split('@').next().is_some_and(|piece| piece.contains('='));
     let query = text.match_indices('?').map(|(at, _)| at).find(begins_query).unwrap_or(text.len());
     text[..query].rfind('@').map_or(("", text), |at| (&text[..at], &text[at + 1..]))
 }

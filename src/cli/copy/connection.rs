@@ -20,11 +20,11 @@ pub(super) const REPLY_BYTES: usize = 16 << 20;
 const ITEM_BYTES: usize = 48;
 const MAX_LINE_BYTES: u64 = 64 << 10;
 
-/// After these errors, no other key would fare better.
+/// The error codes that concern the whole server and not one key. They fail the whole pipeline.
 const FATAL_CODES: [&str; 9] =
     ["ASK", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOAUTH", "OOM", "READONLY"];
 
-/// The strings and numbers of a reply in their order, without its nulls and its nesting. Or its first error.
+/// A flattened reply: its strings and numbers in their order, without nulls and nesting. `Err` has the first error in the reply.
 pub(super) type Reply = Result<Vec<Vec<u8>>, String>;
 
 pub(super) enum ReplyItem {
@@ -139,7 +139,7 @@ impl RedisClient {
         self.call_within(commands, REPLY_BYTES).await
     }
 
-    /// Like [`Self::call`]. A reply that would bring the memory of all over `budget` is skipped, and becomes an error.
+    /// Like [`Self::call`]. A reply that would bring the total memory of the replies over `budget` is skipped, and becomes an error.
     pub(super) async fn call_within(&mut self, commands: Commands, budget: usize) -> Result<Vec<Reply>, CliError> {
         Ok(self.call_raw(commands, budget).await?.into_iter().map(flatten).collect())
     }
@@ -163,7 +163,7 @@ impl RedisClient {
 
     async fn exchange(&mut self, commands: Commands, budget: usize) -> Result<Vec<RawReply>, CliError> {
         let Self { name, reader, writer, reply_bytes, first_hint } = self;
-        // A server may stop reading until its replies are read, so both happen at once.
+        // A server may stop reading until its replies are read, so the client sends and receives concurrently.
         let send = async { writer.write_all(&commands.bytes).await.and(writer.flush().await) };
         let receive = async {
             let mut replies = Vec::with_capacity(commands.count);

@@ -32,7 +32,7 @@ impl ServerInfo {
         self.get("evicted_keys").filter(|_| !self.has("maxmemory_policy", "noeviction"))?.parse().ok()
     }
 
-    /// Returns how many peers a node has. Another server has none.
+    /// Returns the number of a Causeway node's peers, or 0 for any other server.
     pub(super) fn peers(&self) -> usize {
         pairs(self.get("causeway_peers").unwrap_or_default()).count()
     }
@@ -45,7 +45,7 @@ impl ServerInfo {
         self.has("server_name", "causeway")
     }
 
-    /// Whether the server is a Redis replica. A node is none, although it calls itself a replica while it takes no writes.
+    /// Whether the server is a Redis replica. False for a Causeway node, although a node calls itself a replica while it takes no writes.
     pub(super) fn is_replica(&self) -> bool {
         !self.is_node() && self.get("master_link_status").is_some()
     }

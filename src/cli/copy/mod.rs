@@ -69,7 +69,7 @@ pub struct CopyArgs {
     to_password_file: Option<PathBuf>,
     /// A PEM file with authorities that may certify either side, in addition to those of the system
     #[arg(long, env = "CAUSEWAY_TLS_CA_FILE", hide_env_values = true, value_name = "FILE")]
-    // A text and not a path, since an empty variable counts as not set.
+    // A `String`, because clap refuses an empty `PathBuf`, and an empty variable must count as not set.
     ca_file: Option<String>,
     /// A PEM file with the only authorities that may certify the source
     #[arg(long, value_name = "FILE")]
@@ -102,7 +102,7 @@ struct CopyJob {
     selection: Option<KeySelection>,
 }
 
-/// Both sides, and what they have said of themselves.
+/// The connections to the source and the target, and their replies to `INFO`.
 struct CopyServers {
     source: CopySide,
     target: CopySide,

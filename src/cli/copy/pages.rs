@@ -4,9 +4,9 @@
 
 use super::connection::Commands;
 
-/// A transaction has one element, or at most about so many bytes of elements.
+/// The approximate limit for the bytes of the elements in one transaction. A larger element gets a transaction of its own.
 pub(super) const TRANSACTION_BYTES: usize = 1 << 20;
-/// What a word costs a node in addition to its bytes.
+/// The overhead that is counted for each word (argument) of a command at a node, in addition to the word's bytes.
 pub(super) const WORD_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub(super) struct Page {
 }
 
 impl KeyType {
-    /// Takes the reply of `TYPE`.
+    /// Parses the reply of `TYPE`. Returns `None` for a stream, a missing key or an unknown type.
     pub(super) fn named(name: &[u8]) -> Option<Self> {
         match name {
             b"string" => Some(Self::String),
@@ -73,7 +73,7 @@ impl PageRequest {
         }
     }
 
-    /// Takes the reply to this request.
+    /// Converts the reply to this request into a page.
     pub(super) fn page(self, mut words: Vec<Vec<u8>>) -> Result<Page, String> {
         let next = match self.key_type {
             KeyType::String => None,
@@ -106,10 +106,11 @@ pub(super) fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 }
 
 impl Page {
-    /// Returns a hash that is equal at all servers. `request` is that of this page. The hashes of a key's pages add up, wherever these end.
+    /// Returns the sum of the hashes of the page's elements. `request` is the request that has read this page. For equal
+    /// values, the sum over all pages of a key is equal at all servers, wherever each server ends its pages.
     pub(super) fn hash(&self, request: PageRequest) -> u128 {
         let hash_of = |(index, element): (u64, &[Vec<u8>])| match (self.key_type, element) {
-            // Servers spell scores differently.
+            // Servers format scores differently, so the parsed number is hashed. Adding 0.0 turns -0.0 into 0.0.
             (KeyType::SortedSet, [score, member]) => {
                 hash_words([&(number::<f64>(score).unwrap_or(f64::NAN) + 0.0).to_le_bytes()[..], member])
             }
@@ -119,32 +120,33 @@ impl Page {
         (0..).zip(self.words.chunks(self.key_type.writer().1)).map(hash_of).fold(0, u128::wrapping_add)
     }
 
-    /// Splits the elements into parts that fit one transaction each.
+    /// Splits the elements into chunks that fit one transaction each.
     pub(super) fn parts(&self) -> Vec<&[Vec<u8>]> {
-        let step = self.key_type.writer().1;
-        let mut parts = Vec::new();
+        let element_words = self.key_type.writer().1;
+        let mut chunks = Vec::new();
         let mut begin = 0;
         let mut bytes = 0;
-        for (at, element) in (0..).step_by(step).zip(self.words.chunks(step)) {
+        for (at, element) in (0..).step_by(element_words).zip(self.words.chunks(element_words)) {
             let size: usize = element.iter().map(|word| WORD_BYTES + word.len()).sum();
             if at > begin && bytes + size > TRANSACTION_BYTES {
-                parts.push(&self.words[begin..at]);
+                chunks.push(&self.words[begin..at]);
                 (begin, bytes) = (at, 0);
             }
             bytes += size;
         }
-        parts.extend(Some(&self.words[begin..]).filter(|rest| !rest.is_empty()));
-        parts
+        chunks.extend(Some(&self.words[begin..]).filter(|rest| !rest.is_empty()));
+        chunks
     }
 
-    /// Returns the commands that write one of the parts. The first part of a key `replaces` what the target has. Each sets
-    /// the expiry, in Unix milliseconds, so that a key that expires meanwhile does not begin anew without one.
-    pub(super) fn write(&self, key: &[u8], part: &[Vec<u8>], replaces: bool, end: Option<u64>) -> Commands {
+    /// Returns the commands that write one chunk of the page. The first chunk of a key `replaces` what the target has. Each
+    /// chunk sets the expiry `end`, in Unix milliseconds. Otherwise a later chunk would recreate a key that has expired
+    /// meanwhile, without an expiry.
+    pub(super) fn write(&self, key: &[u8], chunk: &[Vec<u8>], replaces: bool, end: Option<u64>) -> Commands {
         let mut commands = Commands::default();
         if replaces && self.key_type != KeyType::String {
             commands.push(&[b"DEL", key]);
         }
-        let elements = part.iter().map(Vec::as_slice);
+        let elements = chunk.iter().map(Vec::as_slice);
         commands.push(&Vec::from_iter([self.key_type.writer().0, key].into_iter().chain(elements)));
         if let Some(end) = end {
             commands.push(&[b"PEXPIREAT", key, end.to_string().as_bytes()]);

@@ -1,7 +1,7 @@
 //! Refuses to copy a database onto itself. The copy deletes each collection at the target before it writes it. If that
 //! delete reached the source, the elements that were not read yet would be lost.
 //!
-//! Two clusters can have the same name and node ids, and after a restore the same origins. So nodes are told by their
+//! Two clusters can have the same name and node ids, and after a restore the same origins. So nodes are identified by their
 //! *boots*, the random ids of their processes. `INFO` has a node's own boot, and the last one that it heard from each peer:
 //!
 //! ```text
@@ -12,10 +12,10 @@
 //! ```
 //!
 //! In the second row, neither can be a successor: each would have started after the other. In the third row, and if one
-//! node is too old to tell boots, the copy needs a proof: a key that all peers of the target have and the source lacks.
+//! node is too old to report boots, the copy needs a proof: a key that all peers of the target have and the source lacks.
 //!
 //! If `INFO` shows no relation, a test key at the target gets half a second to appear at the source. That is the only check behind
-//! a proxy, between two nodes that are too old to tell boots, and between nodes that don't list each other and have heard from no
+//! a proxy, between two nodes that are too old to report boots, and between nodes that don't list each other and have heard from no
 //! common peer.
 
 use std::time::Duration;
@@ -30,8 +30,8 @@ use crate::failure::CliError;
 /// Stands for a peer's id or boot before its first answer.
 const UNKNOWN: &str = "?";
 
-/// A proxy may spread keys over many servers, of which the source is one. If it has one of 50 equal parts, all of so many
-/// keys miss it less than once in 500 million runs.
+/// The number of test keys for a target that may be a proxy. A proxy may spread keys over many servers, of which the source is
+/// one. If the source is one of 50 equal shards, all test keys miss it less than once in 500 million runs.
 const PROXY_PROBES: usize = 1_000;
 
 /// What `INFO` proves about the source and the target.
@@ -39,7 +39,7 @@ const PROXY_PROBES: usize = 1_000;
 pub(super) enum ServerRelation {
     OneCluster,
     ReplicaOfTarget,
-    /// The source may be one of so many peers of the target.
+    /// The source may be a peer of the target. `peers` is the number of peers that must confirm the test key.
     Undecided {
         peers: usize,
     },
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_told_by_their_boots() {
+    fn nodes_are_identified_by_their_boots() {
         let undecided = ServerRelation::Undecided { peers: 2 };
         let cases = [
             ("0 shop a 1=?,2=?", "1 shop b 0=a,2=?", ServerRelation::OneCluster),

@@ -15,9 +15,9 @@ pub(super) enum KeyFate {
     Lost(Dot),
     /// A client has written the key since.
     Written,
-    /// A client has deleted it since.
+    /// A client has deleted the key since the mistake.
     Deleted,
-    /// An undo has brought it back, or has begun to.
+    /// An undo has brought the key back, or has begun to.
     Returned(Box<KeyReturn>),
 }
 
@@ -26,29 +26,30 @@ pub(super) struct KeyReturn {
     lost_by: Dot,
     /// The last op of the undo.
     written_by: Dot,
-    /// `None` once a client has deleted or replaced the key, so that no further page may follow.
+    /// How far the undo has written the key. `None` once a client has deleted or replaced the key, so that no further page may follow.
     pub(super) progress: Option<SavingProgress>,
     has_changed: bool,
-    /// Whether a client has changed the key without seeing all that came back.
+    /// Whether a client has changed the key without having seen all of the undo's writes to it.
     pub(super) is_mixed: bool,
 }
 
 #[derive(Default)]
 pub(super) struct KeyFates {
-    /// The named ops that have not come yet.
+    /// The ops that the user has named as the mistake, and that have not been read yet.
     awaited: BTreeSet<Dot>,
-    /// Those that have deleted nothing.
+    /// The named ops that have deleted no key.
     pub(super) harmless: Vec<Dot>,
-    /// The named flushes that may go on.
+    /// For each origin, the named flush that later ops may continue. A large flush consists of several ops.
     flushes: BTreeMap<Origin, KeyDeletes>,
-    /// The first op of the next flush of a database that is not left out. It may be the rest of a flush that has paused.
+    /// The first op of the first flush after the mistake, in a database that is not left out. That flush may be the rest of the
+    /// mistaken one, after a pause.
     pub(super) later_flush: Option<Dot>,
     /// The ops of the mistake so far.
     pub(super) deletes: BTreeSet<Dot>,
     /// For each database that is left out, how many keys it has lost.
     pub(super) left_out: BTreeMap<usize, u64>,
     pub(super) keys: BTreeMap<Key, KeyFate>,
-    /// The ops of others that each origin has named as dependencies.
+    /// For each origin, the ops that it is known to have seen: its own ops, and their dependencies and parents.
     seen: BTreeMap<Origin, VersionVector>,
 }
 
@@ -61,7 +62,8 @@ impl KeyFates {
         }
     }
 
-    /// A flush does not go on after a gap, because the archive lacks the values of its next keys.
+    /// Ends the named flushes at a gap. Their later ops do not count as the mistake, because the archive may lack the values
+    /// that they delete.
     pub(super) fn note_gap(&mut self) {
         self.flushes.clear();
     }
@@ -106,8 +108,8 @@ impl KeyFates {
                 self.harmless.push(op.dot);
             }
         } else {
-            let Some((named, part)) = self.flushes.get_mut(&origin).zip(flush) else { return false };
-            if !named.extend(&part) {
+            let Some((named, next)) = self.flushes.get_mut(&origin).zip(flush) else { return false };
+            if !named.extend(&next) {
                 self.flushes.remove(&origin);
                 return false;
             }
@@ -116,7 +118,7 @@ impl KeyFates {
         true
     }
 
-    /// Returns the op before which a key had the value that may still come back.
+    /// Returns the op of the mistake that has deleted the key, or `None` if the undo must no longer write the key.
     pub(super) fn delete_of(&self, key: &str) -> Option<Dot> {
         match self.keys.get(key)? {
             KeyFate::Lost(dot) => Some(*dot),
@@ -144,7 +146,7 @@ impl KeyFate {
         }
     }
 
-    /// `seen` has the ops that the entry's writer had.
+    /// Records that a client has changed the key. `seen` has the ops that the entry's origin had when it wrote the entry.
     fn note_change(&mut self, entry: &Entry, seen: &VersionVector) {
         let Self::Returned(returned) = self else {
             *self = if entry.is_delete() { Self::Deleted } else { Self::Written };
@@ -158,7 +160,8 @@ impl KeyFate {
     }
 }
 
-/// Whether an entry goes on with a collection, even if it takes the last element.
+/// Whether an entry changes elements of a collection, and does not delete or replace the whole key. Removing the last element
+/// counts as a change of elements.
 fn changes_only_elements(entry: &Entry) -> bool {
     use KeyCause::{LastRemoval, SPop, ZRemRangeByLex, ZRemRangeByRank, ZRemRangeByScore};
     match entry.value {

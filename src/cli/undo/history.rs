@@ -15,10 +15,10 @@ use crate::failure::CliError;
 
 /// How long the node may take to get the writes that its peers have.
 const PEER_WAIT: Duration = Duration::from_secs(60);
-/// How long an archive that is behind may stand still.
+/// How long to wait for an archive that is behind the cluster and gets no new ops.
 const FOLLOWER_WAIT: Duration = Duration::from_secs(10);
 
-/// The node that gets the keys.
+/// The node to which the undo sends the restored keys.
 pub(super) struct UndoNode {
     pub(super) client: NodeClient,
     cluster: String,
@@ -86,8 +86,9 @@ pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Re
 pub(super) struct UndoHistory {
     pub(super) node: UndoNode,
     pub(super) fates: KeyFates,
-    /// The ops that `fates` knows of, and their end in the archive.
+    /// The ops that `fates` has processed.
     pub(super) checked: VersionVector,
+    /// How far the archive has been read.
     place: ArchivePlace,
 }
 
@@ -100,8 +101,8 @@ impl UndoHistory {
     pub(super) fn read_archive(&mut self, directory: &Path, allows_gaps: bool) -> Result<(), CliError> {
         let archive = Archive::open(directory)?;
         let mut walk = archive.walk(self.place);
-        while let Some(step) = walk.advance().transpose() {
-            let gap = match step {
+        while let Some(event) = walk.advance().transpose() {
+            let gap = match event {
                 Ok(ArchiveEvent::Batch(batch)) => {
                     walk.ops(&batch)?.iter().for_each(|op| self.fates.note(op));
                     self.checked = batch.end.vector;
@@ -125,7 +126,7 @@ impl UndoHistory {
         Ok(())
     }
 
-    /// Reads the node's further ops. The archive can't be read afterwards.
+    /// Reads the ops after `checked` from the node. Do not call `read_archive` afterwards: it would pass the same ops to `fates` again.
     pub(super) async fn read_node(&mut self) -> Result<(), CliError> {
         let began = Instant::now();
         loop {

@@ -119,7 +119,7 @@ async fn bring_back(
         let siblings = before.siblings(key).map_err(unreadable)?;
         let fate = sender.history.fates.keys.get_mut(key).expect("each key keeps a fate");
         let mut progress = match fate {
-            // A concurrent delete has come first.
+            // The key had no value before the mistake, because a concurrent delete came first.
             KeyFate::Lost(_) if !siblings.has_value() => {
                 *fate = KeyFate::Deleted;
                 continue;
@@ -142,7 +142,8 @@ async fn bring_back(
     }
     sender.send().await?;
     report.refused = sender.refused.into_iter().collect();
-    // All peers have the keys, so their later writes are not concurrent.
+    // All peers have the restored keys, so their future writes can't be concurrent with the undo. Read their writes up to now,
+    // so that the report shows each conflict.
     history.node.wait_for_peers().await?;
     history.read_node().await
 }

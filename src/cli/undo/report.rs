@@ -1,4 +1,4 @@
-//! What `causeway undo` prints: a line for each key that needs a person, and a summary.
+//! What `causeway undo` prints: a line for each key that the user should look at, and a summary.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ impl UndoReport {
     }
 }
 
-/// A closed output must not hide the exit code.
+/// Prints a line. Ignores a closed standard output, so that the exit code still reports the outcome of the undo.
 fn line(text: &str) -> Result<(), CliError> {
     match output::line(text) {
         Err(CliError::Closed) => Ok(()),

@@ -1,4 +1,5 @@
-//! Sends saved keys to the node, in batches. Before each batch, it reads the node's new ops, and drops the keys that these have changed.
+//! Sends saved keys to the node, in batches. Before each batch, the sender reads the node's new ops, and drops the keys that
+//! those ops have changed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,7 +40,8 @@ impl<'a> KeySender<'a> {
         Self { history, batch: Vec::new(), weight: 0, refused: Vec::new() }
     }
 
-    /// A full page goes alone, so no batch has two pages of one key.
+    /// Adds a page of a key to the batch, and first sends the batch if the page does not fit. A full page fills a batch by
+    /// itself, so no batch has two pages of one key.
     pub(super) async fn add(&mut self, saved: SavedKey) -> Result<(), CliError> {
         if self.weight + saved.weight() > SavedKey::FULL_WEIGHT {
             self.send().await?;
@@ -91,7 +93,8 @@ impl<'a> KeySender<'a> {
                 if !everywhere {
                     return Err(CliError::Failed("a peer does not take the keys".to_owned()));
                 }
-                // A concurrent write has survived the mistake, or a write is in a gap of the archive.
+                // The `present` keys exist at the node although no known op has written them since the mistake: a concurrent
+                // write has survived the mistake, or the write is in a gap of the archive.
                 self.history.fates.keys.extend(present.into_iter().map(|key| (key, KeyFate::Written)));
                 keys.retain(|saved| unchecked.contains(&saved.key));
             }

@@ -29,7 +29,7 @@ pub use crate::{REDIS_FILE_REMEDY, has_redis_name};
 /// How many bytes are read from a file at once.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// Higher levels of Zstandard save little of ops, and take much longer.
+/// The level of Zstandard. Higher levels make ops only a little smaller, and take much longer.
 const COMPRESSION_LEVEL: i32 = 1;
 
 /// Where a backup comes from, and how large it is.
@@ -54,7 +54,7 @@ pub enum BackupError {
     Damaged {
         path: PathBuf,
         problem: FormatError,
-        /// The position of the damaged part in the file.
+        /// The position of the damaged frame in the file.
         at: u64,
     },
     /// A file is missing or unreadable, or an archive lacks what is asked for.
@@ -177,18 +177,18 @@ impl BackupCheck {
         Self { path: path.to_owned(), reader: BackupReader::default(), head: None }
     }
 
-    /// Checks the next bytes, and passes the complete parts in them to `found`.
+    /// Checks the next bytes, and passes the complete frames in them to `found`.
     fn add(
         &mut self,
         bytes: &[u8],
         mut found: impl FnMut(BackupFrame) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         self.reader.add(bytes);
-        while let Some(part) = self.reader.next_part().map_err(|problem| self.damaged(problem))? {
-            if let BackupFrame::Head(head) = &part {
+        while let Some(frame) = self.reader.next_part().map_err(|problem| self.damaged(problem))? {
+            if let BackupFrame::Head(head) = &frame {
                 self.head = Some(head.clone());
             }
-            found(part)?;
+            found(frame)?;
         }
         Ok(())
     }

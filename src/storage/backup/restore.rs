@@ -22,9 +22,9 @@ pub struct RestoreTarget<'a> {
 pub struct RestoredState {
     /// The summary of the backup, with the time, the version vector and the live keys of the restored state.
     pub summary: BackupSummary,
-    /// How many keys have expired since that time.
+    /// How many keys have expired between the time of the restored state and now.
     pub expired_keys: u64,
-    /// How many ops have followed the backup.
+    /// How many ops were replayed on top of the backup.
     pub ops: u64,
 }
 
@@ -40,8 +40,9 @@ pub fn restore(file: &Path, target: RestoreTarget<'_>, now: WallMs) -> Result<Re
 pub(super) struct Restoration {
     builder: DirectoryBuilder,
     summary: BackupSummary,
-    /// The ops that the store has so far, and their time.
+    /// The ops that the store has so far.
     state: PeerState,
+    /// The cluster time of `state`.
     pub(super) time: WallMs,
     ops: u64,
 }
@@ -55,8 +56,8 @@ impl Restoration {
     ) -> Result<Self, BackupError> {
         let mut begun = None;
         let mut checked = BackupCheck::new(file);
-        let mut add = |part| {
-            match (part, &mut begun) {
+        let mut add = |frame| {
+            match (frame, &mut begun) {
                 (BackupFrame::Head(head), _) => {
                     let cluster = target.cluster.unwrap_or(&head.cluster).to_owned();
                     let identity = StoreIdentity { cluster, node: NodeId(target.node) };
@@ -120,7 +121,7 @@ struct RemovedOnDrop(PathBuf);
 
 impl Drop for RemovedOnDrop {
     fn drop(&mut self) {
-        // The next temporary state removes what stays.
+        // If this fails, the next temporary state removes the remaining files.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -1,4 +1,5 @@
-//! The names of the keys that the source announces as changed, by `CLIENT TRACKING … BCAST`. A name stands for all databases.
+//! The names of the keys that the source announces as changed, by `CLIENT TRACKING … BCAST`. An announcement names no database,
+//! so the key may have changed in any of them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,12 +26,12 @@ pub(super) struct SourceChanges {
     names: RefCell<ChangedNames>,
     bytes: Cell<u64>,
     max_bytes: u64,
-    /// Why any key may have changed.
+    /// Why `names` is incomplete, if it is. Then any key may have changed.
     loss: Cell<Option<&'static str>>,
     answered: Notify,
 }
 
-/// Returns a connection on which the source announces the keys with a prefix.
+/// Returns a connection on which the source announces the changed keys that begin with `prefix`.
 pub(super) async fn subscribe(source: &CopySide, prefix: Option<&[u8]>) -> Result<RedisClient, CliError> {
     let mut client = source.another_client().await?;
     let mut tracking: Vec<&[u8]> = vec![b"CLIENT", b"TRACKING", b"ON", b"BCAST"];
@@ -51,7 +52,7 @@ impl SourceChanges {
         Self { max_bytes, ..Self::default() }
     }
 
-    /// Collects announcements. They come before the reply to the next `PING`.
+    /// Collects announcements until the connection fails. It keeps sending `PING`, and reads the announcements that precede each reply.
     pub(super) async fn listen(&self, mut client: RedisClient) -> Result<Infallible, CliError> {
         let silent = |_| CliError::Failed(format!("FROM is silent for {PING_TIMEOUT:?}"));
         loop {
@@ -73,8 +74,9 @@ impl SourceChanges {
         }
     }
 
-    /// Waits for the announcements of all writes so far. The first reply may be to an earlier `PING`, and Redis broadcasts only at the
-    /// end of the turn in which it gives the second.
+    /// Waits until the source has announced all writes so far, which takes three replies to `PING`. The first may answer a
+    /// `PING` from before this call. Redis may send the second before the announcements, because it broadcasts at the end of an
+    /// event loop iteration.
     pub(super) async fn catch_up(&self) {
         for _ in 0..3 {
             self.answered.notified().await;

@@ -6,7 +6,7 @@ use crate::copy::side::CopySide;
 use crate::copy::transfer::{ELEMENT_REPLY_BYTES, FIRST_PAGE_ELEMENTS, Transfer, next_request};
 use crate::failure::CliError;
 
-/// If a server tells only the time that is left, expiries that are so close count as equal.
+/// If a server reports only a key's remaining time, two expiries that differ by at most this much count as equal.
 const EXPIRY_TOLERANCE_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,8 @@ pub(super) async fn ask_each(
     side.call(commands).await
 }
 
-/// Reads the values only of the keys that `may_be_equal`. Also returns the size of their first pages.
+/// Compares each key at the source and the target. Reads a value only if its key `may_be_equal`. Also returns the size of the
+/// source's replies with the first pages of the values, in bytes.
 pub(super) async fn differences(
     Transfer { source, target, .. }: &mut Transfer,
     keys: &[Vec<u8>],
@@ -85,7 +86,7 @@ pub(super) async fn stream_states(source: &mut CopySide, keys: &[&Vec<u8>]) -> R
     for (key, replies) in keys.iter().zip(replies.chunks(2)) {
         let mut state = state_of(source, replies);
         if state.is_none() {
-            // The replies may have been too large together.
+            // The replies of all streams together may have exceeded the budget, so ask again for this stream alone.
             let mut alone = Commands::default();
             ask(key, &mut alone, source.expiry_command());
             let replies = source.call_within(alone, ELEMENT_REPLY_BYTES).await?;
@@ -98,7 +99,7 @@ pub(super) async fn stream_states(source: &mut CopySide, keys: &[&Vec<u8>]) -> R
 
 fn state_of(source: &CopySide, replies: &[Reply]) -> Option<u128> {
     let [Ok(info), Ok(expiry)] = replies else { return None };
-    // The time that is left changes by itself.
+    // Only an absolute expiry is hashed, because a remaining time changes without any write.
     Some(hash_words(info.iter().chain(expiry.iter().filter(|_| source.tells_expiry_time)).map(Vec::as_slice)))
 }
 
@@ -108,7 +109,7 @@ struct ValueDigest {
     end: u64,
 }
 
-/// Also returns the size of the first pages.
+/// Returns the digest of each key, or `None` if the key can't be read. Also returns the size of the replies with the first pages.
 async fn digests(
     side: &mut CopySide,
     requests: &[(&[u8], PageRequest)],
@@ -131,7 +132,7 @@ async fn digests(
     Ok((digests, bytes))
 }
 
-/// Takes the reply to the first request, and reads the other pages.
+/// Returns the sum of the hashes of a key's pages, or `None` if one can't be read. `reply` has the first page; this reads the others.
 async fn hash_pages(
     side: &mut CopySide,
     key: &[u8],

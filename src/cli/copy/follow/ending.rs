@@ -17,12 +17,12 @@ use crate::output::{self, escaped_bytes};
 
 /// The source must be quiet for at least this long.
 const QUIET_TIME: Duration = Duration::from_secs(1);
-/// How long the peers of either side may take.
+/// How long to wait for replication between the source or the target and its peers.
 const PEER_WAIT: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 impl TargetMirror<'_> {
-    /// Returns a line for each reason why the target may not have it all.
+    /// Copies the remaining changes. Returns a line for each reason why the copy at the target may be incomplete.
     pub(super) async fn finish(&mut self) -> Result<Vec<String>, CliError> {
         self.complete_comparison().await?;
         let mut problems = Vec::new();
@@ -42,7 +42,7 @@ impl TargetMirror<'_> {
             problems.push("the peers of TO lack a part of the copy: wait until `causeway verify` succeeds".to_owned());
         }
         sleep_until(quiet_since + QUIET_TIME).await;
-        // The source's peers must have been quiet, too.
+        // The source's peers must have been quiet, too. Wait until their writes have reached the source, where `late_writes` finds them.
         if staleness.is_none() {
             staleness = self.source_staleness().await?;
         }
@@ -68,7 +68,7 @@ impl TargetMirror<'_> {
         Ok(())
     }
 
-    /// Waits until a node has the writes that its peers have at this moment. Returns why the source may lack writes.
+    /// If the source is a node, waits until it has the writes that its peers have at this moment. Returns why the source may lack writes.
     async fn source_staleness(&mut self) -> Result<Option<&'static str>, CliError> {
         let began = Instant::now();
         let mut info = ServerInfo::of(&mut self.transfer.source).await?;
@@ -83,7 +83,8 @@ impl TargetMirror<'_> {
         Ok(source::staleness(&info))
     }
 
-    /// `WAIT` covers the last write of its connection. A test key makes that a write that depends on the whole copy.
+    /// Returns whether the target's peers get the whole copy in time. `WAIT` covers only the last write of its connection, so
+    /// this first writes a test key. That write causally depends on the whole copy.
     async fn is_at_target_peers(&mut self) -> Result<bool, CliError> {
         if self.target_info.peers() > 0 {
             let key = probe_key();
@@ -100,7 +101,8 @@ impl TargetMirror<'_> {
         let mut names = self.changes.take();
         let mut written = Vec::from_iter(self.changes.take_loss().map(|why| format!("any key, because {why}")));
         self.find_databases().await?;
-        // A key expires once. More announcements are writes, even if they leave no difference, as with a lock or an empty queue.
+        // Expiry explains at most one announcement of a name for each database. More announcements prove writes, even if the
+        // writes leave no difference, as with a released lock or an emptied queue.
         let is_repeated = |_: &Vec<u8>, count: &mut usize| *count > self.databases.len();
         let info = ServerInfo::of(&mut self.transfer.source).await?;
         if source::listed(&info).iter().all(|listed| self.databases.contains_key(&listed.index)) {
@@ -161,7 +163,7 @@ fn time_of(info: &ServerInfo) -> u64 {
     info.number("server_time_usec").map_or_else(now_ms, |micros| micros / 1_000)
 }
 
-/// Returns those of the keys that are still live at a time.
+/// Returns the keys that exist and do not expire by `time`, in Unix milliseconds.
 async fn outliving<'a>(
     side: &mut CopySide,
     mut keys: Vec<&'a Vec<u8>>,
@@ -176,10 +178,10 @@ async fn outliving<'a>(
     Ok(keys)
 }
 
-/// Returns how many keys of the selected database have no expiry, if the server tells. If the server may evict these, also
-/// returns how many keys it has evicted.
+/// Returns how many keys of the selected database have no expiry, if `INFO` shows that. Unless the server's policy is
+/// `noeviction`, also returns how many keys it has evicted.
 async fn lasting_keys(side: &mut CopySide) -> Result<(Option<u64>, Option<u64>), CliError> {
-    // A node counts its keys for this command.
+    // `DBSIZE` makes a node count its keys, so it comes before `INFO`, which reports the counts.
     let is_empty = side.try_command(&[b"DBSIZE"]).await?.is_ok_and(|words| words == [b"0"]);
     let info = ServerInfo::of(side).await?;
     let count = |wanted| {

@@ -65,7 +65,7 @@ impl Archive {
         self.first_number().is_none()
     }
 
-    /// Returns the head that a next file would get. Reads only the last op file.
+    /// Returns the end of the archive, as the head that the next op file would get. Reads only the last op file.
     pub fn end(&self) -> Result<OpFileHead, BackupError> {
         let last = self.op_files.last().ok_or_else(|| self.no_chain())?;
         let mut end = OpFileReader::open(self.path(*last, OPS))?.read_to_end()?;
@@ -73,7 +73,7 @@ impl Archive {
         Ok(end)
     }
 
-    /// Drops the files that no moment from `time` on needs. Before it drops any, it reads the whole backup that replaces them.
+    /// Deletes the files that are not needed to restore `time` or a later moment. First checks the whole backup that becomes the oldest.
     pub fn drop_before(self, time: WallMs) -> Result<(), BackupError> {
         let heads = self.backups.iter().filter_map(|number| Some((*number, self.backup_head(*number).ok()?)));
         let needed = heads.take_while(|(_, head)| head.taken <= time).last().map(|(number, _)| number);
@@ -86,7 +86,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the first ops in the history of the newest chain. Each state of that cluster has one of them, unless it is empty.
+    /// Returns the first ops in the history of the newest chain. They identify the cluster: each of its nodes has one of them,
+    /// unless the node is empty.
     pub fn first_ops(&self) -> Result<BTreeSet<Dot>, BackupError> {
         let Some(newest) = self.backups.last() else { return Ok(BTreeSet::new()) };
         let StateHead { vector, ancestry, .. } = self.backup_head(*newest)?.state;
@@ -96,9 +97,9 @@ impl Archive {
         );
         let mut walk = self.walk(ArchivePlace::start_of(*newest));
         while first.is_empty()
-            && let Some(step) = walk.advance()?
+            && let Some(event) = walk.advance()?
         {
-            if let ArchiveEvent::Batch(batch) = step {
+            if let ArchiveEvent::Batch(batch) = event {
                 first.extend(batch.ranges.iter().map(|(dot, _)| *dot));
             }
         }

@@ -11,33 +11,33 @@ use super::existing;
 use crate::backup::BackupError;
 
 pub(super) struct OpFileReader {
-    pub(super) parts: OpFileFrames,
+    pub(super) frames: OpFileFrames,
     /// The file's head. Its `start` moves on with each batch.
     pub(super) head: OpFileHead,
     /// The length of the head and of the batches so far.
     pub(super) bytes: u64,
-    /// Whether the file has said that another one follows.
+    /// Whether the reader has reached an `End` frame, which means that another op file follows.
     pub(super) has_ended: bool,
 }
 
 impl OpFileReader {
     pub(super) fn open(path: PathBuf) -> Result<Self, BackupError> {
-        let mut parts = OpFileFrames::open(existing(path)?)?;
-        match parts.next()? {
-            Some(OpFileFrame::Head(head)) => Ok(Self { bytes: parts.position, parts, head, has_ended: false }),
-            _ => Err(BackupError::incomplete(&parts.path, "is damaged or cut short: it lacks its head")),
+        let mut frames = OpFileFrames::open(existing(path)?)?;
+        match frames.next()? {
+            Some(OpFileFrame::Head(head)) => Ok(Self { bytes: frames.position, frames, head, has_ended: false }),
+            _ => Err(BackupError::incomplete(&frames.path, "is damaged or cut short: it lacks its head")),
         }
     }
 
     /// Returns `None` after the last whole batch.
     pub(super) fn next(&mut self) -> Result<Option<ArchivedBatch>, BackupError> {
-        match self.parts.next()? {
+        match self.frames.next()? {
             Some(OpFileFrame::Batch(batch)) => {
                 self.head.start = batch.end.clone();
-                self.bytes = self.parts.position;
+                self.bytes = self.frames.position;
                 Ok(Some(batch))
             }
-            Some(OpFileFrame::Head(_)) => Err(BackupError::incomplete(&self.parts.path, "has a second head")),
+            Some(OpFileFrame::Head(_)) => Err(BackupError::incomplete(&self.frames.path, "has a second head")),
             end => {
                 self.has_ended = end.is_some();
                 Ok(None)
@@ -45,7 +45,7 @@ impl OpFileReader {
         }
     }
 
-    /// Returns the head, with the moment after the last batch.
+    /// Reads the remaining batches. Returns the file's head, with `start` set to the moment after the last batch.
     pub(super) fn read_to_end(&mut self) -> Result<OpFileHead, BackupError> {
         while self.next()?.is_some() {}
         Ok(self.head.clone())
@@ -66,31 +66,32 @@ impl OpFileFrames {
         Ok(Self { path, from: BufReader::new(file).take(length), position: 0 })
     }
 
-    /// Returns `None` at the end, also if the last part is torn: cut short, or with blocks that a power cut has left unwritten.
+    /// Returns `None` at the end, also if the last frame is torn: cut short, or with blocks that a power cut has left unwritten.
     fn next(&mut self) -> Result<Option<OpFileFrame>, BackupError> {
         let Ok(prefix) = <[u8; PREFIX_BYTES]>::try_from(self.read(PREFIX_BYTES as u64)?) else { return Ok(None) };
         let decoded = match OpFileFrame::length(prefix) {
-            Ok(length) => OpFileFrame::decode(&self.read(length)?).map(|part| (part, length)),
+            Ok(length) => OpFileFrame::decode(&self.read(length)?).map(|frame| (frame, length)),
             Err(problem) => Err(problem),
         };
         match decoded {
-            Ok((part, length)) => {
+            Ok((frame, length)) => {
                 self.position += PREFIX_BYTES as u64 + length;
-                Ok(Some(part))
+                Ok(Some(frame))
             }
-            Err(FormatError::Checksum { .. } | FormatError::Short { .. }) if !self.has_later_part()? => Ok(None),
+            Err(FormatError::Checksum { .. } | FormatError::Short { .. }) if !self.has_later_frame()? => Ok(None),
             Err(problem) => Err(BackupError::Damaged { path: self.path.clone(), problem, at: self.position }),
         }
     }
 
-    /// Searches the rest of the file for a whole part. The unreadable one was synced before that was written.
-    fn has_later_part(&mut self) -> Result<bool, BackupError> {
+    /// Whether an intact frame follows an unreadable one. If so, the unreadable frame is damaged and not torn by a crash,
+    /// because the writer syncs each frame before it writes the next.
+    fn has_later_frame(&mut self) -> Result<bool, BackupError> {
         let rest = self.read(u64::MAX)?;
-        let part_at = |start: usize| {
+        let frame_at = |start: usize| {
             let (prefix, behind) = rest[start..].split_first_chunk()?;
             OpFileFrame::decode(behind.get(..OpFileFrame::length(*prefix).ok()? as usize)?).ok()
         };
-        Ok((0..rest.len()).find_map(part_at).is_some())
+        Ok((0..rest.len()).find_map(frame_at).is_some())
     }
 
     fn read(&mut self, most: u64) -> Result<Vec<u8>, BackupError> {

@@ -33,9 +33,9 @@ impl Archive {
     /// Finds the newest chain that leads to a point. An older chain can replace a damaged backup, unless a gap lies between them.
     pub fn chain_to(&self, point: RestorePoint) -> Result<ArchiveChain, BackupError> {
         let mut faults = Vec::new();
-        // The number of the newest damaged backup. Its replacement must reach that file.
+        // The number of the newest damaged backup. An older chain can replace it only if that chain reaches the op file with this number.
         let mut needed_file = 0;
-        // The files from this one on lack the dot.
+        // The op files from this number on were already searched for the dot, without success.
         let mut searched_from = u64::MAX;
         for number in self.chains().into_iter().rev().filter(|number| self.begins_before(*number, point)) {
             let place = match (self.find(number, point, searched_from), point) {
@@ -71,7 +71,7 @@ impl Archive {
         )
     }
 
-    /// Whether a backup is from before a point, or may be.
+    /// Whether backup `number` was taken before the point. An unreadable backup counts, unless its op file begins after the point's time.
     fn begins_before(&self, number: u64, point: RestorePoint) -> bool {
         match (self.backup_head(number), point) {
             (Ok(head), RestorePoint::Before(dot)) => !head.state.ancestry.covers(&head.state.vector, dot),
@@ -81,7 +81,7 @@ impl Archive {
         }
     }
 
-    /// Returns the place of a point in a chain, before the file `end`.
+    /// Returns the place of a point in chain `number`. Searches only the op files with numbers below `end`.
     fn find(&self, number: u64, point: RestorePoint, end: u64) -> Result<Option<ArchivePlace>, BackupError> {
         let mut walk = self.walk(ArchivePlace::start_of(number));
         let mut reached = self.backup_head(number).map(|head| head.taken).unwrap_or_default();

@@ -21,11 +21,11 @@ pub enum SurveyDepth<'a> {
 
 #[derive(Default)]
 pub struct ArchiveSurvey {
-    /// The times that can be restored. A gap lies between two of them.
+    /// The time ranges that can be restored, with a gap between each range and the next.
     pub covered: Vec<RangeInclusive<WallMs>>,
     pub deletes: Vec<KeyDeletes>,
     pub faults: Vec<BackupError>,
-    /// Whether further batches extend the last of the covered times.
+    /// Whether further batches extend the last range in `covered`.
     is_in_chain: bool,
 }
 
@@ -34,9 +34,9 @@ impl Archive {
         let chains = self.chains();
         let mut survey = ArchiveSurvey::default();
         let mut walk = self.walk(ArchivePlace::start_of(self.first_number().unwrap_or(1)));
-        while let Some(step) = walk.advance().transpose() {
+        while let Some(event) = walk.advance().transpose() {
             let number = walk.place().file;
-            let noted = step.and_then(|step| match step {
+            let noted = event.and_then(|event| match event {
                 ArchiveEvent::File { is_after_gap, .. } => {
                     survey.is_in_chain &= !is_after_gap;
                     if chains.contains(&number) { survey.note_backup(self, number, depth) } else { Ok(()) }
@@ -50,7 +50,7 @@ impl Archive {
         if survey.covered.is_empty() && survey.faults.is_empty() {
             survey.faults.push(self.no_chain());
         }
-        // The follower may have dropped old files meanwhile.
+        // If the follower has dropped old files during the survey, that may have caused the faults. Then survey the remaining files again.
         match Self::open(&self.directory) {
             Ok(rest) if !survey.faults.is_empty() && rest.first_number() > self.first_number() => rest.survey(depth),
             _ => survey,
@@ -60,7 +60,7 @@ impl Archive {
 
 impl ArchiveSurvey {
     fn note_backup(&mut self, archive: &Archive, number: u64, depth: SurveyDepth<'_>) -> Result<(), BackupError> {
-        // No moment needs a deleted backup that lies within an older chain.
+        // A missing backup is no fault if an older chain covers its moments and a newer backup exists.
         if self.is_in_chain && !archive.backups.contains(&number) && archive.backups.last() > Some(&number) {
             return Ok(());
         }
@@ -87,7 +87,7 @@ impl ArchiveSurvey {
                 ops.iter().filter(|op| op.entries.iter().any(|entry| entry.deletes_key() && matches(&entry.key)));
             self.deletes.extend(found.filter_map(|op| KeyDeletes::of(op, |_| true)));
         } else {
-            batch.flushes.into_iter().for_each(|part| self.note_flush(part));
+            batch.flushes.into_iter().for_each(|deletes| self.note_flush(deletes));
         }
         if let Some(times) = self.covered.last_mut().filter(|_| self.is_in_chain) {
             *times = *times.start()..=batch.end.time.max(*times.end());
@@ -95,10 +95,10 @@ impl ArchiveSurvey {
         Ok(())
     }
 
-    fn note_flush(&mut self, part: KeyDeletes) {
-        let last = self.deletes.iter_mut().rev().find(|flush| flush.dot.origin == part.dot.origin);
-        if !last.is_some_and(|flush| flush.extend(&part)) {
-            self.deletes.push(part);
+    fn note_flush(&mut self, deletes: KeyDeletes) {
+        let last = self.deletes.iter_mut().rev().find(|flush| flush.dot.origin == deletes.dot.origin);
+        if !last.is_some_and(|flush| flush.extend(&deletes)) {
+            self.deletes.push(deletes);
         }
     }
 }

@@ -200,7 +200,7 @@ fn backup_must_fit_the_ops() {
 #[test]
 fn chain_is_needed_when_the_ops_outgrow_their_backup() {
     let (_directory, mut writer) = two_chains();
-    // Such text shrinks to three quarters.
+    // Compression shrinks random alphanumeric text only to three quarters of its size.
     let mut random = fastrand::Rng::with_seed(1);
     let value = String::from_iter((0..MIN_CHAIN_BYTES).map(|_| random.alphanumeric()));
     for (counter, is_needed) in [(8, false), (9, true)] {

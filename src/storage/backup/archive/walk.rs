@@ -30,7 +30,7 @@ impl ArchivePlace {
     }
 }
 
-/// After an error, the walk goes on with the next file, as after a gap.
+/// A cursor over the op files and their batches. After an error, the walk continues with the next file, as after a gap.
 pub struct ArchiveWalk<'a> {
     archive: &'a Archive,
     start: ArchivePlace,
@@ -46,7 +46,7 @@ impl Archive {
 }
 
 impl ArchiveWalk<'_> {
-    /// Returns the place after the last step.
+    /// Returns the place up to which the walk has advanced.
     pub fn place(&self) -> ArchivePlace {
         self.place
     }
@@ -72,7 +72,7 @@ impl ArchiveWalk<'_> {
         self.open_next(Some(reader))
     }
 
-    /// `previous` is the file before, if it was read to its end.
+    /// Opens the next op file. `previous` is the reader of the file before, if that file was read to its end.
     fn open_next(&mut self, previous: Option<OpFileReader>) -> Result<Option<ArchiveEvent>, BackupError> {
         let number = self.next_file;
         let path = self.archive.path(number, OPS);
@@ -83,7 +83,7 @@ impl ArchiveWalk<'_> {
                 Ok(None)
             };
         }
-        // Many missing files in a row are one fault.
+        // After an error, skip to the next file that exists, so that many missing files in a row are one fault.
         let after_fault = self.archive.op_files.range(number + 1..).next().copied().unwrap_or(u64::MAX);
         let reader = OpFileReader::open(path).inspect_err(|_| self.next_file = after_fault)?;
         if let Some(previous) = &previous {
@@ -102,10 +102,10 @@ fn check_follows(previous: &OpFileReader, next: &OpFileReader) -> Result<(), Bac
     if previous.bytes < next.head.previous_bytes {
         let problem =
             format!("is cut short: only {} of its {} bytes are whole", previous.bytes, next.head.previous_bytes);
-        return Err(BackupError::incomplete(&previous.parts.path, problem));
+        return Err(BackupError::incomplete(&previous.frames.path, problem));
     }
     if next.head.follows && next.head.start != previous.head.start {
-        return Err(BackupError::incomplete(&next.parts.path, "and the file before it are from different archives"));
+        return Err(BackupError::incomplete(&next.frames.path, "and the file before it are from different archives"));
     }
     Ok(())
 }

@@ -20,14 +20,15 @@ const PRIVATE: u32 = 0o600;
 const LOCK: &str = "follower.lock";
 const UNFINISHED_OPS: &str = "ops.unfinished";
 
-/// An op file ends at this size or age. A tool that ships the archive sends the last file again and again.
+/// An op file ends at this size or age. Files are kept small, because a tool that ships the archive resends the last file
+/// whenever it grows.
 const FILE_BYTES: u64 = 16 << 20;
 const FILE_MS: u64 = 60 * 60 * 1_000;
 
-/// An answer without ops is stored this often, so that the archive of an idle cluster does not age.
+/// An answer without ops is stored this often, so that the archive of an idle cluster still passes `--max-age`.
 const IDLE_MS: u64 = 2_000;
 
-/// Fewer bytes of ops are quickly restored, however small their backup is.
+/// A chain's op files may reach this size before a new backup is due, however small its backup is: replaying that much is quick.
 pub(super) const MIN_CHAIN_BYTES: u64 = 4 << 20;
 
 pub struct ArchiveWriter {
@@ -46,7 +47,7 @@ struct GrowingFile {
     file: File,
     bytes: u64,
     began: WallMs,
-    /// The file's head, with the moment after its last batch.
+    /// The file's head, with `start` set to the moment after the last batch.
     end: OpFileHead,
 }
 
@@ -138,7 +139,7 @@ impl ArchiveWriter {
         self.last.as_ref().map(|last| &last.end)
     }
 
-    /// Goes on after a gap, from the state of the node that gave this answer.
+    /// Leaves a gap in the archive: begins a new op file at the state of the node that gave this answer.
     pub fn restart_at(&mut self, answer: &FetchedOps) -> Result<(), BackupError> {
         let start = ArchivedMoment { vector: answer.vector.clone(), time: answer.time, horizon: WallMs(0) };
         self.begin_file(OpFileHead {
@@ -198,7 +199,7 @@ impl ArchiveWriter {
         Ok(ArchivedBatch { end, ranges: ranges.into_values().collect(), flushes, compressed })
     }
 
-    /// Whether the newest ops have no backup, or have outgrown it.
+    /// Whether a new backup is due: the newest op files have no backup, or are larger than both their backup and `MIN_CHAIN_BYTES`.
     pub fn needs_chain(&self) -> bool {
         let Some(last) = &self.last else { return false };
         let backup = last.end.backup.and_then(|number| self.archive.path(number, BACKUP).metadata().ok());
@@ -221,7 +222,7 @@ impl ArchiveWriter {
         self.end().is_some_and(|end| ancestry.includes(&end.start.vector, &backup.state.vector))
     }
 
-    /// Gives the backup its name. Call this before the next gap.
+    /// Gives the backup its final name, and begins an op file whose head refers to the backup. Call this before the next gap.
     pub fn finish_chain(&mut self, chain: BegunChain) -> Result<BackupSummary, BackupError> {
         let summary = chain.backup.finish()?;
         self.archive.backups.insert(chain.number);
@@ -240,11 +241,12 @@ impl ArchiveWriter {
         let path = self.archive.path(number, OPS);
         let bytes = OpFileFrame::Head(head.clone()).encode();
         let file = files::create_with_mode(&self.archive.directory, UNFINISHED_OPS, &path, &bytes, PRIVATE)
-            // The last file goes on, so no file may follow it.
+            // After an error, the writer keeps appending to the previous file, so the new file must not exist.
             .inspect_err(|_| _ = fs::remove_file(&path))
             .map_err(BackupError::file(&self.archive.directory))?;
         if let Some(last) = &mut self.last {
-            // The end only reveals the loss of the new file, so the archive is whole without it.
+            // The `End` frame only lets readers notice a loss of the new file. The archive is valid without the frame, so an
+            // error is ignored.
             let _ = last.append(&OpFileFrame::End);
         }
         self.archive.op_files.insert(number);
@@ -260,10 +262,10 @@ impl ArchiveWriter {
 }
 
 impl GrowingFile {
-    fn append(&mut self, part: &OpFileFrame) -> io::Result<()> {
-        let bytes = part.encode();
+    fn append(&mut self, frame: &OpFileFrame) -> io::Result<()> {
+        let bytes = frame.encode();
         let written = self.file.write_all_at(&bytes, self.bytes).and_then(|()| self.file.sync_data());
-        // If the bytes stay, they are a torn part, which the next one overwrites.
+        // If the truncation fails, too, the bytes remain as a torn frame, which the next frame overwrites.
         written.inspect_err(|_| _ = self.file.set_len(self.bytes))?;
         self.bytes += bytes.len() as u64;
         Ok(())

@@ -35,7 +35,7 @@ impl Answer {
         self.json()["dot"].as_str().unwrap_or_else(|| panic!("no dot: {}", self.body)).to_owned()
     }
 
-    /// Returns the last part of the problem's type.
+    /// Returns the last segment of the problem's type.
     pub fn problem(&self) -> String {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{}", self.body);
         let kind = self.json()["type"].as_str().unwrap().to_owned();

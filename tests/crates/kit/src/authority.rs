@@ -96,7 +96,7 @@ impl TlsFiles {
     }
 }
 
-/// Replaces a file in one step, so that a node never reads half of it.
+/// Replaces a file atomically, so that a node never reads half of it.
 pub(crate) fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     fs::write(&new, text).unwrap();

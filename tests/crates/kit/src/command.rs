@@ -22,7 +22,7 @@ pub struct Run {
 impl Run {
     pub fn of(mut command: Command, input: &[u8]) -> Self {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        // A command that does not read its input has closed it.
+        // The write may fail, because a command that does not read its input may have closed the pipe.
         let _ = child.stdin.take().unwrap().write_all(input);
         let output = child.wait_with_output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -38,7 +38,7 @@ impl Run {
         self.out
     }
 
-    /// The only line that the command printed. It says why the command ended with this code.
+    /// Asserts that the command ended with this exit code and printed only one error line. Returns that line.
     #[track_caller]
     pub fn failed(self, code: i32) -> String {
         assert_eq!((self.code, &*self.out), (Some(code), ""), "{self:?}");
@@ -126,7 +126,7 @@ impl RunningCommand {
         kill_process(Pid::from_child(&self.process.0), signal).unwrap();
     }
 
-    /// Returns its standard error so far.
+    /// Returns the command's standard error so far.
     pub fn notes(&self) -> String {
         fs::read_to_string(self.outputs.path().join("err")).unwrap()
     }
@@ -178,7 +178,7 @@ pub fn backup_bytes(port: u16) -> u64 {
     fs::metadata(file).unwrap().len()
 }
 
-/// Waits until a backup of the node has no room for many records.
+/// Waits until the node stores almost no records, judged by the size of its backup.
 pub async fn until_few_records(port: u16) {
     until_done(async || backup_bytes(port), |bytes| *bytes < 2_000).await;
 }

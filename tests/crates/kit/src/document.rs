@@ -23,7 +23,7 @@ impl Document {
         paths.map(|(path, item)| (path, item.as_object().unwrap().keys().map(|name| name.to_uppercase()).collect()))
     }
 
-    /// Returns the calls whose path has no variable parts: method, path, and the required parameters as the start of a
+    /// Returns the calls whose path has no variable segments: method, path, and the required parameters as the start of a
     /// query.
     pub fn calls(&self) -> Vec<(String, String, String)> {
         let mut calls = Vec::new();
@@ -85,12 +85,14 @@ impl Document {
 
     fn operation(&self, method: &str, path: &str) -> Option<&Value> {
         let matches = |template: &str| {
-            let (mut parts, mut wanted) = (path.split('/'), template.split('/'));
+            let (mut segments, mut wanted) = (path.split('/'), template.split('/'));
             let each = wanted.by_ref().all(|wanted| {
-                parts.next().is_some_and(|part| part == wanted || (wanted.starts_with('{') && !part.is_empty()))
+                segments
+                    .next()
+                    .is_some_and(|segment| segment == wanted || (wanted.starts_with('{') && !segment.is_empty()))
             });
             // A key may contain slashes.
-            each && (parts.next().is_none() || template.ends_with("{key}"))
+            each && (segments.next().is_none() || template.ends_with("{key}"))
         };
         let (_, item) = self.0["paths"].as_object().unwrap().iter().find(|(template, _)| matches(template))?;
         // `HEAD` is described by `GET`, except for bodies.
@@ -139,13 +141,13 @@ impl Document {
         Ok(())
     }
 
-    /// Collects the properties of a schema, including those of its `allOf` parts.
+    /// Collects the properties of a schema, including those of its `allOf` subschemas.
     fn gather(&self, schema: &Value, properties: &mut Map<String, Value>, required: &mut Vec<String>) {
         let schema = self.resolved(schema);
         properties.extend(schema["properties"].as_object().cloned().unwrap_or_default());
         required.extend(schema["required"].as_array().into_iter().flatten().map(|name| text(name).to_owned()));
-        for part in schema["allOf"].as_array().into_iter().flatten() {
-            self.gather(part, properties, required);
+        for subschema in schema["allOf"].as_array().into_iter().flatten() {
+            self.gather(subschema, properties, required);
         }
     }
 

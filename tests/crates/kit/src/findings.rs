@@ -8,7 +8,7 @@ use crate::process::Process;
 use crate::{HANG_TIMEOUT, until_within};
 
 impl Api {
-    /// Returns the findings, and checks what holds for all of them.
+    /// Returns the findings. Asserts that critical findings come first, and that each text ends like a sentence.
     pub async fn findings(&self) -> Vec<Value> {
         let answer = self.get("/findings").await;
         assert_eq!(answer.status, 200, "{}", answer.body);

@@ -27,7 +27,7 @@ impl BackupFollower {
         follower
     }
 
-    /// A relative path lies in a temporary directory.
+    /// Starts a follower without waiting for it. A relative `archive` path is resolved in a temporary directory.
     pub fn spawn(archive: &Path, ports: &[u16], options: &[&str]) -> Self {
         let directory = TempDir::new().unwrap();
         let archive = directory.path().join(archive);
@@ -67,7 +67,7 @@ impl BackupFollower {
         until_within(4 * crate::HANG_TIMEOUT, is_current, async || self.command.notes()).await;
     }
 
-    /// Returns the items of a field of the listing.
+    /// Returns the array `field` from the output of `causeway backup --list --json`.
     pub fn listed(&self, field: &str, options: &[&str]) -> Vec<Value> {
         let listing: Value =
             serde_json::from_str(&self.run("backup", &[&["--list", "--json"], options].concat()).printed()).unwrap();
@@ -88,7 +88,7 @@ impl BackupFollower {
         self.run("restore", &[options, &["--data-dir", data.to_str().unwrap(), "--node-id", "0"]].concat())
     }
 
-    /// Starts a single node with a moment of the archive.
+    /// Restores the moment of the archive that `options` select, and starts a single node with that data.
     pub async fn restored(&self, options: &[&str]) -> RedisNode {
         let launch = Launch::temporary();
         let data = launch.directory.join("data");

@@ -82,7 +82,7 @@ pub async fn until_within<T>(
         if let Some(value) = condition().await {
             return value;
         }
-        // Each look costs the unoptimized node some milliseconds, so a long wait looks less often.
+        // Each poll costs the unoptimized node some milliseconds, so a long wait polls less often.
         tokio::time::sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(40))).await;
     }
     panic!("gave up after {timeout:?}: {}", describe().await)
@@ -129,8 +129,8 @@ pub fn free_port() -> u16 {
     }
 }
 
-/// The probe must not listen. A process that another test starts meanwhile has a copy of the socket until its `exec`, and a copy
-/// that listens would keep the node from the port.
+/// Whether the port can be bound. The probe socket must not listen: a process that another test starts meanwhile has a copy of
+/// the socket until its `exec`, and a listening copy would keep the node from binding the port.
 fn is_free(port: u16) -> bool {
     let probe = tokio::net::TcpSocket::new_v4().unwrap();
     probe.set_reuseaddr(true).unwrap();

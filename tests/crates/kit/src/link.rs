@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
-/// One direction: it carries the requests of one node or client, and their answers.
+/// A proxy from one caller to one node. It carries the requests of the caller, which is a node or a client, and their answers.
 pub struct Link {
     /// The port where the caller reaches the node.
     pub port: u16,
@@ -28,12 +28,12 @@ struct Traffic {
     bytes: AtomicUsize,
     held: AtomicUsize,
     writes: AtomicUsize,
-    /// When a narrow link has carried all bytes so far.
+    /// When a link with limited bandwidth will have carried all bytes that are queued.
     busy_until: Mutex<Option<Instant>>,
 }
 
 impl Traffic {
-    /// Returns how long bytes that need the link for `time` take, with their wait for earlier ones.
+    /// Queues bytes that occupy the link for `time`. Returns their total delay, including the wait for earlier bytes.
     fn queue(&self, time: Duration) -> Duration {
         let now = Instant::now();
         let mut busy_until = self.busy_until.lock().unwrap();
@@ -51,9 +51,9 @@ struct State {
     target: u16,
     /// The number of breaks. Connections from before the last break never carry anything again.
     breaks: u64,
-    /// How long each byte takes.
+    /// How long each byte occupies its own connection.
     byte_time: Duration,
-    /// How long each byte keeps all connections waiting.
+    /// How long each byte occupies the bandwidth that all connections share.
     shared_byte_time: Duration,
 }
 
@@ -63,7 +63,7 @@ impl Link {
         Self::distant(target, Duration::ZERO).await
     }
 
-    /// Does the same, and delays all bytes each way. A connect takes no time, and TCP's windows don't limit the link.
+    /// Like [`Self::to`], but delays all bytes each way. A connect takes no time, and TCP's windows don't limit the link.
     pub async fn distant(target: u16, delay: Duration) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -118,7 +118,7 @@ impl Link {
         self.state.send_modify(|state| state.byte_time = Duration::from_nanos(100));
     }
 
-    /// Lets all connections together carry at most so many bits a second, each way.
+    /// Limits the total bandwidth of all connections, each way.
     pub fn narrow(&self, bits_per_second: u32) {
         self.state.send_modify(|state| state.shared_byte_time = Duration::from_secs(8) / bits_per_second);
     }

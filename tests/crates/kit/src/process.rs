@@ -48,7 +48,7 @@ impl Launch {
         Self::by_arguments(directory, 0, port, &[port])
     }
 
-    /// Does the same in a temporary directory, which clones of the launch and its processes keep alive.
+    /// Like [`Self::alone`], in a temporary directory, which clones of the launch and its processes keep alive.
     pub fn temporary() -> Self {
         let directory = Arc::new(TempDir::new().unwrap());
         Self { temporary: Some(directory.clone()), ..Self::alone(directory.path()) }
@@ -67,7 +67,7 @@ impl Launch {
         Self::by_urls(directory, id, port, peers, "http")
     }
 
-    /// Does the same, with this URL scheme for the peers.
+    /// Like [`Self::by_environment`], with this URL scheme for the peers.
     pub fn by_urls(directory: &Path, id: u32, port: u16, peers: &[(u32, u16)], scheme: &str) -> Self {
         let peers = peers.iter().map(|(id, port)| format!("{id}={scheme}://127.0.0.1:{port}"));
         Self { port, directory: directory.to_owned(), ..Self::default() }
@@ -132,7 +132,8 @@ impl Launch {
         let log = OpenOptions::new().create(true).append(true).open(&log_path).unwrap();
         let earlier_log_bytes = log.metadata().unwrap().len() as usize;
         let program = self.program.as_ref().map_or_else(under_test, |program| program.into());
-        // The tests may run in a container with any limit. Earlier releases don't know the setting.
+        // Set a fixed memory size, because the tests may run in a container with any limit. Another program does not get the
+        // setting, because earlier releases don't know it.
         let usual_memory = self.program.is_none().then_some(("CAUSEWAY_MEMORY_BYTES", "1Gi"));
         let tuning = usual_memory.filter(|_| !self.is_untuned);
         let child = command_under(program, &self.wrapper)
@@ -238,7 +239,7 @@ impl Process {
         usage::memory(self.id()).unwrap().peak as usize
     }
 
-    /// Returns the CPU time of all threads so far, in steps of 10 ms.
+    /// Returns the CPU time of all threads so far, with a resolution of 10 ms.
     pub fn cpu_time(&self) -> Duration {
         usage::cpu_time(self.id()).unwrap()
     }
@@ -262,7 +263,7 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// Stops the node until it gets `SIGCONT`. On a busy machine, its threads go on for a while after the signal.
+    /// Stops the node until it gets `SIGCONT`. Waits until all its threads have stopped, which takes a while on a busy machine.
     pub async fn freeze(&self) {
         self.signal(Signal::STOP);
         let is_stopped = |thread: fs::DirEntry| {
@@ -308,7 +309,8 @@ impl Process {
         fs::read_to_string(&self.log_path).unwrap()
     }
 
-    /// A node can answer a request before its thread `log` has written the lines about it. That thread sleeps once it is done.
+    /// Waits until the node's thread `log` sleeps, and so has written all queued lines. A node can answer a request before the
+    /// lines about the request are written.
     fn wait_for_queued_lines(&self) {
         let Some(thread) = self.threads("log").pop() else { return };
         let is_busy =

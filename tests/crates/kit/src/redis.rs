@@ -122,12 +122,12 @@ pub async fn cluster(settings: &[(&str, &str)]) -> (Cluster, [u16; 3]) {
     cluster_with(|_, launch| with_all(launch, settings)).await
 }
 
-/// Does the same, with changes to how each node is started.
+/// Like [`cluster()`], but `change` adjusts how each node is started.
 pub async fn cluster_with(change: impl Fn(u32, Launch) -> Launch) -> (Cluster, [u16; 3]) {
     distant_cluster(Duration::ZERO, change).await
 }
 
-/// Does the same, with links that delay all bytes each way.
+/// Like [`cluster_with`], with links that delay all bytes each way.
 pub async fn distant_cluster(delay: Duration, change: impl Fn(u32, Launch) -> Launch) -> (Cluster, [u16; 3]) {
     let ports = free_ports();
     let change =
@@ -167,7 +167,7 @@ pub async fn until_newer(later: &mut Client, earlier: &mut Client) {
     later.until_after(now + MARGIN_MS).await;
 }
 
-/// Cuts node 0 off once it has all ops, and writes at node 1. The next write of node 0 is newer.
+/// Cuts node 0 off once it has all ops, and runs `commands` at node 1. Then waits until a write at node 0 would get a later timestamp.
 pub async fn write_unseen(cluster: &Cluster, ports: [u16; 3], commands: &str) {
     let [mut here, mut there, _] = ports.map(Client::connect);
     cluster.until_equal(1).await;

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::redis::client::Client;
 
-/// Flushes a prefix, like the object cache of WordPress.
+/// A Lua script that deletes all keys with the prefix `cache:`, in the way that the object cache of WordPress flushes.
 pub const DELETE_SCANNED: &str = "
     local cursor, deleted = 0, 0
     repeat
@@ -25,7 +25,7 @@ pub fn fill(client: &mut Client, command: &str, item: &str, count: usize) {
     client.call_in_batches(command, (0..count).map(|number| item.replace('#', &format!("{number:012}"))));
 }
 
-/// Reads an array of strings without line breaks, and returns their number. It is too long for [`Client::reply`].
+/// Reads an array that is too long for [`Client::reply`], and returns its length. Its strings must have no line breaks.
 pub fn read_long_array(client: &mut Client) -> usize {
     let mut lines = BufReader::new(&client.stream).lines().map(Result::unwrap);
     let head = lines.next().unwrap();

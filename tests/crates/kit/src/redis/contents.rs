@@ -28,14 +28,14 @@ fn describe_key(client: &mut Client, key: &str) -> Value {
         "+zset" => client.call(&format!("ZRANGE {key} 0 -1 WITHSCORES")),
         "+list" => client.call(&format!("LRANGE {key} 0 -1")),
         "+stream" => describe_stream(client, key).into(),
-        // Only Redis caches a count in the bytes of a HyperLogLog.
+        // A HyperLogLog is compared by its count. The bytes can differ, because only Redis caches the count in them.
         _ if client.call(&format!("GETRANGE {key} 0 3")) == "HYLL" => client.call(&format!("PFCOUNT {key}")),
         _ => client.call(&format!("GET {key}")),
     };
     json!([facts, value])
 }
 
-/// Names the first key that differs.
+/// Asserts that two databases have equal contents. A failure names the first key that differs.
 #[track_caller]
 pub fn assert_same_contents(found: &BTreeMap<String, Value>, expected: &BTreeMap<String, Value>) {
     for key in found.keys().chain(expected.keys()) {

@@ -26,13 +26,13 @@ pub async fn follow(arguments: &[&str]) -> RunningCommand {
     command
 }
 
-/// Waits until the command follows, after it has noted this text.
+/// Waits until the command's standard error has the text `after`, and then a note that the command is following the source.
 pub async fn until_following(command: &RunningCommand, after: &str) {
     let follows = |notes: &String| notes.find(after).is_some_and(|at| notes[at..].contains("following: "));
     until_done(async || command.notes(), follows).await;
 }
 
-/// Ends the command, which must find that the target has it all.
+/// Stops `causeway copy --follow`, and asserts that it reports a complete copy.
 pub async fn end_following(mut command: RunningCommand) -> Run {
     let run = command.stop().await;
     assert!(run.code == Some(0) && run.out.starts_with("FROM was quiet"), "{run:?}");
@@ -54,7 +54,7 @@ pub async fn linked_cluster() -> (Cluster, [u16; 3]) {
     (cluster, ports)
 }
 
-/// Expects a copy of so many keys from a source that may lack others.
+/// Asserts that the command copied `keys` keys, but failed with the reason `why`, because the source may lack writes.
 #[track_caller]
 pub fn assert_stale(run: &Run, keys: usize, why: &str) {
     assert_eq!(run.code, Some(1), "{run:?}");

@@ -184,9 +184,9 @@ impl Generator {
 
     fn expand(&mut self, form: &str) -> String {
         let mut words = Vec::new();
-        for part in form.split_whitespace() {
-            for _ in 0..if part.starts_with('[') { self.random.below(4) } else { 1 } {
-                let choice = self.choose(part.trim_matches(['[', ']']), '|');
+        for token in form.split_whitespace() {
+            for _ in 0..if token.starts_with('[') { self.random.below(4) } else { 1 } {
+                let choice = self.choose(token.trim_matches(['[', ']']), '|');
                 words.extend(choice.split('+').map(|word| self.word(word)));
             }
         }

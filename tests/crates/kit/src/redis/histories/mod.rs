@@ -188,7 +188,7 @@ impl RecordingClient {
         }
     }
 
-    /// Reads these histories after one write. That changes no key, so it can be a part of each.
+    /// Reads the keys of these histories after one shared write. The write changes no key, so each history can record it as its own.
     fn read_all(&mut self, histories: Range<usize>) -> Option<()> {
         let (index, _) =
             self.record_write(histories.start, Command::DeleteNothing).filter(|(_, it)| is_acknowledged(it))?;
