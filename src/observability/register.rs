@@ -11,7 +11,8 @@ pub fn counter(registry: &Registry, opts: Opts) -> IntCounter {
     add(registry, IntCounter::with_opts(opts))
 }
 
-/// The series of `values` begin at 0: an alert can't see the first increase of a series that did not exist.
+/// Registers a counter with one label, and starts a series at 0 for each of `values`. An alert can't see the first increase of a
+/// series that did not exist before.
 pub fn counter_by(registry: &Registry, opts: Opts, label: &str, values: &[&str]) -> IntCounterVec {
     let series = add(registry, IntCounterVec::new(opts, &[label]));
     values.iter().for_each(|value| series.with_label_values(&[value]).reset());

@@ -1,4 +1,4 @@
-//! What the HTTP API and the Redis protocol report alike about clients' requests: some metrics, and the trace of a write.
+//! The metrics and tracing helpers for clients' requests that the HTTP port and the Redis port share.
 
 use causeway_protocol::replica::TraceContext;
 use opentelemetry::Context;
@@ -9,7 +9,7 @@ use tracing::Span;
 
 use crate::register::{counter, counter_by, histogram};
 
-/// Upper bounds in seconds: from a read in memory to the longest wait.
+/// The upper bounds of the latency buckets, in seconds: from a read in memory to the longest wait.
 pub const SECONDS: [f64; 15] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 

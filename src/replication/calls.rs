@@ -123,9 +123,9 @@ pub(super) fn unique_number() -> u64 {
 
 async fn digest(body: CallBody) -> Result<Digest, PushFailure> {
     if body.len() <= MAX_DIGESTED_INLINE_BYTES {
-        return Ok(auth::digest_of_parts(&body.0));
+        return Ok(auth::digest_of_pieces(&body.0));
     }
-    tokio::task::spawn_blocking(move || auth::digest_of_parts(&body.0)).await.map_err(PushFailure::unreadable)
+    tokio::task::spawn_blocking(move || auth::digest_of_pieces(&body.0)).await.map_err(PushFailure::unreadable)
 }
 
 /// Why the peer refused the request. This is not signed.

@@ -1,10 +1,10 @@
-//! Compresses large pushes and chunks on links that are long or slow.
+//! Compresses large pushes and chunks on links that are *long* (high latency) or *slow* (low bandwidth).
 //!
-//! A compressed body is one frame of Zstandard that states its unpacked size. No message begins like such a frame, so the signature
-//! of the body also covers that it is compressed.
+//! A compressed body is one Zstandard frame that states its unpacked size. No plain message begins with Zstandard's magic number.
+//! So no header has to mark a compressed body, and the body's signature also covers the fact that it is compressed.
 //!
-//! A receiver *offers* compression in each answer, with a header that says how long it has worked on the request. The rest of the
-//! exchange was the network's time, from which the sender learns whether compression pays.
+//! A receiver *offers* compression in its answer to each accepted push or chunk, with a header that says how long it has worked
+//! on the request. The rest of the exchange was the network's time, from which the sender learns whether compression pays.
 
 use std::io::Write;
 use std::time::Duration;
@@ -14,24 +14,25 @@ use super::connection::CallBody;
 /// The header of an offer. Its value is in microseconds.
 pub(super) const OFFER: &str = "causeway-zstd";
 
-/// Smaller bodies take a few packets. A larger one would need much memory for its copy.
+/// The sizes of the bodies that may be compressed. A smaller body takes only a few packets anyway, and the compressed copy of a
+/// larger one would need too much memory.
 const MIN_BYTES: usize = 16 << 10;
 pub(super) const MAX_BYTES: usize = 16 << 20;
 
-/// Higher levels save little of ops, and take much longer.
+/// The Zstandard level. Higher levels take much longer, and hardly make ops smaller.
 const LEVEL: i32 = 1;
 const MAGIC: [u8; 4] = zstd::zstd_safe::MAGICNUMBER.to_le_bytes();
 
-/// A fast network carries a request and its answer within this time, plus the time of the bytes at this rate.
+/// An exchange counts as slow if it takes longer than `FAST_ROUND_TRIP` plus the time to send its plain body at `FAST_BYTES_PER_SECOND`.
 const FAST_ROUND_TRIP: Duration = Duration::from_millis(5);
 const FAST_BYTES_PER_SECOND: f64 = 50e6;
 
-/// A link is long after so many slow exchanges in a row. Fewer may come from a busy processor.
+/// The number of slow exchanges in a row after which a link counts as long. A busy processor alone can cause a shorter series.
 const LONG_AFTER: u32 = 4;
-/// A link is slow after so many slow exchanges of large bodies in a row.
+/// The number of slow exchanges of large bodies in a row after which a link counts as slow.
 const SLOW_AFTER: u32 = 2;
 
-/// Decides for one peer.
+/// Decides whether to compress the bodies for one peer, from the times of recent exchanges.
 #[derive(Default)]
 pub(super) struct CompressionChoice {
     pub(super) is_offered: bool,
@@ -45,7 +46,8 @@ impl CompressionChoice {
         self.is_offered && pays && (MIN_BYTES..=MAX_BYTES).contains(&bytes)
     }
 
-    /// Notes an exchange that has carried a body of `bytes` as `sent_bytes`. `network_time` is `None` after a failure, and without an offer.
+    /// Notes an exchange whose body had `bytes` before compression and `sent_bytes` on the wire. `network_time` is `None` if the
+    /// exchange failed, or its answer had no offer.
     pub(super) fn note(&mut self, bytes: usize, sent_bytes: usize, network_time: Option<Duration>) {
         self.is_offered = network_time.is_some();
         let Some(time) = network_time else { return };
@@ -59,22 +61,23 @@ impl CompressionChoice {
     }
 }
 
-/// Returns `None` unless the body shrinks by an eighth. Zstandard passes over random bytes at gigabytes a second.
+/// Returns `None` unless the body shrinks by at least an eighth. A failed try costs little: Zstandard processes incompressible
+/// data at gigabytes a second.
 pub(super) fn compress(body: &CallBody) -> Option<CallBody> {
     let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
     encoder.set_pledged_src_size(Some(body.len() as u64)).ok()?;
-    body.0.iter().try_for_each(|part| encoder.write_all(part)).ok()?;
+    body.0.iter().try_for_each(|piece| encoder.write_all(piece)).ok()?;
     let compressed = encoder.finish().ok()?;
     (compressed.len() <= body.len() - body.len() / 8).then(|| compressed.into())
 }
 
-/// Returns the size that a compressed body states, or the greatest size if it states none. Returns `None` for a plain body.
+/// Returns the unpacked size that a compressed body states, or `usize::MAX` if it states none. Returns `None` for a plain body.
 pub(super) fn unpacked_size(body: &[u8]) -> Option<usize> {
     let stated = || zstd::zstd_safe::get_frame_content_size(body).ok()??.try_into().ok();
     body.starts_with(&MAGIC).then(|| stated().unwrap_or(usize::MAX))
 }
 
-/// Fails as soon as the body exceeds `size`.
+/// Decompresses a body. Fails as soon as the output exceeds `size`.
 pub(super) fn unpack(body: &[u8], size: usize) -> std::io::Result<Vec<u8>> {
     zstd::bulk::decompress(body, size)
 }

@@ -33,7 +33,7 @@ const MAX_REPLIES_BYTES: usize = 2 << 30;
 /// How much of an unexpected answer's body is shown.
 const MAX_SHOWN_BYTES: usize = 200;
 
-/// The body of a request, in parts that other bodies may share.
+/// The body of a request, in pieces that other bodies may share.
 #[derive(Clone)]
 pub(super) struct CallBody(pub(super) Vec<Bytes>);
 
@@ -136,8 +136,8 @@ impl PeerReply {
 }
 
 /// Returns a body that notes progress each time the connection takes a chunk.
-fn in_chunks(CallBody(parts): CallBody, progress: Arc<LastProgress>) -> Body {
-    if let [only] = &parts[..]
+fn in_chunks(CallBody(pieces): CallBody, progress: Arc<LastProgress>) -> Body {
+    if let [only] = &pieces[..]
         && only.len() <= CHUNK_BYTES
     {
         return Body::from(only.clone());
@@ -145,7 +145,7 @@ fn in_chunks(CallBody(parts): CallBody, progress: Arc<LastProgress>) -> Body {
     let chunks_of = |mut rest: Bytes| {
         std::iter::from_fn(move || (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES))))
     };
-    Body::wrap_stream(stream::iter(parts.into_iter().flat_map(chunks_of).map(move |chunk| {
+    Body::wrap_stream(stream::iter(pieces.into_iter().flat_map(chunks_of).map(move |chunk| {
         progress.note();
         Ok::<_, std::io::Error>(chunk)
     })))

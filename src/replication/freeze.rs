@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// If two checks are so far apart, the process has stood still.
+/// If this much time passes between two checks, the process has stood still.
 const FREEZE: Duration = Duration::from_secs(1);
 
 /// Makes an attempt, and a second one if the first fails after this process has stood still during it.

@@ -1,4 +1,5 @@
-//! The calls of the consensus group. Like role reports, they have a thread of their own, so that load does not move the primary.
+//! The calls of the consensus group. Like role reports, they have a thread of their own, so that load from clients does not delay
+//! heartbeats and cause an election.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +17,14 @@ use tokio::task::JoinSet;
 use super::transport::Transport;
 use super::{ROLE_MARK, SenderOptions};
 
-/// Twice the most nodes of a list. Members come and go, and their addresses must not add up.
+/// Limits the cached transports, so that those of former members don't pile up. This is twice the largest number of nodes in a cluster.
 const MAX_TRANSPORTS: usize = 200;
 
 pub(super) struct GroupCalls {
     node: NodeHandle,
     options: SenderOptions,
     runtime: Handle,
-    /// By URL. A member may be one that this node does not list.
+    /// The transports by URL. They are made on demand, because the group may have members that this node's list of peers lacks.
     transports: Mutex<BTreeMap<String, Arc<Transport>>>,
 }
 
@@ -54,7 +55,8 @@ impl GroupNetwork for GroupCalls {
                 if failure.has_not_arrived() { CallFailure::NotDelivered } else { CallFailure::Unanswered }
             })
         };
-        // A connection stays on the thread that has made it. Dropping the set ends the call.
+        // The call runs on the group's runtime, because a connection stays on the thread that opened it. If the caller drops the
+        // future, the `JoinSet` aborts the call.
         let mut task = JoinSet::new();
         task.spawn_on(calling, &self.runtime);
         async move { task.join_next().await.and_then(Result::ok).unwrap_or(Err(CallFailure::Unanswered)) }.boxed()

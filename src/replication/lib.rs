@@ -61,7 +61,7 @@ pub const REPORT_CALL: &str = "/replication/v1/facts";
 /// The path of the call that asks for a role report.
 pub const ROLE_CALL: &str = "/replication/v1/role";
 
-/// The first packet of a connection for role reports or for the group has this text, so that the peer can serve it apart from its
+/// The first packet of a connection for role reports or for the group has this text, so that the peer can serve it separately from its
 /// clients.
 pub const ROLE_MARK: &str = "causeway-roles";
 
@@ -76,7 +76,7 @@ pub struct SenderOptions {
     /// How long a state transfer may make no progress; longer than a peer may take to install it. An open transfer keeps
     /// ops in the log. Without this limit, a peer that answers but accepts no chunk would make the log grow for ever.
     pub stuck_timeout: Duration,
-    /// How long an unused connection is kept. The peer must keep it longer, or a request could meet its end.
+    /// How long an unused connection is kept. The peer must keep it longer, or it could close the connection just as a request is sent.
     pub idle_timeout: Duration,
     /// How much one push, or chunk of a state, carries. After one that stalled, smaller ones follow until they get
     /// through.
@@ -89,7 +89,7 @@ pub struct SenderOptions {
     pub keys: SharedKeyring,
     /// The certificates for `https://`: those to trust, and the one to show.
     pub tls: ActiveTls,
-    /// Where the node asks for role reports, and runs its group; by default, beside the senders.
+    /// The runtime on which the node asks for role reports and runs its group. `None`: the runtime of the senders.
     pub role_runtime: Option<Handle>,
 }
 

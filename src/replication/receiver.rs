@@ -26,24 +26,26 @@ use tokio::time::timeout;
 use super::reports::{self, ReportEndpoint};
 use super::{CALL, GROUP_CALL, HELLO_CALL, REPORT_CALL, ROLE_CALL, TRANSFER_CALL, compression, roles, traffic};
 
-/// What a push may have besides its largest op.
+/// The bytes by which a push may exceed the size limit of one op.
 const ENVELOPE_BYTES: usize = 1 << 20;
 
-/// What a call of the group may have besides its largest op: earlier entries, and earlier ops and replies of that entry.
+/// The bytes that a call of the group may have besides its largest op: for earlier entries, and for the earlier ops and replies
+/// of that op's entry.
 const ENTRY_ENVELOPE_BYTES: usize = 64 << 20;
 
-/// Every node takes a chunk of so many bytes, whatever its settings. It has at least one key with all its siblings.
+/// Every node accepts a chunk of a state transfer up to this size, whatever its settings. The limit is high because a chunk has
+/// at least one key with all its siblings.
 const COMMON_BODY_BYTES: usize = 128 << 20;
 
-/// A push or a chunk takes about so many times its length: as a body, decoded, and encoded again.
+/// The memory that a push or a chunk needs, as a multiple of its length: the node holds it as a body, decoded, and encoded again.
 const COPIES: usize = 4;
 
-/// How long a push may wait for room, and for more of its body. This is longer than a sender waits, so that the sender
-/// gives up first and reports it.
+/// How long a push may wait for the room to read its body, and for more bytes of that body. This is longer than a sender waits,
+/// so that the sender gives up first and reports it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A longer body is not decoded on the threads that serve requests. A shorter one needs no room, so digests, heartbeats and votes
-/// pass large ops; the limit of connections bounds their memory.
+/// The size limit of a short body. A longer body is decoded on a blocking thread. A short body needs no room in the budget, so
+/// digests, heartbeats and votes never wait behind large ops. The limit of connections bounds the memory of short bodies.
 const SHORT_BYTES: usize = 32 << 10;
 
 /// How many kinds of refusals are remembered and logged. Strangers must not be able to use up memory or fill the log.
@@ -54,7 +56,7 @@ struct Endpoint {
     node: NodeHandle,
     max_push_bytes: usize,
     max_body_bytes: usize,
-    /// For all bodies together, from when they are read until they are answered.
+    /// The memory budget for all bodies. A body counts from its read until its answer.
     room: Arc<Budget>,
     /// The refusals of messages of other versions that were logged.
     logged: Arc<Mutex<BTreeSet<String>>>,
@@ -64,7 +66,7 @@ struct Endpoint {
 pub fn router(node: NodeHandle, guard: PeerGuard, max_op_bytes: usize) -> Router {
     let max_push_bytes = max_op_bytes + ENVELOPE_BYTES;
     let max_body_bytes = max_push_bytes.max(COMMON_BODY_BYTES);
-    // The calls of the group have a budget of their own, because they wait for pushes and must not keep these out.
+    // The calls of the group have a budget of their own. A call may wait for a push, so it must not hold the memory that the push needs.
     let [room, room_of_group] = [(); 2].map(|()| node.account().budget(node.account().size() / 4));
     let report = Router::new().route(REPORT_CALL, post(reports::answer)).with_state(ReportEndpoint::new(node.clone()));
     let role = Router::new().route(ROLE_CALL, post(roles::answer)).with_state(node.clone());
@@ -133,7 +135,8 @@ async fn group_call(State(endpoint): State<Endpoint>, request: Request) -> Resul
     Ok(respond(group.answer(read(request.into_body(), length).await?).await?))
 }
 
-/// Reads and discards a body. If the request broke off instead, the sender would have to assume that it may have run.
+/// Reads and discards a body, so that the sender gets the refusal. After a broken connection, the sender would have to assume
+/// that its call may have run.
 async fn skip(body: Body) {
     let mut chunks = body.into_data_stream();
     while let Ok(Some(Ok(_))) = timeout(PUSH_TIMEOUT, chunks.next()).await {}
@@ -167,7 +170,7 @@ impl Endpoint {
         };
         check_length(size, most_bytes.min(compression::MAX_BYTES))?;
         room.take(COPIES * size.max(length)).await;
-        // The thread keeps the room, even if the sender gives up.
+        // The closure owns the lease, so the memory stays counted while the blocking thread runs, even if the sender gives up.
         let unpack = move || compression::unpack(&body, size).map(|body| ReceivedCall { body, room, arrived });
         let unpacked = tokio::task::spawn_blocking(unpack).await.map_err(CallRefusal::internal)?;
         unpacked

@@ -104,7 +104,7 @@ async fn every_failure_has_its_error_type() {
     }
     let refused = fails("http://127.0.0.1:1").await;
     assert_eq!(refused.error_type(), "connect", "{refused}");
-    // Where no name server answers, the look-up takes as long as a connection may.
+    // If no name server answers, the look-up runs into the connect timeout. So both errors are right.
     let unknown = fails("http://no-such-node.invalid:7000").await;
     assert!(["lookup", "connect-timeout"].contains(&unknown.error_type()), "{unknown}");
 }
@@ -195,11 +195,11 @@ async fn push_after_a_failure_uses_a_new_connection() {
     assert_eq!(transport.push(b"push".to_vec()).await.unwrap(), an_answer());
 }
 
-/// More than the buffers on the way can hold.
+/// More bytes than the socket buffers between sender and receiver can hold.
 const BUFFERED_BYTES: usize = 16 << 20;
 
-/// Reads a request slowly, for much longer than a push may make no progress. Reads the last part, which the buffers
-/// hold, at once: the sender can't see that it shrinks.
+/// Reads a request slowly, for much longer than the progress timeout. Reads the last bytes at full speed: they are already in the
+/// socket buffers, so the sender would see no progress while they are read.
 async fn take_slowly(mut connection: TcpStream, bytes: usize) {
     let mut left = bytes;
     let mut chunk = vec![0; bytes / 16];

@@ -11,10 +11,10 @@ use causeway_protocol::causality::NodeId;
 use causeway_protocol::replica::LinkId;
 use reqwest::StatusCode;
 
-/// About the bytes of the first line of a head, and of the empty line after it.
+/// The approximate size of the first line of an HTTP head, plus the empty line that ends the head.
 pub(super) const REQUEST_LINE_BYTES: usize = 38;
 pub(super) const STATUS_LINE_BYTES: usize = 19;
-/// About the bytes of the headers that the library adds to a request or an answer, such as `host` and `date`.
+/// The approximate size of the headers that the HTTP library adds to a request or an answer, such as `host` and `date`.
 pub(super) const ADDED_HEADER_BYTES: usize = 40;
 
 pub(super) fn header_bytes(headers: &HeaderMap) -> usize {
@@ -31,7 +31,7 @@ pub(super) async fn count_call(State(node): State<NodeHandle>, request: Request,
         && let Some(link) = node.view().links.iter().position(|link| link.node == Some(NodeId(sender)))
     {
         let head = STATUS_LINE_BYTES + ADDED_HEADER_BYTES + header_bytes(response.headers());
-        // A body that is too large was only announced.
+        // The node usually refuses an oversized body by its `Content-Length`, without reading it. So that length is not counted.
         let body = if response.status() == StatusCode::PAYLOAD_TOO_LARGE { 0 } else { body };
         node.contacts()
             .traffic(LinkId(link))

@@ -34,7 +34,8 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the peer's network is probed while the peer works on an answer.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
-/// A peer gets more time to answer a large push. Otherwise it would get the push again while it still applies it.
+/// A peer gets one more second to answer for each multiple of this size in a push. Otherwise it would get a large push again
+/// while it still applies the first copy.
 const APPLIED_BYTES_PER_SECOND: u64 = 2 << 20;
 
 /// Reaches one peer. Each exchange that is under way has a connection of its own, which later ones use again.
@@ -66,7 +67,7 @@ impl Transport {
         }
     }
 
-    /// Like [`new`](Self::new). The node counts the traffic, if it lists the URL.
+    /// Like [`new`](Self::new). If the URL belongs to one of the node's listed peers, the transport adds to that peer's traffic counts.
     pub(super) fn of(node: &NodeHandle, url: &str, options: &SenderOptions) -> Self {
         let link = node.members().addresses.iter().position(|address| address == url);
         let traffic = link.map(|link| node.contacts().traffic(LinkId(link)).clone()).unwrap_or_default();
@@ -99,7 +100,7 @@ impl Transport {
         self.exchange_bytes(GROUP_CALL, request.into(), stall_timeout).await
     }
 
-    /// Each request uses a new connection, because another node may have the address by then.
+    /// Asks for a node report. Each request uses a new connection, because the address may have passed to another node since the last.
     pub(super) async fn report(&self, request: &ReportRequest, timeout: Duration) -> Option<NodeReport> {
         let client = self.builder(&self.options.tls.calls()).timeout(timeout).build().ok()?;
         let wire =
@@ -138,7 +139,8 @@ impl Transport {
         reply.and_then(PeerReply::accepted).inspect_err(|_| self.forget_peer())
     }
 
-    /// Only a successful push or chunk gets an offer, and other calls have transports of their own.
+    /// Compresses a body if the peer has offered compression and it pays. The kind of call needs no check: only the answers to
+    /// pushes and chunks carry an offer, and other calls have transports of their own.
     async fn compressed(&self, body: CallBody) -> CallBody {
         if !self.options.compresses || !self.compression.lock().compresses(body.len()) {
             return body;
@@ -147,7 +149,7 @@ impl Transport {
         tokio::task::spawn_blocking(move || compress(&plain)).await.ok().flatten().unwrap_or(body)
     }
 
-    /// After a failure, another process may have the address.
+    /// Drops the connections and the peer's offer of compression, because after a failure another process may have the address.
     fn forget_peer(&self) {
         *self.client.lock() = None;
         self.compression.lock().is_offered = false;

@@ -1,7 +1,7 @@
-//! Damage: which parts of a store are known to have unreadable records.
+//! Damage: which components of a store (the keys, the log) are known to have unreadable records.
 //!
 //! Promises: each read that finds damage notes it, so that it can be reported and repaired. The note goes when the
-//! damaged part is replaced or dropped. An I/O error is not damage: it says nothing about what the disk holds.
+//! damaged data is replaced or dropped. An I/O error is not damage: it says nothing about what the disk holds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,7 +23,7 @@ pub struct Damage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct DamageCount(Arc<AtomicU64>);
 
-/// Notes the damage of one part of a store.
+/// Notes the damage of one component of a store.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DamageTracker {
     is_damaged: Arc<AtomicBool>,
@@ -41,7 +41,7 @@ impl DamageCount {
 }
 
 impl DamageTracker {
-    /// For a part without known damage.
+    /// Returns a tracker for a component without known damage.
     pub(super) fn new(found: DamageCount) -> Self {
         Self { is_damaged: Arc::default(), found }
     }
@@ -55,7 +55,7 @@ impl DamageTracker {
     #[cold]
     pub(super) fn note(&self, error: StorageError) -> StorageError {
         if let StorageError::Damaged { .. } = error {
-            // If no peer can repair the record, the operator must know which one it is.
+            // Logs the first damaged record: if no peer can repair it, the operator must know which one it is.
             if !self.is_damaged.swap(true, Ordering::SeqCst) {
                 tracing::error!(error = error.to_string(), "found a damaged record");
             }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, AtFlags, CWD};
 use rustix::io::Errno;
 
-/// What file systems, file servers and desktops leave in directories, besides names that begin with a dot.
+/// The names that file systems, file servers and desktops leave in directories, besides names that begin with a dot.
 const STRAY_NAMES: [&str; 8] = [
     "lost+found",
     "@eaDir",
@@ -110,11 +110,11 @@ pub(super) fn check_writable(path: &Path) -> io::Result<()> {
 
 /// Checks that the next start would find something at this path.
 pub(super) fn check_exists(path: &Path) -> io::Result<()> {
-    // Not `stat`: after that, Linux updates the file's times at its next write, which slows a short commit down.
+    // Uses `access`, because after a `stat` Linux updates the file's times at its next write, which slows a short commit down.
     check_found(path, rustix::fs::access(path, Access::EXISTS).map(|()| true).map_err(Into::into))
 }
 
-/// Checks that the path still leads to an open file. Writes to a deleted file succeed.
+/// Checks that the path still leads to the file `open`. No write would show the loss, because writes to a deleted file succeed.
 pub(super) fn check_same_file(path: &Path, open: &File) -> io::Result<()> {
     check_found(path, fs::metadata(path).and_then(|found| Ok(found.ino() == open.metadata()?.ino())))
 }
@@ -170,13 +170,13 @@ pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
 }
 
 /// Writes several buffers one after the other, from `offset` on. Does not sync them. The caller names the file in an error.
-pub(super) fn write_all_at(file: &File, mut parts: &mut [IoSlice], mut offset: u64) -> io::Result<()> {
-    while !parts.is_empty() {
-        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, parts, offset))?;
+pub(super) fn write_all_at(file: &File, mut buffers: &mut [IoSlice], mut offset: u64) -> io::Result<()> {
+    while !buffers.is_empty() {
+        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, buffers, offset))?;
         if written == 0 {
             return Err(ErrorKind::WriteZero.into());
         }
-        IoSlice::advance_slices(&mut parts, written);
+        IoSlice::advance_slices(&mut buffers, written);
         offset += written as u64;
     }
     Ok(())

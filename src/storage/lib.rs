@@ -83,7 +83,7 @@ pub enum MergeBase {
     Log,
 }
 
-/// A closed part of the log, which is dropped as a whole.
+/// A closed range of the log, which is dropped as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSection {
     /// The position of its last op.
@@ -136,7 +136,7 @@ pub trait Snapshot: Send + Sync {
     /// The siblings of `key`; empty if there is no such key.
     fn siblings(&self, key: &str) -> Result<Siblings, StorageError>;
 
-    /// The records of keys and elements. Keys have all their values.
+    /// The records of keys and elements. The record of a key includes its long values, unlike in a walk.
     fn records(&self) -> &dyn KeyStates;
 
     /// Iterates over the keys that start with `prefix` and come after `after`, in byte order. Reads no long values: see
@@ -155,8 +155,9 @@ pub trait Snapshot: Send + Sync {
     /// one, if there is any.
     fn chunk(&self, after: Option<&Address>, limit: BatchLimit) -> Result<KeyChunk, StorageError>;
 
-    /// Returns at most `limit` keys whose [removal](causeway_protocol::types::KeySummary) has the writer and the horizon of `through`, and is not
-    /// later, the earliest first. Other keys don't slow it down.
+    /// Returns at most `limit` keys that `is_wanted` accepts and whose [removal](causeway_protocol::types::KeySummary) is due,
+    /// the earliest first. A removal is due if it has the same writer and horizon as `through`, and is not later. Keys that are
+    /// not due cost no time.
     fn removals(
         &self,
         through: Removal,
@@ -173,7 +174,7 @@ pub type StoredKeys<'a> = Box<dyn Iterator<Item = Result<(Key, Siblings), Storag
 
 pub type KeyFilter<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
-/// A part of a state: consecutive records.
+/// Consecutive records of a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyChunk {
     /// Each key is followed by its elements. The siblings are `format::siblings` bytes.
@@ -202,7 +203,7 @@ impl<T> LimitedBatch<T> {
         Self { limit, items: Vec::new(), bytes: 0 }
     }
 
-    /// Adds an item of so many bytes, if it fits. Returns whether it does. The first always fits.
+    /// Adds an item of size `bytes` if it fits, and returns whether it did. The first item always fits.
     fn add(&mut self, bytes: usize, item: T) -> bool {
         let with_it = self.bytes.saturating_add(bytes);
         let fits = self.items.is_empty() || (self.items.len() < self.limit.ops && with_it <= self.limit.bytes);
@@ -222,7 +223,7 @@ pub struct StoredOp {
     pub dot: Dot,
     /// `format::op` bytes.
     pub bytes: Bytes,
-    /// In order of the entries. Peers don't get them.
+    /// The sums of the counters that the op changed, in the order of its entries. They are not sent to peers.
     pub sums: Vec<EntrySum>,
 }
 
@@ -232,8 +233,8 @@ pub struct EntrySum {
     /// The index of the entry.
     pub entry: u32,
     pub sum: Number,
-    /// The dots under which a client may hold the previous sum: of the counter's other parts, the one that arrived last (as
-    /// in a watch) and the newest (as in a read).
+    /// The two dots under which a client may hold the previous sum. Both name parts of the counter that this op did not write:
+    /// the part that arrived last (which a watch reports), and the newest by the clock (which a read reports).
     pub previous: Option<[Dot; 2]>,
 }
 

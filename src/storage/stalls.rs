@@ -1,4 +1,5 @@
-//! Notices a disk that hangs. A thread in a system call can't report that itself, so it leaves the start of its wait here.
+//! Notices a disk that hangs. A thread in a system call can't report that itself, so it first registers the start time of its
+//! wait here, for other threads to check.
 //!
 //! A wait covers the writes before a sync, too: a frozen file system already stops those. It must not cover long
 //! computations or locks, or a busy node would seem stalled.
@@ -53,7 +54,7 @@ impl Drop for DiskWait<'_> {
         let index = starts.iter().position(|start| *start == self.start).expect("each wait has an entry");
         starts.swap_remove(index);
         drop(starts);
-        // A short stall can fall between two checks for findings.
+        // Logs the end of a stall here, because a short stall can fall between two checks for findings.
         let waited = self.start.elapsed();
         if waited > MAX_DISK_WAIT && self.waits.stall().is_none() {
             tracing::warn!("the disk has answered after {} s", waited.as_secs());

@@ -1,4 +1,4 @@
-//! Notices the end of a task or a thread that must last as long as the node. Without it, the node would go on in part: it
+//! Notices the end of a task or a thread that must last as long as the node. A node that kept running without one of them
 //! might acknowledge writes and send them to nobody. So `main` stops the node at the first [`failure`].
 
 use std::sync::LazyLock;
@@ -40,11 +40,11 @@ impl Drop for PanicGuard {
     }
 }
 
-/// Waits for the first report that contains `part`, and returns it. All reports contain the empty text.
-pub async fn failure(part: &str) -> String {
+/// Waits for the first report that contains `text`, and returns it. All reports contain the empty text.
+pub async fn failure(text: &str) -> String {
     let mut ends = ENDS.subscribe();
     loop {
-        if let Some(end) = ends.borrow_and_update().iter().find(|end| end.contains(part)) {
+        if let Some(end) = ends.borrow_and_update().iter().find(|end| end.contains(text)) {
             return end.clone();
         }
         ends.changed().await.expect("the sender is static");

@@ -1,4 +1,4 @@
-//! Small parts that several crates of the node share. They know nothing of keys, ops or peers.
+//! Small utilities that several crates of the node share. They know nothing of keys, ops or peers.
 
 pub mod background;
 pub mod budget;

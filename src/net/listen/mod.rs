@@ -37,7 +37,7 @@ use self::tls::AcceptedStream;
 use self::write_deadline::WriteDeadline;
 use crate::security::tls::Acceptor;
 
-/// The limits and parts of a listener.
+/// The limits and components of a listener.
 #[derive(Clone, Debug)]
 pub struct ListenOptions {
     /// Open connections at a time. The next one gets a refusal and is closed.
@@ -215,7 +215,7 @@ impl<P: WireProtocol> Server<P> {
         {
             return;
         }
-        // Answers are written in one piece. With Nagle's algorithm, the last part could wait for an acknowledgement.
+        // Answers are written in one piece. With Nagle's algorithm, the last packet could wait for an acknowledgement.
         let _ = stream.set_nodelay(true);
         let write_timeout = self.options.write_timeout;
         let Some(acceptor) = &self.options.tls else {

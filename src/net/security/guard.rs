@@ -45,7 +45,7 @@ pub struct PeerGuard(Arc<GuardInner>);
 
 struct GuardInner {
     gate: RequestVerifier,
-    /// By reason.
+    /// The number of refused requests, by reason.
     refusals: IntCounterVec,
     logged: Mutex<BTreeMap<(Option<u32>, &'static str), Instant>>,
 }
@@ -60,7 +60,7 @@ impl PeerGuard {
             registry
         );
         let refusals = refusals.expect("this is valid, and each node has a registry of its own");
-        // Every reason has a value from the start.
+        // Creates the series of each reason now, so that scrapes show 0 before the first refusal.
         RejectReason::ALL.iter().for_each(|why| drop(refusals.with_label_values(&[why.reason()])));
         Self(Arc::new(GuardInner { gate: RequestVerifier::new(keys, boot), refusals, logged: Mutex::default() }))
     }
@@ -99,7 +99,7 @@ impl PeerGuard {
     }
 
     fn log(&self, RejectedRequest { from, why }: RejectedRequest) {
-        // This happens at every restart, and the peer tries again at once.
+        // After each restart of this node, peers first sign with the old challenge and then retry at once. That needs no log line.
         if why == RejectReason::OtherChallenge {
             return;
         }
@@ -125,7 +125,7 @@ pub fn reason_of(wanted: &str) -> Option<&str> {
     wanted.strip_prefix(SCHEME)
 }
 
-/// The answer to a request with an `Origin` header. Browsers send it for pages, which may be anybody's; peers never do.
+/// The refusal of a request with an `Origin` header. Peers never send that header. Browsers do, on behalf of any web page.
 fn from_a_page() -> Response {
     const PROBLEM: &str = r#"{"type":"/problems/cross-origin","title":"From a page of another origin","status":403,"detail":"web pages may not make this request"}"#;
     as_problem(StatusCode::FORBIDDEN, PROBLEM)
@@ -161,7 +161,7 @@ pub async fn guard(State(guard): State<PeerGuard>, mut request: Request, next: N
     signed(&from, response).await
 }
 
-/// The same body, but if it does not match its signature, it ends with an error and sets `is_altered`.
+/// Wraps a body in a check of its signed digest. On a mismatch, the returned body ends with an error and sets `is_altered`.
 fn checked(body: Body, from: &VerifiedHead, is_altered: Arc<AtomicBool>) -> Body {
     let chunks = body.into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
     let state = (chunks, Some(from.body_check()), is_altered);

@@ -102,7 +102,7 @@ pub fn read_tokens(path: &Path) -> Result<Tokens, SecretsError> {
     Ok(Tokens::parse(&read_text(path, MAX_TOKENS_BYTES)?)?)
 }
 
-/// UTF-8's byte order mark stays, since it is part of a secret (see [`crate::security::auth`]).
+/// Reads a text file. Does not strip a UTF-8 byte order mark, which counts as part of a secret (see [`crate::security::auth`]).
 fn read_text(path: &Path, max_bytes: u64) -> Result<String, SecretsError> {
     Ok(text::decode(&bytes(path, max_bytes)?).map_err(|_| SecretsError::NotText)?.into_owned())
 }
@@ -256,7 +256,8 @@ impl FileWatch {
         }
     }
 
-    /// The files may be on a network file system that hangs. Returns `None` if the check panicked, or the runtime is shutting down.
+    /// Runs `check` on a blocking thread, because the files may be on a network file system that hangs. Returns `None` if the
+    /// check panicked, or the runtime is shutting down.
     async fn check_off_thread(mut self) -> Option<Self> {
         let paths = self.paths.clone();
         let invalid_gauge = self.invalid_gauge.clone();
@@ -270,7 +271,7 @@ impl FileWatch {
         tracing::error!(?paths, "the read of a file hangs: the node keeps the previous content");
         invalid_gauge.set(1);
         let mut watch = checked.await.ok()?;
-        // Only a further read resets the gauge.
+        // Makes the next check read the files even if they are unchanged, because only a read resets the gauge.
         watch.read.clear();
         Some(watch)
     }

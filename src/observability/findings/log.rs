@@ -44,13 +44,14 @@ fn is_same_fault(one: &Finding, other: &Finding) -> bool {
         return false;
     }
     match one.kind {
-        // Only the message names the setting, the file or the other node.
+        // For these kinds, only the message says which setting, file or other node is meant. So another message is another fault.
         FindingKind::SettingsDiffer
         | FindingKind::LimitRefusals
         | FindingKind::InvalidFile
         | FindingKind::Removed
         | FindingKind::RemovedSender => one.message == other.message,
-        // Other messages have figures that change. A fault that spreads to further nodes stays the same fault.
+        // The messages of the other kinds have figures that change, so compare the nodes. One common node is enough: a fault that
+        // spreads to further nodes stays the same fault.
         _ => one.nodes == other.nodes || one.nodes.iter().any(|node| other.nodes.contains(node)),
     }
 }

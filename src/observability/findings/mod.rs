@@ -1,4 +1,4 @@
-//! The regular check for findings. It gives the node the symptoms of the parts around it, and logs the verdict.
+//! The regular check for findings. It passes the symptoms of components outside the `node` crate to the node, and logs the findings.
 
 mod log;
 mod rules;
@@ -25,11 +25,12 @@ pub async fn keep_checking(node: NodeHandle, sources: SymptomSources) {
         sleep(INTERVAL).await;
         rules.apply(&node, &sources);
         let inspector = node.inspector();
-        // A peer's last report may be some seconds old, and name a fault that is over. A stalled node needs to know who serves.
+        // Fetches fresh reports, because a peer's last report may be some seconds old and name a fault that is over. A node whose
+        // disk is stalled also needs them, to know whether a peer still serves clients.
         if log.has_findings() || node.health().disk_stall().is_some() {
             inspector.ask_reachable_peers().await;
         }
-        // The store logs its own errors.
+        // An error needs no log line here, because the store logs its own errors.
         if let Ok(Ok(findings)) = spawn_blocking(move || inspector.findings()).await {
             log.note(findings, started.elapsed() >= START_PATIENCE);
         }

@@ -1,4 +1,4 @@
-//! The symptoms that need a series of checks, or come from parts that don't know the node, such as TLS.
+//! The symptoms that show only over several checks, or come from components that have no handle of the node, such as TLS.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,10 +16,10 @@ use crate::register::counts_by_label;
 const CERTIFICATE_NOTICE_SECONDS: i64 = 7 * 24 * 3600;
 /// How long a voter must lag before that is a symptom. A busy voter may lag for a moment.
 const VOTER_PATIENCE: Duration = Duration::from_secs(10);
-/// Lost spans harm no client, so their finding goes sooner than an incident.
+/// How long the symptom lasts after the last lost span. Lost spans harm no client, so this is shorter than the lifetime of an incident.
 const LOST_SPANS_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The state of the parts that don't know the node.
+/// The metrics of the components that have no handle of the node, and so can't report their own symptoms.
 pub struct SymptomSources {
     pub files: FileGauges,
     pub peer_refusals: IntCounterVec,
@@ -76,7 +76,7 @@ impl SymptomRules {
             note(FindingKind::LimitRefusals, &format!("a limit has refused Redis commands ({setting})"), count);
         }
         for (reason, count) in counts_by_label(&sources.peer_refusals) {
-            // Each peer gets this refusal once after this node's start, which is no fault.
+            // Each peer signs with an outdated challenge once after this node's restart. That refusal is no fault.
             if reason != RejectReason::OtherChallenge.reason() {
                 let text = format!("requests to the port for peers had no valid signature ({reason})");
                 note(FindingKind::PeersRefused, &text, count);

@@ -20,7 +20,7 @@ use super::{NodeMetrics, seconds_since};
 pub(super) struct NodeCollector {
     pub(super) node: NodeHandle,
     pub(super) metrics: Arc<NodeMetrics>,
-    /// The start by the monotonic clock.
+    /// When the collector was attached to the node. It stands for the node's start, on the monotonic clock.
     pub(super) attached: Instant,
 }
 
@@ -75,7 +75,7 @@ impl NodeCollector {
             let value = (state == present).into();
             scrape.gauge("causeway_service_state", "1 for the state that the node is in.", &labels, value);
         }
-        // The group's incarnations have no limit.
+        // The gauge shows how near a node is to its limit of incarnations. The group has no limit, so it is left out.
         let of_nodes = view.incarnations().into_iter().filter(|(node, _)| *node != NodeId::GROUP);
         let incarnations = of_nodes.map(|(_, count)| count).max().unwrap_or(0) as f64;
         let ahead = seconds_since(wall_now(), self.metrics.newest_timestamp());

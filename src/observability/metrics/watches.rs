@@ -29,7 +29,7 @@ pub async fn watch(limits: Vec<LimitWatch>, node: NodeHandle) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        // The check for findings reads from the disk, so it may hang before it can log a stall.
+        // This loop logs a stall, because the check for findings reads from the disk and may hang before it can log anything.
         let is_stalled = node.health().disk_stall().is_some();
         if is_stalled && !was_stalled {
             tracing::error!("the disk hangs: writes wait until it answers");

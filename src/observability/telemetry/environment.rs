@@ -158,11 +158,11 @@ impl Variables<'_> {
 
     fn resource(&mut self) -> Vec<(String, String)> {
         let decoded = |text: &str| Some(percent_decode_str(text.trim()).decode_utf8().ok()?.into_owned());
-        let pair = |part: &str| {
-            let (key, value) = part.split_once('=')?;
+        let pair = |item: &str| {
+            let (key, value) = item.split_once('=')?;
             Some((decoded(key).filter(|key| !key.is_empty())?, decoded(value)?))
         };
-        let pairs = |list: &str| list.split(',').filter(|part| !part.trim().is_empty()).map(pair).collect();
+        let pairs = |list: &str| list.split(',').filter(|item| !item.trim().is_empty()).map(pair).collect();
         let pairs: Option<Vec<_>> = self.value("OTEL_RESOURCE_ATTRIBUTES", "KEY=VALUE, with commas between", pairs);
         let name = self.text("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name));
         // If a key occurs twice, the later value counts.

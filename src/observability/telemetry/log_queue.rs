@@ -1,7 +1,8 @@
 //! The queue between the threads that log and standard error. A write to a pipe that nobody reads waits for ever, so only the
-//! thread `log` writes. Lines that find the queue full are counted, and a line with their number takes their place.
+//! thread `log` writes. A full queue drops new lines, and the thread later logs how many were lost.
 //!
-//! `tracing-appender` limits the number of lines but not their bytes, and prints to standard output if its last flush times out.
+//! The crate `tracing-appender` does not fit: it limits the number of lines but not their bytes, and prints to standard output if
+//! its last flush times out.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, Write};
@@ -28,7 +29,7 @@ pub struct LogQueue {
 #[derive(Default)]
 struct UnwrittenLines {
     lines: Vec<Vec<u8>>,
-    /// Also counts the lines that the thread has taken, until it has written all of them.
+    /// The bytes of `lines`, plus those of the batch that the thread `log` is still writing.
     bytes: usize,
 }
 
@@ -58,7 +59,7 @@ impl LogQueue {
             if backtrace.status() == BacktraceStatus::Captured {
                 self.push(backtrace.to_string());
             }
-            // The panic may end the process.
+            // The panic may end the process, so give the thread `log` time to write the message.
             self.wait_for_last_lines();
         }));
     }
@@ -67,7 +68,7 @@ impl LogQueue {
     pub fn push(&self, line: impl Into<Vec<u8>>) {
         let line = line.into();
         let mut unwritten = self.unwritten.lock();
-        // The notice of lost lines must not be lost itself.
+        // The thread `log` may exceed the limit, so that its notice of lost lines is never lost itself.
         if unwritten.bytes + line.len() > MAX_BYTES && thread::current().name() != Some(THREAD) {
             return self.lost.inc();
         }
@@ -109,7 +110,7 @@ impl LogQueue {
     }
 }
 
-/// The subscriber passes each line in one call.
+/// Queues each write as one line. That is correct because the `tracing` subscriber passes a whole line in each call.
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.push(line);

@@ -23,12 +23,12 @@ pub enum LogFormat {
     Short,
     /// For people, with all fields.
     Pretty,
-    /// An object a line.
+    /// One JSON object on each line.
     Json,
 }
 
 /// Returns a subscriber that writes log lines and passes spans to `tracer`. `filter` selects the lines, such as `info`
-/// or `causeway=debug,warn`. Also returns a message for each invalid part of the filter.
+/// or `causeway=debug,warn`. Also returns a message for each invalid directive of the filter.
 pub fn subscriber<W>(
     filter: &str,
     format: LogFormat,
@@ -50,11 +50,12 @@ where
             lines.json().flatten_event(true).map_event_format(|line| TraceIdFormat { line, format }).boxed()
         }
     };
-    // Lines name their span by its ids, at every log level.
+    // Hides this program's spans from the formatter, so that a line shows only the ids of its span, whatever the log level.
     let is_no_own_span = filter_fn(|metadata| !is_own_span(metadata));
-    // Without a hint from both filters, each debug line of each library would ask them.
+    // `tracing` skips disabled levels cheaply only if both filters give a level hint. Otherwise each debug line of each library
+    // would run the filters.
     let lines = lines.with_filter(filter.and(is_no_own_span.with_max_level_hint(LevelFilter::TRACE)));
-    // Log lines are not added to spans: they may name keys, and traces have other readers than the store.
+    // Log lines are not added to spans: they may name keys, and people who read traces may have no access to the store.
     let spans = tracer.map(|tracer| {
         let layer = tracing_opentelemetry::layer().with_location(false).with_threads(false).with_target(false);
         let layer = layer.with_tracked_inactivity(false).with_tracer(tracer);
@@ -68,22 +69,23 @@ fn is_own_span(metadata: &Metadata<'_>) -> bool {
     metadata.is_span() && metadata.target().starts_with("causeway")
 }
 
-/// Parses a filter and describes its invalid parts. If there are any, `info` applies where no other part does.
+/// Parses a filter, and returns a warning for each invalid directive. If there is one, the default level is `info` unless the
+/// filter sets another.
 fn targets(filter: &str) -> (Targets, Vec<String>) {
-    // The library for Raft logs each lost call as an error. The node says what matters in its own words.
+    // `openraft` is off by default, because it logs each lost call as an error. The node logs the important events itself.
     let mut targets = Targets::new().with_target("openraft", LevelFilter::OFF);
     let mut default = None;
     let mut warnings = Vec::new();
-    for part in filter.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        if let Ok(level) = part.parse::<LevelFilter>() {
+    for directive in filter.split(',').map(str::trim).filter(|directive| !directive.is_empty()) {
+        if let Ok(level) = directive.parse::<LevelFilter>() {
             default = Some(level);
             continue;
         }
         // A module without a level stands for all of its lines. It may also be a misspelled level.
-        let (target, level) = part.split_once('=').unwrap_or((part, "trace"));
+        let (target, level) = directive.split_once('=').unwrap_or((directive, "trace"));
         let level = level.trim().parse::<LevelFilter>().ok().filter(|_| !target.contains('['));
-        if level.is_none() || !part.contains('=') && !part.starts_with("causeway") {
-            warnings.push(format!("'{part}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
+        if level.is_none() || !directive.contains('=') && !directive.starts_with("causeway") {
+            warnings.push(format!("'{directive}' is neither off, error, warn, info, debug or trace, nor MODULE=LEVEL"));
         }
         targets.extend(level.into_iter().flat_map(|level| with_aliases(target.trim()).map(move |name| (name, level))));
     }
@@ -116,7 +118,7 @@ where
         });
         let seconds = wall_now().0 / 1_000;
         write!(writer, "{:02}:{:02}:{:02} {level:5} ", seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60)?;
-        // A client's text must not begin a line, or control the terminal.
+        // Escapes control characters, so that text from a client can't forge a log line or control the terminal.
         for letter in text.chars() {
             if letter.is_control() {
                 write!(writer, "{}", letter.escape_default())?
@@ -163,7 +165,7 @@ where
 mod tests {
     use super::*;
 
-    /// Returns the level of this program, that of another module, and the number of invalid parts.
+    /// Returns the level of this program, that of another module, and the number of invalid directives.
     fn levels(filter: &str) -> (Option<Level>, Option<Level>, usize) {
         let (targets, unusable) = targets(filter);
         let levels = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];

@@ -73,7 +73,7 @@ pub enum TelemetryError {
 /// The logs and traces of one node.
 pub struct Telemetry {
     observer: Arc<TelemetryObserver>,
-    /// Spans lost because events came too fast, and because the collector did not accept them.
+    /// Two counts of lost spans: those dropped under overload, and those that the collector did not accept.
     lost: [IntCounter; 2],
     spans: Option<ExportPipeline>,
 }
@@ -111,7 +111,7 @@ impl Telemetry {
         };
         let (subscriber, filter_warnings) = subscriber(filter, format, log, telemetry.tracer());
         subscriber.init();
-        warnings.extend(filter_warnings.iter().map(|part| format!("CAUSEWAY_LOG: {part}")));
+        warnings.extend(filter_warnings.iter().map(|warning| format!("CAUSEWAY_LOG: {warning}")));
         warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(telemetry)
     }
@@ -196,7 +196,7 @@ fn resource(node: NodeId, cluster: &str, traces: &TraceOptions) -> Resource {
         KeyValue::new("service.namespace", cluster.to_owned()),
         KeyValue::new("service.instance.id", node.to_string()),
         KeyValue::new("host.name", host.clone()),
-        // Jaeger assumes that spans with the same `ip` share a clock, and only compares the text.
+        // Jaeger assumes that spans with the same `ip` share a clock. It only compares the text, so the host name can serve as `ip`.
         KeyValue::new("ip", host),
     ];
     let configured = traces.resource.iter().map(|(key, value)| KeyValue::new(key.clone(), value.clone()));

@@ -17,7 +17,8 @@ use super::{DiskOptions, migration, record};
 use crate::oplog::{Appender, OpLog};
 use crate::{CommitBatch, StorageError};
 
-/// If trims are too slow to free value files, a commit reads so many bytes of them for each byte that it appends.
+/// Normally, trims of the log collect the garbage of value files. If they fall behind, each commit helps: it reads this many
+/// bytes of value files for each byte that it appends.
 const GC_READ_PER_BYTE: usize = 2;
 const GC_READ_PER_TRIM_BYTES: usize = 16 << 20;
 
@@ -56,7 +57,7 @@ impl CommitState {
         }
         let wait = engine.directory.waits.begin();
         let durable = appender.append(&batch.ops, checkpoint, batch.skips_sync, || base(keys, before, floor))?;
-        // A commit to caches skips this check, and leaves it to the node's regular check of its directory.
+        // A commit that only writes to caches does not check the lock file. The node's regular check of its directory does that.
         if !batch.skips_sync {
             engine.directory.check_lock()?;
         }
@@ -66,13 +67,14 @@ impl CommitState {
             && engine.files.link(&durable);
         drop(wait);
         let pointers = if may_point { value_files::pointers(batch, &durable) } else { NewPointers::new() };
-        // Readers don't see the changes before the next snapshot is published.
+        // Readers see none of the following changes to the engine before the next snapshot is published.
         if value_file_gc.is_behind() {
             value_file_gc.advance(engine, GC_READ_PER_BYTE * batch.bytes());
         }
         change(keys, batch, checkpoint, pointers)?;
         if checkpoint.suspects.postponed != before.suspects.postponed {
-            // A postponement has ended. Without this flush, a crash would bring it back, and cost the node's later cache writes.
+            // The clean-up of a cache is no longer postponed. Without this flush, the node would find it postponed again after a
+            // crash. It would repeat the clean-up, and so remove the values that it has written to the cache since.
             flush_if_room(engine, checkpoint)?;
         }
         if engine.is_full() {
@@ -84,8 +86,9 @@ impl CommitState {
         appender.publish(durable)
     }
 
-    /// Flushes a checkpoint with newly postponed clean-ups, before the log gets the ops that caused them. A replay can't derive them.
-    /// If the disk has no room for that, the caches are being emptied anyway.
+    /// If the clean-up of one of `caches` is newly postponed, flushes a checkpoint that says so. This must happen before the log
+    /// gets the ops that caused the postponement, because a replay can't derive it from them. Skips the flush if the disk has no
+    /// room: the node is then emptying its caches anyway.
     fn store_postponed(&mut self, caches: CacheDatabases) -> Result<(), StorageError> {
         let stored = self.checkpoint.suspects.postponed;
         self.checkpoint.suspects.postponed = stored.union(caches);
@@ -95,7 +98,7 @@ impl CommitState {
         Ok(())
     }
 
-    /// Does a part of the work that frees value files.
+    /// Runs one round of the garbage collection of value files.
     pub(super) fn free_value_files(&mut self, log: &OpLog, remover: &FileRemover) -> Result<(), StorageError> {
         let engine = self.keys.engine();
         engine.wait_for_room()?;

@@ -14,7 +14,7 @@ const UNFINISHED_JOURNAL: &str = "group.new";
 /// An empty file, which says that the node once had a journal. Release 0.6.0 ignores it.
 const REMOVAL_MARK: &str = "group.removed";
 
-/// The file grows by so many zeros at a time. A sync that changes no length needs no commit of the file system.
+/// The file is extended with this many zeros at a time. Most appends then keep its length, so their sync need not write its metadata.
 const GROWTH_BYTES: u64 = 64 << 10;
 
 pub struct JournalFile {
@@ -73,7 +73,7 @@ impl JournalFile {
         self.directory.check_in_place()?;
         self.directory.allow_journal()?;
         let directory = self.directory.path();
-        // The journal has values, so it is as private as the store.
+        // The journal contains clients' values, so it gets the permissions of the store's directory.
         let store = directory.join(STORE);
         let mode = fs::metadata(&store).at(&store)?.mode();
         let file = files::create_with_mode(directory, UNFINISHED_JOURNAL, &directory.join(JOURNAL), bytes, mode)?;

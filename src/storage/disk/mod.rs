@@ -73,7 +73,7 @@ const LOG: &str = "log";
 pub struct DiskOptions {
     /// Cache for blocks read from disk.
     pub cache_bytes: u64,
-    /// Cache for the pages of large values that are read in parts.
+    /// Cache for the pages of large values that are read in chunks.
     pub page_bytes: u64,
     /// Cache for the siblings of frequently read keys.
     pub hot_bytes: u64,
@@ -81,7 +81,7 @@ pub struct DiskOptions {
     pub collection_bytes: u64,
     /// Buffer for changes that are not in a table yet.
     pub write_buffer_bytes: u64,
-    /// Commits wait while the full buffers that are not flushed yet have so many bytes. One large op can overfill a buffer.
+    /// Commits wait while the full buffers that are not flushed yet have this many bytes. One large op can overfill a buffer.
     pub sealed_bytes: u64,
     /// Buffer for the newest ops, which peers need next.
     pub tail_bytes: usize,
@@ -107,7 +107,8 @@ impl DiskOptions {
         }
     }
 
-    /// Sets the size of a write buffer. Sustained writes take up to five times as much.
+    /// Sets the size of a write buffer. Sustained writes take up to five times as much memory, because four full buffers may wait
+    /// for their flush.
     pub fn with_write_buffer(self, bytes: u64) -> Self {
         Self { write_buffer_bytes: bytes, sealed_bytes: 4 * bytes, ..self }
     }
@@ -225,7 +226,7 @@ impl DiskStorage {
         self.shared.log.start()
     }
 
-    /// The parts of the log that can be dropped, oldest first: all but the one that ops are appended to.
+    /// The sections of the log that can be dropped, oldest first: all but the one that ops are appended to.
     pub fn log_sections(&self) -> Vec<LogSection> {
         self.shared.log.sections()
     }
@@ -236,11 +237,11 @@ impl DiskStorage {
         self.is_cut_off.store(is_cut_off, Relaxed);
     }
 
-    /// Drops the damaged part of the log and everything before it, even if a peer still needs it. Peers can then get
+    /// Drops the damaged section of the log and everything before it, even if a peer still needs it. Peers can then get
     /// these ops only by state transfer, so this method first writes the keys to disk. Call only between commits.
     /// Returns the same version vector as [`trim`](Storage::trim).
     ///
-    /// If ops are still appended to the damaged part, a store may only close it, and drop it in the next call. Peers get the
+    /// If ops are still appended to the damaged section, this call only closes it, and the next call drops it. Peers get the
     /// newest ops meanwhile, which matters if the damage has also hit the keys.
     pub fn drop_damaged_log(&self) -> Result<VersionVector, StorageError> {
         let mut commits = self.lock_commits()?;
@@ -290,7 +291,7 @@ impl DiskStorage {
         Ok(installed)
     }
 
-    /// Checks that no other program has taken away a part of the directory that the next start needs. After an error, all
+    /// Checks that no other program has taken away a file or directory that the next start needs. After an error, all
     /// commits fail. A commit itself checks only the lock file, and that its log file exists.
     pub fn check_in_place(&self) -> Result<(), StorageError> {
         let mut commits = self.lock_commits()?;
@@ -429,14 +430,14 @@ impl Storage for DiskStorage {
     fn begin_state_transfer(&self, peer: PeerState, basis: MergeBase) -> Result<Box<StateBuilder>, StorageError> {
         // Waits for a state that is being installed: the builder must not begin from one that is about to be replaced.
         let commits = self.lock_commits()?;
-        // The builder keeps the present snapshot.
+        // The builder holds the published snapshot for a long time, so publish one that holds no sealed write buffers.
         self.publish_flushed(&commits)?;
         Ok(Box::new(StateBuilder::begin(self.shared.clone(), &self.generations, peer, basis, commits)?))
     }
 
     fn disk_space(&self) -> Result<DiskSpace, StorageError> {
         let _wait = self.waits().begin();
-        // The node calls this regularly, so it also notices if a sync inside the engine hangs.
+        // Blocks while a sync inside the engine hangs. The node calls `disk_space` regularly, so that sync then counts as a stall, too.
         self.shared.published.load().engine().wait_for_list_of_tables();
         directory::space(&self.path).map_err(StorageError::File)
     }

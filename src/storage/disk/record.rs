@@ -111,7 +111,7 @@ pub(super) fn pair(node: NodeId, number: u64) -> [u8; PAIR_BYTES] {
     bytes
 }
 
-/// The records that are listed together. Each section is sorted and flushed apart from the others.
+/// The records that are listed together. Each section is sorted and flushed separately from the others.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Keys,
@@ -152,7 +152,7 @@ pub(super) fn read_sweep_key(key: &[u8]) -> Result<u64, StorageError> {
     id.map(u64::from_be_bytes).ok_or_else(|| StorageError::damaged("a sweep", "its key is not a number"))
 }
 
-/// Returns the part of an [`Element`](RecordKey::Element) key that stands for the client's key.
+/// Returns the prefix of an [`Element`](RecordKey::Element) key that stands for the client's key.
 pub(super) fn element_prefix(key: &[u8]) -> Option<&[u8]> {
     let end = memchr::memchr(END_OF_KEY, key)?;
     let hash_bytes = if end == AFTER_CLIENTS.len() { blake3::OUT_LEN } else { 0 };

@@ -126,7 +126,7 @@ impl DiskSnapshot {
         wanted.map(|range| self.engine().range(&self.version, range)).into_iter().flatten()
     }
 
-    /// The records of a range. Skips parts that are known to hold only tombstones.
+    /// The records of a range. Skips subranges that are known to hold only tombstones.
     fn listed(
         &self,
         wanted: Option<RecordRange>,
@@ -183,7 +183,7 @@ impl Snapshot for DiskSnapshot {
         if siblings.is_loaded() {
             return Ok(siblings);
         }
-        // A walk must not displace the keys that are read often.
+        // Does not cache the key, because a walk must not evict the keys that are read often.
         self.keys.hot.get(key, self.position).map_or_else(|| self.engine().siblings(&self.version, key), Ok)
     }
 
@@ -255,8 +255,8 @@ impl KeyStates for DiskSnapshot {
     fn string_chunk(&self, key: &str, dot: Dot, range: Range<usize>) -> Result<StringChunk, Unreadable> {
         let pointer = self.engine().key_record(&self.version, key)?.pointer(dot);
         let value = PagedValue { key: key.into(), dot, pointer };
-        if let Some(part) = self.keys.pages.read(&self.engine().files, &value, range) {
-            return Ok(part);
+        if let Some(chunk) = self.keys.pages.read(&self.engine().files, &value, range) {
+            return Ok(chunk);
         }
         let whole = StringChunk::whole(self, key, dot)?;
         self.keys.pages.keep(&value, &whole.bytes);

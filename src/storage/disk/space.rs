@@ -25,8 +25,8 @@ impl DiskStorage {
         queued + published.engine().counts.unfinished()
     }
 
-    /// Takes one step of a sweep. Returns `false` if there is none, or the disk has no room for it. Commits wait only for a
-    /// small part of the step. Calls must not overlap.
+    /// Continues the block counts, and runs one round of a sweep if the disk has room for it. Returns `false` if it did neither.
+    /// Commits don't wait while the round searches for records. Calls must not overlap.
     pub fn sweep(&self) -> Result<bool, StorageError> {
         let commits = self.lock_commits()?;
         let keys = commits.keys.clone();
@@ -35,17 +35,17 @@ impl DiskStorage {
         if has_counted {
             self.publish(&commits);
         }
-        let Some(mut step) = SweepRound::begin(engine) else { return Ok(has_counted) };
+        let Some(mut round) = SweepRound::begin(engine) else { return Ok(has_counted) };
         drop(commits);
         engine.wait_for_room()?;
         if !engine.has_room_to_flush() {
             return Ok(has_counted);
         }
-        step.search(engine)?;
+        round.search(engine)?;
         let commits = self.lock_commits()?;
         // A peer's state may have replaced these keys meanwhile.
         if Arc::ptr_eq(&keys, &commits.keys) {
-            step.finish(engine)?;
+            round.finish(engine)?;
             if engine.is_full() {
                 engine.seal_if_room(&commits.checkpoint);
             }

@@ -120,7 +120,7 @@ impl LogIndex {
         });
     }
 
-    /// The part of a range that is in the log.
+    /// Clips a range to the ops that the log has.
     pub(super) fn clip(&self, range: &OpRange) -> Option<OpRange> {
         let of_origin = self.origins.get(&range.origin)?;
         let first = of_origin.anchors.first()?.counter.max(range.first);

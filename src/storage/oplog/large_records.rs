@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 /// A longer record is shared.
 pub(super) const LARGE_RECORD_BYTES: usize = 1 << 20;
 
-/// By their offsets. Each stays for as long as a reader has a part of it.
+/// The records by their offsets. Each stays in memory for as long as a reader holds a slice of it.
 #[derive(Debug, Default)]
 pub(super) struct LargeRecords(Mutex<BTreeMap<u64, Weak<Vec<u8>>>>);
 
@@ -47,10 +47,10 @@ mod tests {
     #[test]
     fn record_is_shared_until_its_last_reader_ends() -> io::Result<()> {
         let records = LargeRecords::default();
-        let part = records.get_or_read(7, || Ok(vec![1, 2]))?.slice(..1);
-        assert_eq!(records.get_or_read(7, || Ok(vec![3]))?.as_ptr(), part.as_ptr());
+        let slice = records.get_or_read(7, || Ok(vec![1, 2]))?.slice(..1);
+        assert_eq!(records.get_or_read(7, || Ok(vec![3]))?.as_ptr(), slice.as_ptr());
         assert_eq!(records.get(8), None);
-        drop(part);
+        drop(slice);
         assert_eq!(records.get(7), None);
         Ok(())
     }

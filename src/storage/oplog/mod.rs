@@ -10,7 +10,7 @@
 //! that a sync rarely has to store a new file length. A full segment gets a *summary* beside it, so that a start reads
 //! only the last segment.
 //!
-//! A power cut can leave any parts of what was not synced: of one commit, or of all that have skipped their [sync](syncs). Each commit
+//! A power cut can leave any pieces of what was not synced: of one commit, or of all that have skipped their [sync](syncs). Each commit
 //! names the offset up to which the segment was synced when it began. So if a later commit names an offset behind a broken
 //! record, that record was once on the disk: the log is damaged, and opening fails. Otherwise no commit from there on was
 //! acknowledged as durable, and opening removes them. (Damage to the commits of the very last sync looks the same.)
@@ -145,7 +145,7 @@ impl OpLog {
     pub(super) fn replay(&self, after: u64, to: &mut impl Replay) -> Result<(), StorageError> {
         let committed = self.committed.read();
         let from = committed.segments.range(..=after + 1).next_back().map_or(0, |(first, _)| *first);
-        for CommittedSegment { segment, end, .. } in committed.segments.range(from..).map(|(_, part)| part) {
+        for CommittedSegment { segment, end, .. } in committed.segments.range(from..).map(|(_, file)| file) {
             let mut walk = segment.walk(segment.start, *end);
             loop {
                 let offset = walk.offset();
@@ -171,11 +171,11 @@ impl OpLog {
         let committed = self.committed.read();
         let mut position = committed.next - 1;
         let mut bytes = 0;
-        for (first, part) in committed.segments.iter().rev() {
-            (position, bytes) = (first - 1, bytes + part.end);
-            let began = match &part.segment.base {
+        for (first, file) in committed.segments.iter().rev() {
+            (position, bytes) = (first - 1, bytes + file.end);
+            let began = match &file.segment.base {
                 Some(base) => Some(base.hlc),
-                None => first_reading(part)?,
+                None => first_reading(file)?,
             };
             // The clock readings of commits never decrease.
             if bytes >= max_bytes || began.is_some_and(|began| began <= recent) {
@@ -202,13 +202,13 @@ impl OpLog {
     /// The base of the last segment.
     pub(super) fn last_base(&self) -> Base {
         let committed = self.committed.read();
-        committed.segments.values().next_back().and_then(|part| part.segment.base.clone()).unwrap_or_default()
+        committed.segments.values().next_back().and_then(|file| file.segment.base.clone()).unwrap_or_default()
     }
 
     /// The version vector of all ops before the log's first.
     pub(super) fn first_vector(&self) -> VersionVector {
         let committed = self.committed.read();
-        let first = committed.segments.values().next().and_then(|part| part.segment.base.as_ref());
+        let first = committed.segments.values().next().and_then(|file| file.segment.base.as_ref());
         first.map_or_else(VersionVector::new, |base| base.vector.clone())
     }
 
@@ -230,8 +230,8 @@ impl OpLog {
 }
 
 /// The clock reading of a segment's first commit.
-fn first_reading(part: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
-    let mut walk = part.segment.walk(part.segment.start, part.end);
+fn first_reading(file: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
+    let mut walk = file.segment.walk(file.segment.start, file.end);
     loop {
         match walk.advance()? {
             RecordOutcome::Record(_, LogRecord::Commit(commit)) => return Ok(Some(commit.hlc)),
@@ -244,9 +244,9 @@ fn first_reading(part: &CommittedSegment) -> Result<Option<Hlc>, StorageError> {
 impl Committed {
     /// The position after which there is no gap.
     fn start(&self) -> u64 {
-        let leaped = |part: &&CommittedSegment| part.segment.base.as_ref().is_some_and(|base| base.leaped);
+        let leaped = |file: &&CommittedSegment| file.segment.base.as_ref().is_some_and(|base| base.leaped);
         let leap = self.segments.values().rev().find(leaped);
-        leap.or(self.segments.values().next()).map_or(0, |part| part.segment.first - 1)
+        leap.or(self.segments.values().next()).map_or(0, |file| file.segment.first - 1)
     }
 }
 
@@ -292,15 +292,15 @@ impl Appender {
         let synced = self.syncs.unsynced_from().unwrap_or(start);
         record::write_commit(&mut buffer, salt, &CommitRecord { start, synced, position, hlc, totals });
         let mut rest = &buffer[..];
-        let mut parts = Vec::with_capacity(2 * ops.len() + 1);
+        let mut slices = Vec::with_capacity(2 * ops.len() + 1);
         for (op, head) in ops.iter().zip(&heads) {
             let (head, after) = rest.split_at((head.end - head.start) as usize);
-            parts.extend([head, &op.bytes].map(IoSlice::new));
+            slices.extend([head, &op.bytes].map(IoSlice::new));
             rest = after;
         }
-        parts.push(IoSlice::new(rest));
+        slices.push(IoSlice::new(rest));
         (self.end, self.next) = (self.end + rest.len() as u64, position + 1);
-        files::write_all_at(&self.segment.file, &mut parts, start).at(&self.segment.path)?;
+        files::write_all_at(&self.segment.file, &mut slices, start).at(&self.segment.path)?;
         self.syncs.note_commit(&self.segment, start, self.end);
         if !skips_sync {
             self.preallocate(start).at(&self.segment.path)?;

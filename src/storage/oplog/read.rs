@@ -75,7 +75,7 @@ impl OpLog {
             match scan.advance()? {
                 ScanOutcome::Op { position: found, .. } if found <= position => {}
                 ScanOutcome::Op { position, dot, bytes, sums } => {
-                    // The ops in between may have been trimmed meanwhile.
+                    // The batch ends at a gap in the positions, which a trim during this scan can leave.
                     let goes_on = batch.items.last().is_none_or(|last| last.position + 1 == position);
                     if !goes_on || !batch.add(bytes.0.len(), stored(position, dot, bytes, sums)) {
                         return Ok(batch.items);
@@ -121,7 +121,7 @@ impl OpLog {
         }
     }
 
-    /// Reads the wanted ops from the segments. Skips parts of the log that have none.
+    /// Reads the wanted ops from the segments. Skips regions of the log that have none.
     fn scan(&self, wanted: Vec<OpRange>, batch: &mut OpBatch) -> Result<(), StorageError> {
         let mut wanted: BTreeMap<Origin, OpRange> = wanted.into_iter().map(|range| (range.origin, range)).collect();
         let Some(walk) = self.walk_to_first(&mut wanted, batch) else { return Ok(()) };
@@ -152,7 +152,8 @@ impl OpLog {
         Ok(())
     }
 
-    /// A wanted op was not found. If the log was trimmed meanwhile, this batch or the next gets the ops that are left.
+    /// Handles a scan that did not find the op `missing`. That is an error, unless the log was trimmed meanwhile. After a trim,
+    /// this batch or the next gets the ops that are left.
     fn scan_again(
         &self,
         wanted: BTreeMap<Origin, OpRange>,
@@ -183,14 +184,14 @@ impl OpLog {
         wanted.values().filter_map(place).min().map(|place| committed.walk(place))
     }
 
-    /// The committed part of the first segment from a position on.
+    /// Returns the first segment that begins at the bound `from` or later, up to its last commit.
     fn segment(&self, from: Bound<u64>) -> Option<CommittedSegment> {
-        self.committed.read().segments.range((from, Bound::Unbounded)).next().map(|(_, part)| part.clone())
+        self.committed.read().segments.range((from, Bound::Unbounded)).next().map(|(_, file)| file.clone())
     }
 }
 
 impl Committed {
-    /// The parts of these ranges that are in the log.
+    /// Clips the wanted ranges to the ops that the log has.
     fn left(&self, wanted: &BTreeMap<Origin, OpRange>) -> BTreeMap<Origin, OpRange> {
         wanted.iter().filter_map(|(origin, range)| Some((*origin, self.index.clip(range)?))).collect()
     }
@@ -202,8 +203,8 @@ impl Committed {
     }
 
     fn walk(&self, place: LogPlace) -> RecordWalk {
-        let part = self.segments.get(&place.segment).expect("the index knows segments of the log only");
-        part.segment.walk(place.offset, part.end)
+        let file = self.segments.get(&place.segment).expect("the index knows segments of the log only");
+        file.segment.walk(place.offset, file.end)
     }
 
     /// How to count the bytes before an op, which is in the log or will be the next of its origin.
@@ -217,7 +218,8 @@ impl Committed {
     }
 }
 
-/// The bytes of an origin before an anchor, and the walk from there to an op, if one is needed.
+/// A way to count the bytes of an origin's ops before the op `to`. `before` has the bytes up to an anchor of the index, and
+/// `walk` leads from that anchor to the op. Without a walk, `before` is already the result.
 struct PathToOp {
     to: Dot,
     before: u64,

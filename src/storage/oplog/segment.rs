@@ -171,7 +171,7 @@ pub(super) struct RecordWalk {
     /// Where the buffer begins in the file, and where the next record begins in the buffer.
     start: u64,
     at: usize,
-    /// The record of the last step, if it is too large for the buffer.
+    /// The record that `advance` returned last, if it is too large for the buffer.
     large_record: Bytes,
     read_bytes: usize,
 }
@@ -190,7 +190,7 @@ impl RecordWalk {
         self.start + self.at as u64
     }
 
-    /// Whether the next step reads from the file: a good time to continue elsewhere.
+    /// Whether the next `advance` reads from the file: a good time to continue elsewhere.
     pub(super) fn is_drained(&self) -> bool {
         self.at == self.buffer.len()
     }
@@ -207,7 +207,7 @@ impl RecordWalk {
         let header = self.buffer[self.at..].first_chunk().expect("it was filled up to that");
         let length = record::length(header);
         if length > LARGE_RECORD_BYTES {
-            return self.large_step(offset, offset + length as u64);
+            return self.read_large_record(offset, offset + length as u64);
         }
         if !self.fill(length)? {
             return Ok(RecordOutcome::Broken);
@@ -222,7 +222,7 @@ impl RecordWalk {
         })
     }
 
-    fn large_step(&mut self, offset: u64, end: u64) -> io::Result<RecordOutcome<'_>> {
+    fn read_large_record(&mut self, offset: u64, end: u64) -> io::Result<RecordOutcome<'_>> {
         if end > self.end {
             return Ok(RecordOutcome::Broken);
         }

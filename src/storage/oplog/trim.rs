@@ -18,7 +18,7 @@ impl OpLog {
 
     /// Returns the bytes of the commits in the segment that is appended to.
     pub(crate) fn open_bytes(&self) -> u64 {
-        self.committed.read().segments.values().next_back().map_or(0, |part| part.end - part.segment.start)
+        self.committed.read().segments.values().next_back().map_or(0, |file| file.end - file.segment.start)
     }
 
     /// Drops the sections that end at or before `through`. After an error, some of them may be gone. Call only between
@@ -48,13 +48,13 @@ impl Committed {
         let mut bytes = 0;
         let mut segments = Vec::new();
         let next = self.segments.values().skip(1);
-        for (part, next) in self.segments.values().zip(next) {
-            bytes += part.end;
-            segments.push(part.segment.clone());
+        for (file, next) in self.segments.values().zip(next) {
+            bytes += file.end;
+            segments.push(file.segment.clone());
             if let Some(base) = &next.segment.base {
                 let ended = base.hlc;
                 let vector = base.vector.clone();
-                let section = LogSection { last: part.last, bytes, ended, vector };
+                let section = LogSection { last: file.last, bytes, ended, vector };
                 sections.push((section, std::mem::take(&mut segments)));
                 bytes = 0;
             }

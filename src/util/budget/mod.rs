@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub use self::account::{Account, Claim, ORDINARY_BYTES, WRITE_FACTOR};
 use self::waitlist::Waitlist;
 
-/// A limit of bytes, as one *user* sees it. A user is a part of the node, such as the HTTP port or the Redis port.
+/// A limit of bytes, as one *user* sees it. A user is a component of the node, such as the HTTP port or the Redis port.
 #[derive(Debug)]
 pub struct Budget {
     account: Arc<Account>,

@@ -23,13 +23,13 @@ use super::keys::{KeyId, SigningKey};
 pub struct Digest(pub(super) [u8; 32]);
 
 pub fn digest(body: &[u8]) -> Digest {
-    digest_of_parts(&[body])
+    digest_of_pieces(&[body])
 }
 
-pub fn digest_of_parts(body: &[impl AsRef<[u8]>]) -> Digest {
+pub fn digest_of_pieces(body: &[impl AsRef<[u8]>]) -> Digest {
     let mut hasher = blake3::Hasher::new();
-    for part in body {
-        hasher.update(part.as_ref());
+    for piece in body {
+        hasher.update(piece.as_ref());
     }
     Digest(hasher.finalize().into())
 }
@@ -59,7 +59,7 @@ impl FromStr for Challenge {
     }
 }
 
-/// Stands in the place of the challenge in a hello, which asks for it.
+/// Takes the place of the challenge in a hello request, whose sender does not know the challenge yet.
 const UNKNOWN: &str = "-";
 const VERSION: &str = "v1";
 const UNSIGNED: &str = "none";
@@ -75,7 +75,7 @@ pub(super) enum PeerHeader<'a> {
     Malformed,
 }
 
-/// The parts of a signed header. None of them can be trusted before the MAC is checked.
+/// The fields of a signed header. None of them can be trusted before the MAC is checked.
 #[derive(Debug)]
 pub(super) struct SignedHeader<'a> {
     /// The header without its MAC.
@@ -111,8 +111,8 @@ pub fn claimed_sender(header: &str) -> Option<u32> {
 impl<'a> SignedHeader<'a> {
     fn parse(header: &'a str) -> Option<Self> {
         let (signed, mac) = header.rsplit_once(' ')?;
-        let parts: Vec<&str> = signed.splitn(8, ' ').collect();
-        let [VERSION, from, key, challenge, series, number, body] = parts[..] else { return None };
+        let fields: Vec<&str> = signed.splitn(8, ' ').collect();
+        let [VERSION, from, key, challenge, series, number, body] = fields[..] else { return None };
         let challenge = match challenge {
             UNKNOWN => None,
             known => Some(known.parse().ok()?),
@@ -135,7 +135,7 @@ impl<'a> SignedHeader<'a> {
     }
 }
 
-/// The parts of a request that its signature covers.
+/// The fields of a request that its signature covers.
 pub(super) struct RequestClaims<'a> {
     pub(super) method: &'a str,
     pub(super) path: &'a str,
@@ -195,19 +195,19 @@ fn request_message(method: &str, path: &str, signed: &str) -> Vec<u8> {
     message(&[method.as_bytes(), path.as_bytes(), signed.as_bytes()])
 }
 
-/// Puts the length before each part, so that two different lists of parts never have the same bytes.
-fn message(parts: &[&[u8]]) -> Vec<u8> {
-    let mut message = Vec::with_capacity(parts.iter().map(|part| 8 + part.len()).sum());
-    for part in parts {
-        message.extend_from_slice(&(part.len() as u64).to_be_bytes());
-        message.extend_from_slice(part);
+/// Joins the fields that a MAC covers. Each field has a length prefix, so two different lists never give the same bytes.
+fn message(fields: &[&[u8]]) -> Vec<u8> {
+    let mut message = Vec::with_capacity(fields.iter().map(|field| 8 + field.len()).sum());
+    for field in fields {
+        message.extend_from_slice(&(field.len() as u64).to_be_bytes());
+        message.extend_from_slice(field);
     }
     message
 }
 
 fn decode<const BYTES: usize>(text: &str) -> Option<[u8; BYTES]> {
     let mut bytes = [0; BYTES];
-    // The text must have exactly this many bytes. The decoder accepts only one spelling of them.
+    // The text must decode to exactly `BYTES` bytes. The decoder accepts only their canonical Base64 encoding.
     let written = URL_SAFE_NO_PAD.decode_slice(text, &mut bytes).ok()?;
     (written == BYTES).then_some(bytes)
 }

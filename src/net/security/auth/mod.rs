@@ -28,7 +28,7 @@ mod tests;
 mod tokens;
 mod verifier;
 
-pub use header::{Challenge, Digest, claimed_sender, digest, digest_of_parts};
+pub use header::{Challenge, Digest, claimed_sender, digest, digest_of_pieces};
 pub use keys::{KeyId, Keyring, SharedKeyring};
 pub use secrets::{InvalidSecrets, Secrets};
 pub use signer::{RequestSigner, SignedCall, UnverifiedAnswer};

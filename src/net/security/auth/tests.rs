@@ -140,8 +140,8 @@ fn nothing_shows_a_secret() {
     let call = call(&caller, &keys.current(), &gate, b"");
     let pass = gate.admit("POST", PUSH, Some(call.header())).unwrap();
     let shown = format!("{secrets:?} {keys:?} {gate:?} {caller:?} {call:?} {pass:?}");
-    for part in ["correct", "horse", "another", "just"] {
-        assert!(!shown.contains(part), "{shown}");
+    for word in ["correct", "horse", "another", "just"] {
+        assert!(!shown.contains(word), "{shown}");
     }
     assert!(shown.starts_with("Secrets(2 of them) Keyring {"), "{shown}");
 }
@@ -197,15 +197,15 @@ proptest! {
 
     /// A request is refused if any signed bit was changed.
     #[test]
-    fn altered_request_is_refused(part in 0..3_usize, at in any::<prop::sample::Index>(), bit in 0..8_u8) {
+    fn altered_request_is_refused(field in 0..3_usize, at in any::<prop::sample::Index>(), bit in 0..8_u8) {
         let keys = keyring(&[SECRET], "c");
         let gate = gate(&[SECRET]);
         let caller = RequestSigner::new(2, 1);
         let call = call(&caller, &keys, &gate, b"body");
-        let mut parts = [b"POST".to_vec(), PUSH.as_bytes().to_vec(), call.header().as_bytes().to_vec()];
-        let index = at.index(parts[part].len());
-        parts[part][index] ^= 1 << bit;
-        let [method, path, header] = parts.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        let mut fields = [b"POST".to_vec(), PUSH.as_bytes().to_vec(), call.header().as_bytes().to_vec()];
+        let index = at.index(fields[field].len());
+        fields[field][index] ^= 1 << bit;
+        let [method, path, header] = fields.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         prop_assert!(gate.admit(&method, &path, Some(&header)).is_err(), "{} {} {}", method, path, header);
         prop_assert!(gate.admit("POST", PUSH, Some(call.header())).is_ok(), "and does not keep the true one out");
     }

@@ -192,8 +192,8 @@ pub fn ends_with_hash(text: &str) -> bool {
 }
 
 fn line(text: &str) -> Result<Grant, &'static str> {
-    let parts: Vec<&str> = text.split_whitespace().collect();
-    let [name, scopes, prefixes, hash] = parts[..] else {
+    let fields: Vec<&str> = text.split_whitespace().collect();
+    let [name, scopes, prefixes, hash] = fields[..] else {
         return Err("more or fewer fields than NAME SCOPES PREFIXES HASH");
     };
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);

@@ -60,8 +60,8 @@ fn pem(path: &Path) -> Result<Vec<u8>, SecretsError> {
     Ok(clean_pem(&bytes(path, MAX_PEM_BYTES)?).into_bytes())
 }
 
-/// Returns PEM without indentation and quotes, and with line breaks where a JSON string has `\n`: no section contains
-/// any of these characters. The text around the sections may be in any encoding.
+/// Repairs PEM that was copied from JSON or YAML: strips indentation, quotes and commas, and turns each literal `\n` into a line
+/// break. No valid PEM section contains those characters. The text around the sections may be in any encoding.
 pub fn clean_pem(bytes: &[u8]) -> String {
     let text = text::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
     let text = text.replace("\\r", "").replace("\\n", "\n");

@@ -11,7 +11,7 @@
 //! Promises: readers find what the engine holds at their read version, by the same rules as for [hot keys](super::hot_keys);
 //! memory is bounded. Sweeps don't correct the cache, so it must not be used for a key that has masks, or during a migration.
 //!
-//! To make room, a hand goes from shard to shard, and drops the stretches that were not used since its last visit.
+//! Eviction uses the CLOCK algorithm: a *hand* goes from shard to shard, and drops the stretches that were not used since its last visit.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -25,9 +25,10 @@ use super::stretch::{Addresses, ElementStretch};
 use crate::disk::elements::layout::ElementPrefix;
 use crate::disk::engine::SeqNo;
 
-/// The cache has a shard for each so many bytes, so that a visit of the hand is short. But one key may take all of the cache.
+/// The cache's capacity divided by this size gives the number of shards, so that evicting from one shard is quick. It is no limit
+/// for a shard: one key may fill the whole cache.
 const SHARD_BYTES: usize = 128 << 10;
-/// Bounds the time to add a stretch to those of a key.
+/// The most stretches of one key. They lie in a sorted vector, so this limit bounds the time of an insert.
 const MAX_STRETCHES: usize = 4_096;
 /// The memory that a stretch takes in the tables of a shard, besides its key.
 const ENTRY_BYTES: usize = 256;
@@ -114,7 +115,8 @@ impl ElementCache {
         if *start < range.end && range.start < *end { cached.read_at(version) } else { None }
     }
 
-    /// Adds a stretch that was read at `version`, unless a later write has changed the shard, or another walk was quicker.
+    /// Adds a stretch that was read at `version`, unless a later write has changed the shard, or another walk has already cached
+    /// an overlapping stretch.
     pub(crate) fn keep(&self, prefix: &ElementPrefix, stretch: ElementStretch, version: SeqNo) {
         let mut shard = self.shard(prefix).lock();
         if shard.changed > version || stretch.addresses.is_empty() {
@@ -158,14 +160,15 @@ impl ElementCache {
         self.bytes.fetch_sub(dropped.weight(prefix), Relaxed);
     }
 
-    /// Begins a write to a key that readers will see from `version` on. Returns whether it must [`put`](Self::put) its records.
+    /// Begins a write to a key that readers will see from `version` on. Returns whether the key has cached stretches. If so, the
+    /// caller must [`put`](Self::put) each record that it writes.
     pub(crate) fn begin_write(&self, prefix: &ElementPrefix, version: SeqNo) -> bool {
         let mut shard = self.shard(prefix).lock();
         shard.changed = version;
         shard.keys.contains_key(prefix)
     }
 
-    /// Like [`begin_write`](Self::begin_write), for a write that does not name its records.
+    /// Like [`begin_write`](Self::begin_write), but drops all stretches of the key, so that the caller need not correct them.
     pub(crate) fn forget(&self, prefix: &ElementPrefix, version: SeqNo) {
         self.begin_write(prefix, version);
         let dropped = self.shard(prefix).lock().keys.remove(prefix);
@@ -200,7 +203,7 @@ impl ElementCache {
     }
 
     fn make_room(&self) {
-        // Two rounds leave only what was used meanwhile.
+        // The hand goes around at most twice: the first pass clears `is_used`, and the second drops each stretch that was not used since.
         for _ in (0..2 * self.shards.len()).take_while(|_| self.bytes.load(Relaxed) > self.max_bytes) {
             let keys = &mut self.shards[self.hand.fetch_add(1, Relaxed) % self.shards.len()].lock().keys;
             keys.retain(|prefix, all| {

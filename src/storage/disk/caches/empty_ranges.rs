@@ -17,24 +17,26 @@ use causeway_protocol::causality::WallMs;
 pub(crate) use hidden::ShownListing;
 use parking_lot::Mutex;
 
-/// A range is recorded if finding the next key after it took longer: the time for about a hundred tombstones.
+/// A listing records a range if crossing it took at least this long: the time to read about a hundred tombstones.
 const MIN_SCAN: Duration = Duration::from_micros(100);
 
-/// A range that took so long counts like that of a bulk removal, with a record for each microsecond.
+/// If crossing a range took at least this long, the range counts as if a bulk removal had taken one record for each microsecond.
 const LONG_SCAN: Duration = Duration::from_millis(50);
 
-/// When there are more ranges, the half that saves least is dropped: by removed records, then by age.
+/// The default limit of ranges. At the limit, the less useful half is dropped: the ranges with the fewest removed records, then the oldest.
 const MAX_RANGES: usize = 1_024;
 
-/// Skipping a range takes about as long as reading so many records. A range with more stays whole when writes cut it.
+/// The number of records that take about as long to read as a range takes to skip. A smaller bulk removal records no range. A
+/// piece of a cut range with at least this many removed records keeps both its sides at the next cut.
 const MIN_REMOVED: u64 = 64;
 
-/// So long after a bulk removal, compaction has usually dropped its records. The many small pieces of its ranges then only slow
-/// listings down, and are forgotten.
+/// The time after a bulk removal by which compaction has usually dropped its records. The pieces of its ranges with fewer than
+/// `SMALL_PIECE_RECORDS` removed records then only slow listings down, and are forgotten.
 const PIECES_KEPT: Duration = Duration::from_secs(300);
 const SMALL_PIECE_RECORDS: u64 = 65_536;
 
-/// A listing records ranges only until it has found so many keys at once, which spares a long one the readings of the clock.
+/// A listing stops recording ranges after it has found this many keys without a delay or a skip. So a long listing does not read
+/// the clock for every key.
 const RECORDING_KEYS: usize = 128;
 
 type Keys = Range<Vec<u8>>;
@@ -69,12 +71,12 @@ struct EmptyRange {
     keeps: KeptSide,
     /// About how many records bulk removals took from it.
     removed: u64,
-    /// If it has one, the range is empty only for the readers of this life.
+    /// Set for a run of hidden elements. The range is then empty only for readers that see this life of the collection.
     life: Option<WallMs>,
 }
 
-/// What remains of a range after a write into it. The first write leaves both parts, because either may have the tombstones.
-/// Each of these then keeps only its outer part, so that many writes don't leave many ranges.
+/// Which sides of a range remain after a write into it. The first write leaves both sides, because either may have the
+/// tombstones. Each of the two pieces then keeps only its outer side, so that many writes don't leave many ranges.
 #[derive(Clone, Copy, PartialEq)]
 enum KeptSide {
     Lower,
@@ -84,7 +86,7 @@ enum KeptSide {
 
 struct RecordingListing {
     keys: Keys,
-    /// From the first to the last of these keys that were written since the listing began.
+    /// The smallest range that covers all writes into `keys` since the listing began.
     written: Option<Keys>,
 }
 
@@ -97,7 +99,7 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 }
 
 impl RangeState {
-    /// Records a range, merged with those that it overlaps or adjoins. It replaces those of another life.
+    /// Records a range, and merges it with the ranges that it overlaps or adjoins. A neighbour of another life is dropped instead.
     fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64, life: Option<WallMs>) {
         if start >= end {
             return;
@@ -108,7 +110,7 @@ impl RangeState {
             if other.life != life {
                 self.ranges.remove(&before.clone());
             } else if other.end >= end {
-                // With a later position, older snapshots could not use it.
+                // A known range covers the new one. A merge could raise its `since`, and older snapshots could no longer use it.
                 return;
             } else {
                 start.clone_from(before);
@@ -122,7 +124,7 @@ impl RangeState {
                 removed += other.removed;
             }
         }
-        // No compaction drops hidden records.
+        // A run of hidden records does not start the timer, because no compaction drops those records.
         if removed > 0 && life.is_none() {
             self.forgets_pieces_at.get_or_insert_with(|| Instant::now() + PIECES_KEPT);
         }
@@ -166,36 +168,37 @@ impl RangeState {
         self.ranges.insert(start, range);
     }
 
-    /// Takes the first part off `rest` that the snapshot at `position` may have keys in. Also returns whether it skipped a range.
-    fn next_part(&self, rest: &mut Keys, is_reverse: bool, position: u64, life: Option<WallMs>) -> (Keys, bool) {
-        let mut part = rest.clone();
+    /// Removes and returns the first subrange of `rest` in which the snapshot at `position` may have keys. Also returns whether
+    /// an empty range was skipped before that subrange.
+    fn next_subrange(&self, rest: &mut Keys, is_reverse: bool, position: u64, life: Option<WallMs>) -> (Keys, bool) {
+        let mut subrange = rest.clone();
         let is_valid = |(_, range): &(&Vec<u8>, &EmptyRange)| range.since <= position && range.life == life;
         if is_reverse {
             let before = self.ranges.range::<Vec<u8>, _>(..&rest.end).rev();
             for (start, range) in before.take_while(|(_, range)| range.end > rest.start).filter(is_valid) {
-                if range.end < part.end {
-                    part.start.clone_from(&range.end);
+                if range.end < subrange.end {
+                    subrange.start.clone_from(&range.end);
                     break;
                 }
-                part.end.clone_from(start);
+                subrange.end.clone_from(start);
             }
-            let has_skipped = part.end != rest.end;
-            rest.end.clone_from(&part.start);
-            return (part, has_skipped);
+            let has_skipped = subrange.end != rest.end;
+            rest.end.clone_from(&subrange.start);
+            return (subrange, has_skipped);
         }
         let around = self.ranges.range::<Vec<u8>, _>(..&rest.start).next_back().filter(|(_, it)| it.end > rest.start);
         for (start, range) in
             around.into_iter().chain(self.ranges.range::<Vec<u8>, _>(&rest.start..&rest.end)).filter(is_valid)
         {
-            if *start > part.start {
-                part.end.clone_from(start);
+            if *start > subrange.start {
+                subrange.end.clone_from(start);
                 break;
             }
-            part.start.clone_from(&range.end);
+            subrange.start.clone_from(&range.end);
         }
-        let has_skipped = part.start != rest.start;
-        rest.start.clone_from(&part.end);
-        (part, has_skipped)
+        let has_skipped = subrange.start != rest.start;
+        rest.start.clone_from(&subrange.end);
+        (subrange, has_skipped)
     }
 }
 
@@ -204,7 +207,7 @@ impl EmptyRanges {
         Self(RangeState { max_ranges, ..RangeState::default() }.into())
     }
 
-    /// Notes that the commit at `position` empties a range of so many records. Call before [`written`](Self::written).
+    /// Notes that the commit at `position` empties the range `keys`, which had `records` records. Call before [`written`](Self::written).
     pub(crate) fn removed(&self, position: u64, keys: Keys, records: u64) {
         if records >= MIN_REMOVED {
             self.0.lock().record(keys, position, records, None);
@@ -216,8 +219,8 @@ impl EmptyRanges {
         self.written_by(position, &[], keys, |key| key);
     }
 
-    /// Like [`written`](Self::written), for changes whose keys would take much memory together. These have a common prefix,
-    /// and so does the start of each range that has one of them.
+    /// Like [`written`](Self::written), but builds each key only when it is needed, because all keys together would take much
+    /// memory. Each key must begin with `prefix`, and so must the start of each range that contains one of the keys.
     pub(crate) fn written_by<C, K: AsRef<[u8]>>(
         &self,
         position: u64,
@@ -235,22 +238,22 @@ impl EmptyRanges {
         if state.forgets_pieces_at.is_none() {
             return changes.for_each(|change| state.write(key_of(change).as_ref()));
         }
-        // A cut gives each part half of the removed records. That is far off if the keys come in order.
+        // Shuffles the keys, because a cut assumes that each side has half of the removed records. For sorted keys, that is far off.
         let mut changes = Vec::from_iter(changes);
         fastrand::Rng::with_seed(position).shuffle(&mut changes);
         changes.into_iter().for_each(|change| state.write(key_of(change).as_ref()));
     }
 }
 
-/// The records of a range of keys in one snapshot. `R` reads a part of the range, in the listing's direction.
+/// The records of a range of keys in one snapshot. `R` reads a subrange, in the listing's direction.
 pub(crate) struct Listing<R, I> {
     ranges: Arc<EmptyRanges>,
     read: R,
     is_reverse: bool,
     position: u64,
     life: Option<WallMs>,
-    part: Option<I>,
-    /// The keys after those of `part`.
+    subrange: Option<I>,
+    /// The keys after those of `subrange`.
     rest: Keys,
     /// `None` if the listing records no more ranges, or if its snapshot was outdated when it began.
     recording: Option<Recording>,
@@ -277,7 +280,7 @@ impl<R, I> Listing<R, I> {
             Recording { id, ahead: keys.clone(), found: 0, min_scan: MIN_SCAN }
         });
         drop(state);
-        Self { ranges, read, is_reverse, position, life: None, part: None, rest: keys, recording }
+        Self { ranges, read, is_reverse, position, life: None, subrange: None, rest: keys, recording }
     }
 
     /// Returns the keys between the last one that was found and the next, or the end of the listing.
@@ -330,14 +333,14 @@ impl<R: FnMut(Range<&[u8]>) -> I, I: Iterator> Listing<R, I> {
     fn advance(&mut self) -> (Option<I::Item>, u64) {
         let mut skips = 0;
         loop {
-            let next = self.part.as_mut().and_then(Iterator::next);
+            let next = self.subrange.as_mut().and_then(Iterator::next);
             if next.is_some() || self.rest.is_empty() {
                 return (next, skips);
             }
-            let (part, skipped) =
-                self.ranges.0.lock().next_part(&mut self.rest, self.is_reverse, self.position, self.life);
+            let (subrange, skipped) =
+                self.ranges.0.lock().next_subrange(&mut self.rest, self.is_reverse, self.position, self.life);
             skips += u64::from(skipped);
-            self.part = (!part.is_empty()).then(|| (self.read)(&*part.start..&*part.end));
+            self.subrange = (!subrange.is_empty()).then(|| (self.read)(&*subrange.start..&*subrange.end));
         }
     }
 }
@@ -362,8 +365,9 @@ where
         let took = began.elapsed();
         let is_sparse = has_skipped || took >= min_scan;
         if let Some(crossed) = is_sparse.then(|| self.crossed(key)).flatten() {
-            // A range that was skipped grows with each key that is deleted beside it. Another must be slow twice, because the
-            // thread may have waited for a processor or for the disk; unless a second read would cost too much.
+            // After a skip, the crossed range is always recorded, so that a known range grows with each key that is deleted
+            // beside it. A new range must also be slow in a second read, because the thread may only have waited for a processor
+            // or for the disk. From `LONG_SCAN` on, that second read would cost too much.
             let again = Instant::now();
             if took >= LONG_SCAN {
                 self.record(crossed, took.as_micros() as u64);

@@ -16,7 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 
-/// With the default settings, a shard has room for the largest value.
+/// Few enough shards that, with the default settings, each has room for the largest value.
 const SHARDS: u64 = 32;
 /// The memory that an entry takes besides its text: a slot of the cache, allocations, fields of siblings.
 const ENTRY_BYTES: usize = 128;
@@ -82,7 +82,7 @@ impl HotKeyCache {
         let Some(value) = value else { return drop(shard.entries.remove(key)) };
         let Some(mut entry) = shard.entries.get_mut(key) else { return };
         let newer = VersionedEntry { position, value: value.clone() };
-        // A change in place would not make room for a longer value.
+        // A longer value is inserted anew, because only an insert evicts other entries to make room.
         if memory_bytes(value) <= memory_bytes(&entry.value) {
             *entry = newer;
         } else {

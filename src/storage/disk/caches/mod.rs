@@ -3,7 +3,7 @@
 //! | cache | saves | a write |
 //! |---|---|---|
 //! | hot keys | finding and decoding the record of a key | updates the entry |
-//! | elements | seeks and walks in the tree, for the parts of collections that were read | updates the entry |
+//! | elements | seeks and walks in the tree, for the ranges of collections that were read | updates the entry |
 //! | empty ranges | walks over the engine's tombstones, masked records and hidden elements | cuts the range |
 
 pub(super) mod elements;

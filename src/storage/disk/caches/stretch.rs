@@ -15,7 +15,7 @@ pub(crate) struct ElementStretch {
     bytes: Vec<u8>,
     /// In the order of the addresses.
     records: VecDeque<RecordOffsets>,
-    /// The index after that of the last write. The writes of an op come in order, so the next one is often there.
+    /// The index after the record that was written last. An op writes in address order, so `put` looks here before it searches.
     next_put: usize,
 }
 
@@ -27,9 +27,9 @@ struct RecordOffsets {
 }
 
 impl ElementStretch {
-    /// A stretch is full with so many bytes. A commit copies a stretch that a reader holds.
+    /// The size at which a walk ends a stretch. It is small, because a commit must copy a stretch to change it while a reader holds it.
     pub(crate) const FULL_BYTES: usize = 16 << 10;
-    /// No stretch has a larger record. The engine reads it about as quickly.
+    /// The size limit of a cached record. The engine reads a larger record about as quickly as the cache would.
     pub(crate) const MAX_RECORD_BYTES: usize = 4 << 10;
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -125,7 +125,7 @@ impl ElementStretch {
         self.addresses.end.clone_from(&next.addresses.end);
     }
 
-    /// Returns the records as a stretch without spare capacity, and keeps the memory for the next ones.
+    /// Moves the records into a new stretch without spare capacity. `self` becomes empty, and keeps its buffers for further records.
     pub(crate) fn take(&mut self, addresses: Addresses) -> Self {
         let taken = Self { addresses, bytes: self.bytes.clone(), records: self.records.clone(), next_put: 0 };
         self.clear();

@@ -30,9 +30,9 @@ pub(crate) const KEYS: &str = "keys";
 pub(crate) struct Generation {
     pub(crate) number: u64,
     path: PathBuf,
-    /// `None` only while it is dropped.
+    /// `None` only while the generation is being dropped.
     engine: Option<Engine>,
-    /// Whether the log names it.
+    /// Whether the op log names this generation as the present one. If not, dropping the generation removes its files.
     stays: AtomicBool,
     remover: Arc<FileRemover>,
 }
@@ -46,11 +46,11 @@ pub(crate) struct KeyStore {
     pub(crate) stale_removals: StaleRemovals,
 }
 
-/// Removes files on its own threads: a thread that serves requests may drop the last reader.
+/// Removes files on background threads. The last reader of a generation may be a thread that serves requests, which must not block.
 #[derive(Default)]
 pub(crate) struct FileRemover(Mutex<Vec<JoinHandle<()>>>);
 
-/// The directory of all generations, and what each needs.
+/// Opens and creates the generations in the directory `store`, and holds what their engines share.
 pub(crate) struct Generations {
     pub(crate) store: PathBuf,
     pub(crate) directory: Arc<LockedDirectory>,
@@ -69,7 +69,7 @@ impl Generations {
         self.generation(number, path, true)
     }
 
-    /// Creates an empty generation. Its files go with it, unless the log names it by then.
+    /// Creates an empty generation. Dropping it removes its files, unless the log names it by then.
     pub(crate) fn create(&self, number: u64) -> Result<Generation, StorageError> {
         let path = path(&self.store, number);
         files::remove_dir(&path)?;
@@ -106,7 +106,7 @@ impl Generation {
         files::check_exists(&self.path)
     }
 
-    /// Sets whether the log names it.
+    /// Sets whether the op log names this generation, and so whether its files stay when it is dropped.
     pub(crate) fn stays(&self, stays: bool) {
         self.stays.store(stays, Ordering::SeqCst);
     }

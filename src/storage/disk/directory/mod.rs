@@ -23,7 +23,7 @@ const LOCK: &str = "lock";
 /// The subdirectory in which a backup is restored.
 pub(super) const RESTORING: &str = "causeway-restoring";
 
-/// What a start leaves if it is interrupted before it wrote the identity.
+/// The files that a start leaves if it is interrupted before it writes the identity. A directory with no others counts as unused.
 const IGNORED_NAMES: [&str; 2] = [LOCK, UNFINISHED_IDENTITY];
 
 /// A directory that this process has locked.
@@ -31,7 +31,7 @@ pub(crate) struct LockedDirectory {
     path: PathBuf,
     /// The content of the identity file.
     pub(super) identity: Mutex<StoredIdentity>,
-    /// Held while that file is written, so that readers of `identity` never wait for the disk.
+    /// Held while the identity file is written, so that readers of `identity` never wait for the disk.
     updating: Mutex<()>,
     pub(super) waits: Arc<DiskWaits>,
     has_hard_links: OnceLock<bool>,
@@ -230,7 +230,7 @@ fn create_dir_durably(path: &Path) -> io::Result<()> {
 const LINK_TEST_ROUNDS: u8 = 8;
 
 /// Returns whether both names of a hard link show each write at once. Logs the reason if not.
-/// FUSE file systems such as bindfs and mergerfs cache the length and the content of each name apart, so a reader of one name
+/// FUSE file systems such as bindfs and mergerfs cache the length and the content of each name separately, so a reader of one name
 /// misses what the log appends under the other.
 fn are_links_coherent(directory: &Path) -> bool {
     let names = ["link-test.1", "link-test.2"].map(|name| directory.join(name));

@@ -1,5 +1,5 @@
 //! Walks over elements through their [cache](crate::disk::caches::elements). A walk reads only the ranges between the cached
-//! stretches from the engine, and leaves what it has passed as new stretches.
+//! stretches from the engine, and caches the records that it has read there as new stretches.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ pub(crate) struct CachedWalk<'a> {
     version: &'a ReadVersion,
     prefix: ElementPrefix,
     is_reverse: bool,
-    part: Option<WalkedRange<'a>>,
-    /// The addresses after those of `part`.
+    subrange: Option<WalkedRange<'a>>,
+    /// The addresses after those of `subrange`.
     rest: Addresses,
-    /// The records from the engine that the cache lacks yet.
+    /// The records that this walk has read from the engine, and not yet given to the cache.
     passed: ElementStretch,
-    /// From the beginning of `passed` to the end of `part`; `None` if the cache gets nothing more of this part.
+    /// The addresses from the beginning of `passed` to the end of `subrange`. `None` if the walk caches nothing more of this subrange.
     uncached: Option<Addresses>,
 }
 
@@ -41,7 +41,7 @@ enum WalkedRange<'a> {
     },
 }
 
-/// Takes the addresses off a range that a walk passes before it comes to `bound`.
+/// Splits `range` at `bound`. Returns the side that a walk passes first, and leaves the other side in `range`.
 fn take_until(range: &mut Addresses, bound: Vec<u8>, is_reverse: bool) -> Addresses {
     if is_reverse {
         bound.clone()..std::mem::replace(&mut range.end, bound)
@@ -50,7 +50,7 @@ fn take_until(range: &mut Addresses, bound: Vec<u8>, is_reverse: bool) -> Addres
     }
 }
 
-/// Returns the bound of a range that a walk leaves right after this address.
+/// Returns the range bound that lies directly after `address`, in the direction of the walk.
 fn bound_after(address: &[u8], is_reverse: bool) -> Vec<u8> {
     if is_reverse { address.into() } else { [address, &[0]].concat() }
 }
@@ -69,7 +69,7 @@ impl<'a> CachedWalk<'a> {
             version,
             prefix,
             is_reverse,
-            part: None,
+            subrange: None,
             rest,
             passed: ElementStretch::default(),
             uncached: None,
@@ -81,7 +81,8 @@ impl<'a> CachedWalk<'a> {
         Box::new(std::iter::from_fn(move || next().transpose()))
     }
 
-    /// Caches up to so many records, until it meets one that is cached or too large. A reader will meet an error again.
+    /// Reads up to `records` records into the cache. Stops at a record that is already cached or too large. Ignores an error,
+    /// because the read that needs the record will get the same error.
     pub(crate) fn read_ahead(mut self, records: usize) {
         for _ in 0..records {
             if self.advance() != Ok(true) || self.uncached.is_none() {
@@ -94,7 +95,7 @@ impl<'a> CachedWalk<'a> {
     #[inline]
     fn advance(&mut self) -> Result<bool, Unreadable> {
         loop {
-            let has_record = match &mut self.part {
+            let has_record = match &mut self.subrange {
                 Some(WalkedRange::Cached { current, left, .. }) => {
                     let next = if self.is_reverse { left.next_back() } else { left.next() };
                     next.map(|next| *current = next).is_some()
@@ -105,8 +106,8 @@ impl<'a> CachedWalk<'a> {
             if has_record {
                 return Ok(true);
             }
-            self.part = self.next_part();
-            if self.part.is_none() {
+            self.subrange = self.next_subrange();
+            if self.subrange.is_none() {
                 return Ok(false);
             }
         }
@@ -114,7 +115,7 @@ impl<'a> CachedWalk<'a> {
 
     #[inline(never)]
     fn advance_in_engine(&mut self) -> Result<bool, Unreadable> {
-        let Some(WalkedRange::Stored { current, left }) = &mut self.part else { return Ok(false) };
+        let Some(WalkedRange::Stored { current, left }) = &mut self.subrange else { return Ok(false) };
         *current = left.next().transpose()?;
         let Some((stored, encoding)) = current else {
             if let Some(addresses) = self.uncached.take() {
@@ -124,7 +125,8 @@ impl<'a> CachedWalk<'a> {
         };
         EncodedRecord::open(encoding).map_err(|error| note_damage(&self.engine.reader, &self.prefix, error))?;
         if encoding.len() > ElementStretch::MAX_RECORD_BYTES {
-            // Each gap between two stretches would cost later walks a seek.
+            // This record is too large to cache. The walk stops caching the subrange, because each gap between two stretches
+            // would cost later walks a seek.
             self.uncached = None;
         } else if self.uncached.is_some() {
             self.passed.push(self.prefix.address(stored), encoding, self.is_reverse);
@@ -137,7 +139,7 @@ impl<'a> CachedWalk<'a> {
 
     #[inline]
     fn current(&self) -> (&[u8], EncodedRecord<'_>) {
-        match &self.part {
+        match &self.subrange {
             Some(WalkedRange::Cached { stretch, current, .. }) => stretch.record(*current),
             Some(WalkedRange::Stored { current: Some((stored, encoding)), .. }) => {
                 (self.prefix.address(stored), EncodedRecord::reopen(encoding))
@@ -155,7 +157,7 @@ impl<'a> CachedWalk<'a> {
     }
 
     #[inline(never)]
-    fn next_part(&mut self) -> Option<WalkedRange<'a>> {
+    fn next_subrange(&mut self) -> Option<WalkedRange<'a>> {
         let Self { engine, version, is_reverse, ref prefix, ref mut rest, .. } = *self;
         if rest.is_empty() {
             return None;
@@ -177,7 +179,7 @@ impl<'a> CachedWalk<'a> {
                 return Some(WalkedRange::Cached { stretch, current: 0, left });
             }
         };
-        let read = move |part: Range<&[u8]>| engine.reader.range(version, part, is_reverse);
+        let read = move |subrange: Range<&[u8]>| engine.reader.range(version, subrange, is_reverse);
         let keys = prefix.stored(self.uncached.insert(uncached));
         self.passed.clear();
         let left = Box::new(Listing::new(engine.element_gaps.clone(), keys, is_reverse, version.seqno, read));
@@ -217,7 +219,7 @@ impl RecordCursor for CachedWalk<'_> {
         let mut count = 0;
         while self.advance()? {
             count += 1;
-            if let Some(WalkedRange::Cached { left, .. }) = &mut self.part {
+            if let Some(WalkedRange::Cached { left, .. }) = &mut self.subrange {
                 count += std::mem::take(left).len() as u64;
             }
         }

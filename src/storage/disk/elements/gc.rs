@@ -2,7 +2,7 @@
 //! A *sweep* rewrites the records in some ranges as readers see them, and then drops the mask. That changes nothing for readers,
 //! so it needs no op and no peer. A sweep without a removal [migrates](crate::disk::migration::elements) records.
 //!
-//! A sweep is a record of the engine, which each step changes together with the elements. So it survives any restart.
+//! A sweep is a record of the engine, which each round changes together with the elements. So it survives any restart.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::disk::engine::{Engine, EngineWrite, UserKey};
 use crate::disk::migration::elements::ElementLayout;
 use crate::disk::record::{self, RecordKey};
 
-/// The limits for the records that one step reads. Commits wait only while the step writes.
-const STEP_RECORDS: usize = 1_024;
-const STEP_BYTES: usize = 8 << 20;
+/// The limits for the records that one round reads. Commits wait only while the round writes.
+const ROUND_RECORDS: usize = 1_024;
+const ROUND_BYTES: usize = 8 << 20;
 
 /// How many elements `find_gaps` reads from each end of a collection. This is more than a pop reads ahead.
 const GAP_SEARCH_ELEMENTS: usize = 64;
@@ -33,14 +33,14 @@ type Rewrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 /// The unfinished sweeps, with their ids. They take turns.
 pub(crate) type SweepQueue = Mutex<VecDeque<(u64, Sweep)>>;
 
-/// One step of a sweep. Steps must not overlap.
+/// One round of a sweep. Rounds must not overlap.
 pub(crate) struct SweepRound {
     id: u64,
     sweep: Sweep,
     version: ReadVersion,
     /// The records that must be rewritten. Those of elements have their rewrites as of `version`.
     found: Vec<(UserKey, Option<Rewrites>)>,
-    /// Where the next step continues, unless the range is done.
+    /// Where the next round continues, unless the range is done.
     next: Option<Vec<u8>>,
 }
 
@@ -102,7 +102,7 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
 }
 
 impl SweepRound {
-    /// Begins a step of the sweep whose turn it is, if there is any sweep. Call between writes.
+    /// Begins a round of the sweep whose turn it is, if there is any sweep. Call between writes.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
         let mut sweeps = engine.sweeps.lock();
         let (id, sweep) = sweeps.front()?.clone();
@@ -116,7 +116,7 @@ impl SweepRound {
         let mut bytes = 0;
         for (count, record) in engine.range(&self.version, &*range.start..&*range.end).enumerate() {
             let (key, value) = record?;
-            if count == STEP_RECORDS || bytes >= STEP_BYTES {
+            if count == ROUND_RECORDS || bytes >= ROUND_BYTES {
                 self.next = Some(key.to_vec());
                 break;
             }
@@ -147,7 +147,7 @@ impl SweepRound {
         for (key, value) in all {
             write.put(&key, value.as_deref());
         }
-        // Begins the block counts of large collections: some step of the migration ends inside each of them.
+        // Begins the block counts of large collections: some round of the migration ends inside each of them.
         if let (None, Some(next)) = (&self.sweep.removal, &self.next) {
             engine.begin_counts_of(next);
         }
@@ -159,7 +159,7 @@ impl SweepRound {
         let range = sweep.ranges.pop().expect("a sweep has a range");
         sweep.ranges.extend(next.map(|next| next..range.end));
         let mut sweeps = engine.sweeps.lock();
-        let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last step ends a sweep");
+        let place = sweeps.iter().rposition(|(other, _)| *other == id).expect("only its last round ends a sweep");
         if !sweep.ranges.is_empty() {
             write.put(&RecordKey::Sweep(id).encode(), Some(&sweep.encode()));
             sweeps[place].1 = sweep;

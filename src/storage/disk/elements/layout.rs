@@ -88,7 +88,7 @@ impl ElementPrefix {
         }
     }
 
-    /// Returns the client's key for a message. Of a long key, the prefix has only a hash.
+    /// Returns the client's key for an error message, or "…" for a long key, of which the prefix has only a hash.
     pub(super) fn key_text(&self) -> &str {
         std::str::from_utf8(&self.0[1..self.0.len() - 1]).unwrap_or("…")
     }

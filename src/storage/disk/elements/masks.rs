@@ -1,4 +1,4 @@
-//! What a reader must know of the elements, besides their records.
+//! The state that a reader of elements needs besides their records: the layout, the masks of bulk removals, and the block counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::counts::CountsId;
 use super::layout::ElementPrefix;
 use crate::disk::migration::elements::ElementLayout;
 
-/// Each read version has its own. Cheap to clone.
+/// The layout, masks and block counts as of one read version. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct ElementState {
     pub(crate) layout: ElementLayout,

@@ -21,7 +21,7 @@ type Result<T> = std::result::Result<T, StorageError>;
 type StoredElements = Box<dyn Iterator<Item = Result<(Name, Siblings)>>>;
 
 impl Engine {
-    /// Unless the caller `needs_tombstones`, a record that has nothing else may be missing.
+    /// Returns the record of one element. Unless `needs_tombstones` is set, a record with only tombstones may be returned as empty.
     pub(crate) fn element(
         &self,
         version: &ReadVersion,
@@ -58,14 +58,15 @@ impl Engine {
     ) -> StoredElements {
         let walk = ElementWalk::new(self, version, prefix);
         let is_reverse = names.is_reverse;
-        // A range that is known to have no values may still have tombstones, until a sweep has moved them.
+        // Until a sweep has moved them, tombstones may lie in a gap, which is only known to have no values. So a reader of
+        // tombstones must not skip the gaps of a key that is not settled.
         let values: StoredElements = if names.has_tombstones && !version.elements.is_settled(&walk.prefix) {
             let values = walk.prefix.values(names);
             Box::new(walk.read(&*values.start..&*values.end, is_reverse, true).map_ok(|(_, element)| element))
         } else {
             let reader = walk.clone();
             let range = names.clone();
-            let read = move |part: Range<&[u8]>| reader.read(part, is_reverse, false);
+            let read = move |subrange: Range<&[u8]>| reader.read(subrange, is_reverse, false);
             let is_hidden = move |_: &UserKey, (name, record): &(Name, Siblings)| range.hides(name, record);
             Box::new(walk.listing(self, names, read, is_hidden).map_ok(|(_, element)| element))
         };
@@ -121,7 +122,7 @@ fn get(reader: &TreeReader, version: &ReadVersion, prefix: &ElementPrefix, store
     }
 }
 
-/// The elements of one key. The engine keeps what an iterator reads only while its read version is held.
+/// Reads the elements of one key. Holds the read version, because the engine would otherwise drop records that an iterator still needs.
 pub(super) struct ElementWalk {
     reader: Arc<TreeReader>,
     version: ReadVersion,
@@ -135,7 +136,8 @@ impl ElementWalk {
         Arc::new(Self { reader: engine.reader.clone(), version: version.clone(), prefix, masks })
     }
 
-    /// Iterates over the records of a range that the masks leave something of, each with its key in the engine.
+    /// Iterates over the records of a range, with the masks applied, each with its key in the engine. Skips a record that is then
+    /// empty, or has no value while `has_tombstones` is false.
     fn read(
         self: &Arc<Self>,
         range: Range<&[u8]>,
@@ -163,14 +165,14 @@ impl ElementWalk {
         engine: &Engine,
         names: &'a NameRange,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue)>> + use<'a> {
-        let read = |part: Range<&[u8]>| self.reader.range(&self.version, part, false);
+        let read = |subrange: Range<&[u8]>| self.reader.range(&self.version, subrange, false);
         let is_hidden = |stored: &UserKey, bytes: &UserValue| {
             self.decode(stored, bytes).is_ok_and(|(name, record)| names.hides(&name, &record))
         };
         self.listing(engine, names, read, is_hidden)
     }
 
-    /// Reads a range around its known gaps. For the reader of a life, it also leaves out the known runs of hidden records.
+    /// Reads a range, and skips its known gaps. If `names` selects a life of the collection, also skips the known runs of hidden records.
     fn listing<V, R, I, H>(
         &self,
         engine: &Engine,
@@ -188,14 +190,14 @@ impl ElementWalk {
         let is_reverse = names.is_reverse;
         let seqno = self.version.seqno;
         let Some(life) = names.life else { return Either::Left(Listing::new(gaps, keys, is_reverse, seqno, read)) };
-        let around_gaps = move |part: Range<&[u8]>| {
-            Listing::new(gaps.clone(), part.start.into()..part.end.into(), is_reverse, seqno, read.clone())
+        let around_gaps = move |subrange: Range<&[u8]>| {
+            Listing::new(gaps.clone(), subrange.start.into()..subrange.end.into(), is_reverse, seqno, read.clone())
         };
         let around_runs = Listing::new(engine.hidden_runs.clone(), keys, is_reverse, seqno, around_gaps);
         Either::Right(ShownListing::new(around_runs, life, is_hidden))
     }
 
-    /// Returns what the masks leave of a record.
+    /// Decodes a stored record, and applies the masks to it.
     pub(super) fn decode(&self, stored: &[u8], bytes: &[u8]) -> Result<(Name, Siblings)> {
         let name = self.name(stored)?;
         let record = self.masks.apply(&name, decode(&self.reader, &self.prefix, bytes)?);

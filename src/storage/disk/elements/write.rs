@@ -6,7 +6,8 @@ use causeway_protocol::replica::{AppliedRemoval, RecordChange};
 use super::layout::ElementPrefix;
 use crate::disk::engine::{Engine, EngineWrite};
 
-/// A larger write drops its key from the cache. Other writes would wait for corrections that no reader may need.
+/// A write of more records drops its key from the element cache instead of correcting the cached records. That many corrections
+/// would delay other writes, and perhaps no reader needs them.
 const MAX_CORRECTED_RECORDS: usize = 4_096;
 
 impl Engine {
@@ -32,7 +33,8 @@ impl Engine {
         });
     }
 
-    /// Call after [`put_removals`](Self::put_removals): the elements may lie in their gaps.
+    /// Writes the changed elements. Call after [`put_removals`](Self::put_removals), because an element may lie in a gap that a
+    /// removal records, and must then cut that gap.
     pub(crate) fn put_elements(&self, write: &EngineWrite, elements: &[(&str, &[RecordChange])]) {
         for (key, changes) in elements {
             let prefix = ElementPrefix::new(key);

@@ -33,20 +33,20 @@ use crate::damage::DamageTracker;
 use crate::disk::directory::{self, LockedDirectory};
 use crate::disk::record::Section;
 
-/// Writers wait when so many write buffers are not flushed yet.
+/// Writers wait when this many sealed write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
 
-/// Level 0 is compacted when it has so many tables, two or three of each flush. That may rewrite all of the next level, which has
-/// room for as many.
+/// The number of tables at which level 0 is compacted. Each flush adds two or three. The compaction may rewrite all of the next
+/// level, which has room for the same number of tables.
 const L0_TABLES: u8 = 16;
-/// Writers wait when level 0 has so many layers of tables: a read may look into each, and into one table of each other level.
+/// Writers wait when level 0 has this many layers of tables: a read may look into each, and into one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
 
-/// While no compaction can run, work that only frees space adds no layer beyond this.
+/// Level 0 keeps growing while no compaction can run. From this depth on, flushes and rewrites that only free space are skipped.
 const MAX_L0_DEPTH_FOR_UPKEEP: usize = 150;
-/// Then commits fail at this depth. The engine stores it in one byte, and could not open a deeper tree.
+/// Commits fail when level 0 reaches this depth. The engine stores the depth in one byte, and could not open a much deeper tree.
 const MAX_L0_DEPTH_WITHOUT_COMPACTION: usize = 200;
-/// Left for the engine's list of tables, and for the next file of the log.
+/// Disk space that the compactor never counts as free. The engine's list of tables and the next file of the log need it.
 const LAST_BYTES: u64 = 2 << 20;
 
 /// A deleted key leaves a tombstone, until all older tables are merged with it. A full compaction runs when there are
@@ -55,20 +55,20 @@ const LAST_BYTES: u64 = 2 << 20;
 const MIN_TOMBSTONES: u64 = 500;
 const RECORDS_PER_TOMBSTONE: u64 = 16;
 
-/// A flush renews its wait for the disk after so many bytes of records.
+/// A flush renews its `DiskWait` each time it has written this many bytes of records, so that a long flush does not count as a stall.
 const PROGRESS_BYTES: usize = 16 << 10;
 
 /// The size of the tables that a compaction writes.
 const TABLE_BYTES: u64 = 32 << 20;
 
-/// A leveled compaction leaves so much space to flushes and commits, or half of what it takes itself.
+/// The disk space that a leveled compaction must leave to flushes and commits. Half of the compaction's own size is enough if that is less.
 const MARGIN_BYTES: u64 = 128 << 20;
 /// With less free space, compactions are kept smaller.
 const AMPLE_BYTES: u64 = 2 << 30;
 /// With less free space, the compactor pauses after each compaction, so that readers let go of the replaced tables.
 const TIGHT_BYTES: u64 = 1 << 30;
 
-/// Readers let go of old tables, and other programs free space, without telling the compactor.
+/// How often the compactor polls. Nothing notifies it when readers release old tables, or when other programs free disk space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Compactor {
@@ -86,7 +86,8 @@ struct CompactorShared {
     /// Held to add a table to level 0. A rewritten table must not get above a newer one.
     level_0: Mutex<()>,
     unfinished: UnfinishedTables,
-    /// Held during a flush, whose tables are in no list yet, but must not be removed.
+    /// Held during a flush, and while unfinished tables are removed. The tables of a running flush are in no list of tables yet,
+    /// so they would look unfinished.
     flushing: Mutex<()>,
 }
 
@@ -102,16 +103,16 @@ struct CompactorState {
     is_low_on_space: bool,
     /// Whether garbage collection waits for the records in the write buffer.
     wants_flush: bool,
-    /// Names the list of tables after the last compaction or flush.
+    /// The id of the engine's list of tables after the last compaction or flush.
     tables_version: u64,
     /// Tombstones that the last full compaction could not drop, because a snapshot was older.
     kept_tombstones: u64,
     failure: Option<String>,
     /// Counts the flushes and compactions that have found the disk full.
     full_disk_tries: u64,
-    /// Whether a quota has stopped the last of them.
+    /// Whether the last flush or compaction that ran out of space hit a quota, rather than a full disk.
     is_over_quota: bool,
-    /// The oldest first.
+    /// The write buffers that wait for their flush, oldest first.
     sealed: VecDeque<SealedBuffer>,
     /// The position of the last checkpoint that was flushed.
     flushed_position: u64,
@@ -189,7 +190,7 @@ impl Compactor {
     /// Whether the flush of the newest buffer would let a compaction drop many tombstones, or much garbage.
     pub(crate) fn wants_flush(&self, buffer: &WriteBuffer) -> bool {
         let frees_space = self.shared.state.lock().wants_flush;
-        // While compaction is behind, a flush would not lead to one.
+        // While compaction is behind, a flush would not lead to the full compaction that drops tombstones.
         let is_compacting = self.shared.tree.l0_run_count() < MAX_L0_DEPTH;
         (frees_space && buffer.record_count() > 0)
             || (buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer))
@@ -211,11 +212,12 @@ impl Compactor {
         self.shared.state.lock().is_low_on_space = is_low;
     }
 
-    /// Returns how many bytes may be copied to the tables in order to free a few.
+    /// Returns how many live bytes may be copied from value files to the tables, even if that frees little space. Returns 0
+    /// unless the disk is low on space.
     pub(crate) fn spare_bytes(&self) -> u64 {
         let is_low = self.shared.state.lock().is_low_on_space;
         let room = is_low.then(|| self.shared.room()).filter(|room| !room.is_level_0_full);
-        // The next copy begins before the last one has freed anything.
+        // Only a quarter of the free space, because the next copy begins before the previous one has freed its file.
         room.map_or(0, |room| room.free / 4)
     }
 
@@ -261,7 +263,8 @@ impl Compactor {
                 let errno = if state.is_over_quota { Errno::DQUOT } else { Errno::NOSPC };
                 return Err(table_error(tree, io::Error::from(errno).into()));
             }
-            // A flush notes its own waits. The engine hides those of a compaction, so each new table counts as its progress.
+            // For the detection of stalls, a flush notes its own waits for the disk. A compaction waits inside lsm-tree, where it
+            // can't. So this thread notes a wait in its place, and ends that wait whenever a new table shows progress.
             let awaits_compaction = state.sealed.is_empty() || level_0.is_locked();
             let earlier_table = std::mem::replace(&mut next_table, tree.next_table_id());
             if awaits_compaction && next_table == earlier_table {
@@ -334,7 +337,8 @@ impl CompactorShared {
         self.changed.notify_all();
     }
 
-    /// Waits until a flush of so many bytes fits, or the thread must end. A flush that does not fit would take the space of commits.
+    /// Waits until the disk has room for a flush of `bytes`, or the thread must end. A flush that does not fit would take the
+    /// space of commits.
     fn wait_for_space(&self, bytes: u64) {
         while self.changed.wait_while_for(&mut self.state.lock(), |state| state.goes_on(), CHECK_INTERVAL).timed_out() {
             if bytes < self.free_bytes() {
@@ -344,14 +348,15 @@ impl CompactorShared {
         }
     }
 
-    /// Each section gets a table of its own. With the checkpoint at its end, a table would span all greater keys, and
-    /// each lookup of such a key would have to ask its filter. Ids that grow with time are always such keys.
+    /// Writes a buffer as one table for each section. A single table would end with the checkpoint, so its key range would span
+    /// all keys above the buffer's client keys. Each lookup of a greater key, such as an id that grows with time, would ask its
+    /// filter.
     fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
         let mut records = buffer.for_table().peekable();
         let mut tables = Vec::new();
         for section in Section::ALL {
             let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
-            // The engine writes and syncs between two records, and after the last one.
+            // lsm-tree writes and syncs while it consumes the iterator. So one wait covers the whole call, and the iterator renews it.
             let mut wait = self.directory.waits.begin();
             let mut bytes = 0;
             let inside = inside.inspect(|record| {
@@ -372,7 +377,7 @@ impl CompactorShared {
         let mut table_gc = TableGc::default();
         while self.wait_for_tables() {
             self.attempt("compact tables", || {
-                let compacted = self.write_unless_full(|| self.step(&mut table_gc)).map(drop);
+                let compacted = self.write_unless_full(|| self.run_round(&mut table_gc)).map(drop);
                 match self.damage.track_damage(compacted) {
                     Err(StorageError::Damaged { problem, .. }) => {
                         self.stop_compaction(&problem);
@@ -381,7 +386,7 @@ impl CompactorShared {
                     other => other,
                 }
             });
-            // The engine does not say whether it compacted anything.
+            // The engine does not say whether it compacted anything, so compare the ids of its lists of tables.
             let version = self.tree.current_version().id();
             let is_tight = self.free_bytes() < TIGHT_BYTES;
             let mut state = self.state.lock();
@@ -391,7 +396,7 @@ impl CompactorShared {
     }
 
     /// Runs the most urgent compaction, if there is one.
-    fn step(&self, table_gc: &mut TableGc) -> lsm_tree::Result<()> {
+    fn run_round(&self, table_gc: &mut TableGc) -> lsm_tree::Result<()> {
         let Self { tree, versions, .. } = self;
         // By itself, the engine deletes replaced tables only at its next flush or compaction.
         tree.get_version_history_lock().maintenance(&tree.tree_config().path, versions.oldest_read())?;
@@ -410,15 +415,15 @@ impl CompactorShared {
             return tree.compact(Arc::new(leveled), versions.oldest_needed());
         }
         let room = self.room();
-        let step = table_gc.plan(tree, &versions.buffers(), room)?;
-        self.state.lock().wants_flush = step == Some(GcAction::Flush);
-        // The engine keeps the garbage that a reader of older tables may see.
+        let action = table_gc.plan(tree, &versions.buffers(), room)?;
+        self.state.lock().wants_flush = action == Some(GcAction::Flush);
+        // Estimates the output of a full compaction. While readers use older tables, the engine must keep the garbage, too.
         let kept = if tree.version_free_list_len() == 0 { table_gc.usage.live() } else { table_gc.usage.all };
         let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && room.fits(kept);
-        if slows_listings || step == Some(GcAction::CompactAll) {
+        if slows_listings || action == Some(GcAction::CompactAll) {
             tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
             self.state.lock().kept_tombstones = tree.tombstone_count();
-        } else if let Some(GcAction::Rewrite(range)) = step {
+        } else if let Some(GcAction::Rewrite(range)) = action {
             let _level_0 = self.level_0.lock();
             table_gc::rewrite(tree, &range, versions.oldest_needed())?;
         }
@@ -440,13 +445,13 @@ impl CompactorShared {
 
     fn room(&self) -> DiskRoom {
         let CompactorState { is_low_on_space, awaits_space, .. } = *self.state.lock();
-        // Even all tables of a small tree are few enough for level 0.
+        // A compaction that waits for space makes level 0 count as full only in a large tree. All tables of a small tree fit into level 0.
         let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
             || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_UPKEEP;
         DiskRoom { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
     }
 
-    /// If the disk does not answer, a write will show what is wrong.
+    /// Returns the free disk space without `LAST_BYTES`. If the query fails, returns `u64::MAX`: the next write then reports the fault.
     fn free_bytes(&self) -> u64 {
         directory::space(&self.tree.tree_config().path).map_or(u64::MAX, |space| space.free.saturating_sub(LAST_BYTES))
     }
@@ -496,7 +501,7 @@ impl CompactorShared {
     }
 }
 
-/// Returns the strategy for a disk with so many free bytes. A compaction of level 0 may rewrite 1 GiB, which the default disk
+/// Returns the strategy for a disk with `free` bytes available. A compaction of level 0 may rewrite 1 GiB, which the default disk
 /// reserve could not hold. So on a disk that fills up, the first two levels have half their size, and the others keep theirs.
 fn leveled(free: u64) -> Leveled {
     let leveled = Leveled::default().with_table_target_size(TABLE_BYTES);

@@ -1,4 +1,4 @@
-//! The groups of keys that a write buffer sorts apart, so that a listing does not pay for the keys of another group. The node lists
+//! The groups of keys that a write buffer sorts separately, so that a listing does not pay for the keys of another group. The node lists
 //! the index of removals every second, which must not sort the clients' keys. A commit lists a score index to split its blocks,
 //! which must not sort the members by name.
 

@@ -63,7 +63,7 @@ use crate::StorageError;
 use crate::damage::DamageTracker;
 
 const MAX_OPEN_FILES: usize = 256;
-/// A gap takes at most 1.2 KB.
+/// The limit of ranges in `element_gaps`, and in `hidden_runs`. Each range takes at most 1.2 KB of memory.
 const MAX_ELEMENT_GAPS: usize = 8_192;
 
 pub(crate) struct Engine {
@@ -73,7 +73,7 @@ pub(crate) struct Engine {
     /// The sequence number of the next write. Compactions take numbers from it, too.
     seqno: SequenceNumberCounter,
     pub(super) versions: ReadVersions,
-    /// The ranges of elements that have no values, by sequence numbers.
+    /// The ranges of elements that have no values. Their positions are sequence numbers of the engine, not positions of the log.
     pub(super) element_gaps: Arc<EmptyRanges>,
     /// The ranges of elements that have only hidden values.
     pub(super) hidden_runs: Arc<EmptyRanges>,
@@ -82,7 +82,7 @@ pub(crate) struct Engine {
     pub(super) counts: CountsUpkeep,
     write_buffer_bytes: u64,
     sealed_bytes: u64,
-    /// The bytes of the values that the write buffer points to. They count as its own, because a start replays them, too.
+    /// The bytes of the values that the write buffer points to. They count towards the buffer's size, because a start replays them, too.
     pointed_bytes: AtomicU64,
     pub(super) files: ValueFiles,
     /// Stays locked for as long as the engine lives. Snapshots can keep it longer than the store.
@@ -93,7 +93,7 @@ pub(crate) struct Engine {
 pub(crate) struct CommitChanges<'a> {
     /// The last state of every key that the commit writes. Empty: the key is deleted.
     pub(super) states: Vec<(&'a str, &'a Siblings)>,
-    /// In the order of their ops.
+    /// The changed elements of each key, in the order of their ops.
     pub(super) elements: Vec<(&'a str, &'a [RecordChange])>,
     pub(super) removals: Vec<(&'a str, &'a AppliedRemoval)>,
     pub(super) indexes: IndexChanges,
@@ -103,7 +103,7 @@ pub(crate) struct CommitChanges<'a> {
 }
 
 impl<'a> CommitChanges<'a> {
-    /// Adds all of an update but the state of its key.
+    /// Adds an update's changes of indexes and elements, and its bulk removals. The caller adds the key's siblings to `states`.
     pub(super) fn note(&mut self, KeyUpdate { key, before, siblings, removals, elements, .. }: &'a KeyUpdate) {
         self.indexes.note(key, *before, siblings.summary());
         self.removals.extend(removals.iter().map(|removal| (&**key, removal)));
@@ -211,7 +211,7 @@ impl Engine {
         self.compactor.wait_for_room(self.sealed_bytes)
     }
 
-    /// Waits while the tree syncs a new list of its tables. It holds a lock meanwhile, which commits and reads of tables need.
+    /// Waits while the tree syncs a new list of its tables. The tree holds a lock meanwhile, which commits and reads of tables need.
     pub(super) fn wait_for_list_of_tables(&self) {
         drop(self.reader.tree.current_version());
     }
@@ -235,7 +235,8 @@ impl Engine {
         EngineWrite { before: self.now(), seqno: self.seqno.next() }
     }
 
-    /// Returns a number that no record has, also after a restart: the checkpoint of each table has a higher one.
+    /// Returns an unused sequence number. Once a table has stored it, no restart issues it again, because the checkpoint of that
+    /// flush has a higher sequence number.
     pub(super) fn unique_number(&self) -> u64 {
         self.seqno.next()
     }
@@ -299,7 +300,7 @@ impl Engine {
         self.reader.tree.pinned_block_index_size()
     }
 
-    /// Returns the file of the list of tables that comes so many after the present one.
+    /// Returns the path that the list of tables will have `ahead` versions after the present one.
     #[cfg(all(test, target_os = "linux"))]
     pub(super) fn list_path(&self, ahead: u64) -> std::path::PathBuf {
         let tree = &self.reader.tree;
@@ -368,7 +369,8 @@ impl Engine {
 }
 
 /// Settings for the small tables that a node's keys need. Filters that stay in memory and short restart intervals each make reads
-/// a few percent faster. An index has up to a fortieth of its table, so only its top stays in memory, and its parts use the cache.
+/// a few percent faster. An index takes up to a fortieth of its table's size, so only its top level stays in memory, and its
+/// partitions go through the block cache.
 fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> Config {
     let bloom = |policy| FilterPolicyEntry::Bloom(policy);
     Config::new(path, seqno.clone(), SequenceNumberCounter::default())

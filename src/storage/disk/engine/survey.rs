@@ -124,32 +124,32 @@ fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
     if stretches == 0 {
         return Ok(Vec::new());
     }
-    let parts = index_parts(table)?;
-    let index = || parts.iter().flat_map(|part| part.iter().map(move |block| (part, block)));
-    // The index and the filter shrink with the records, so a sample stands for its part of them, too.
+    let partitions = index_partitions(table)?;
+    let index = || partitions.iter().flat_map(|partition| partition.iter().map(move |block| (partition, block)));
+    // The index and the filter shrink with the records, so a sample stands for its share of them, too.
     let bytes_each = table.metadata.file_size / stretches;
     let stretch = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / stretches).max(1);
     // Even distances could fall in step with a pattern of deletes.
     let offset = |number: u64| number * stretch + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % stretch;
     let mut offsets = (0..stretches).map(offset).peekable();
     let mut end = 0;
-    let samples = index().filter_map(|(part, block)| {
+    let samples = index().filter_map(|(partition, block)| {
         end += u64::from(block.size);
         let hits = std::iter::from_fn(|| offsets.next_if(|offset| *offset < end)).count() as u64;
         // The copy lets go of the index.
-        let key = (hits > 0).then(|| UserKey::new(block.materialize(part.as_slice()).end_key()))?;
+        let key = (hits > 0).then(|| UserKey::new(block.materialize(partition.as_slice()).end_key()))?;
         Some(RecordSample { key, seqno: block.seqno, bytes: hits * bytes_each })
     });
     Ok(samples.collect())
 }
 
-/// Reads the index of a table, past the cache. Releases up to 0.4.0 have written it in one part.
-fn index_parts(table: &Table) -> lsm_tree::Result<Vec<IndexBlock>> {
+/// Reads the index of a table, past the cache. Releases up to 0.4.0 have written it as one block.
+fn index_partitions(table: &Table) -> lsm_tree::Result<Vec<IndexBlock>> {
     let file = File::open(&*table.path)?;
     let read = |place| Block::from_file(&file, place, table.metadata.index_block_compression).map(IndexBlock::new);
     let top = read(table.regions.tli)?;
     if table.regions.index.is_none() {
         return Ok(vec![top]);
     }
-    top.iter().map(|part| read(BlockHandle::new(part.offset, part.size))).collect()
+    top.iter().map(|partition| read(BlockHandle::new(partition.offset, partition.size))).collect()
 }

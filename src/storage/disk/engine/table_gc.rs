@@ -79,7 +79,7 @@ pub(super) struct TableGc {
 }
 
 impl TableGc {
-    /// Returns the next step, if one is due and possible.
+    /// Returns the next action, if one is due and possible.
     pub(super) fn plan(
         &mut self,
         tree: &AnyTree,

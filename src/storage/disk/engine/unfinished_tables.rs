@@ -15,7 +15,8 @@ pub(super) struct UnfinishedTables {
 }
 
 impl UnfinishedTables {
-    /// Runs work that writes tables. Returns the inner error if the disk was full, and the work can be repeated.
+    /// Runs work that writes tables. Returns `Ok(Err(_))` if the disk was full and the work can be repeated, and `Err` for any
+    /// other failure.
     pub(super) fn track(
         &self,
         tree: &AnyTree,
@@ -54,8 +55,8 @@ impl UnfinishedTables {
     }
 }
 
-/// Whether the engine has the list of tables that a restart would load. It lacks that list if only the last sync of its work
-/// has failed. The new tables must then stay.
+/// Whether the engine's list of tables in memory is at least as new as the list that a restart would load. The list on disk is
+/// newer if a flush or a compaction failed only at its last sync. That list names the new tables, so they must stay.
 fn knows_its_list(tree: &AnyTree) -> bool {
     tables::stored_version(&tree.tree_config().path).is_some_and(|stored| stored <= tree.current_version().id())
 }
@@ -87,7 +88,7 @@ mod tests {
     fn table_stays_if_only_the_list_on_disk_names_it() {
         let directory = tempfile::tempdir().unwrap();
         let tree = open(directory.path());
-        // A list that this one stores is unknown to `tree`, as after a failed last sync.
+        // A list of tables that `other_handle` stores is unknown to `tree`, as after a failed last sync.
         let other_handle = open(directory.path());
         let unfinished = UnfinishedTables::default();
         assert!(matches!(unfinished.track(&tree, full_disk), Ok(Err(_))), "the first try can be repeated");

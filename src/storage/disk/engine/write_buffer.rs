@@ -18,13 +18,13 @@ use parking_lot::{Mutex, RwLock};
 
 use super::key_group::{GroupedKey, KeyGroup};
 
-/// More than the largest op writes with the default limits.
+/// The capacity that an overfull buffer reserves at once: more than the largest op writes with the default limits.
 const OVERFILL_BYTES: usize = 256 << 20;
 /// The memory that a record takes besides its key and value.
 const RECORD_BYTES: usize = size_of::<BufferedRecord>() + 2 * size_of::<HashSlot>();
 /// How many keys a listing copies while it holds a lock.
 const KEYS_PER_LOCK: usize = 64;
-/// It begins with fewer, because most listings are short.
+/// How many keys a listing copies the first time. The number then doubles; it begins small because most listings are short.
 const FIRST_KEYS: usize = 4;
 
 /// A record's value; `None` is a tombstone.
@@ -66,9 +66,9 @@ struct HashSlot {
 
 #[derive(Default)]
 struct SortedKeys {
-    /// With their first records. Most keys have no other, which spares a listing the hash table.
+    /// Each key with the index of its first record. Most keys have only that record, so a listing needs no lookup in the hash table.
     keys: BTreeMap<GroupedKey, u32>,
-    /// How many of the buffer's records were looked at.
+    /// How many of the buffer's records `sort_new_keys` has processed.
     records: usize,
 }
 
@@ -82,7 +82,7 @@ impl BufferedRecord {
     }
 }
 
-/// The table uses both ends of a 64-bit hash.
+/// Repeats a 32-bit hash in both halves, because the hash table uses both the high and the low bits of a 64-bit hash.
 fn widen(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)
 }
@@ -117,7 +117,8 @@ impl WriteBuffer {
             }
         };
         if key.len() + value.len() > bytes.capacity() - bytes.len() {
-            // A large op overfills the buffer. Each move would leave a copy with the allocator; unused room takes no memory.
+            // A large op overfills the buffer. Reserve much at once: the allocator would keep the old block of each reallocation,
+            // while unused capacity takes no physical memory.
             bytes.reserve(OVERFILL_BYTES);
         }
         bytes.extend_from_slice(key);
@@ -170,7 +171,7 @@ impl WriteBuffer {
             Some(keys)
         });
         let keys = batches.next()?.into_iter().chain(batches.flatten());
-        // Another collection may have the same hash.
+        // Drops the keys of any other collection that has the same hash, and so sorts into the same range.
         let keys = keys.filter(move |(key, _)| matches!(group, KeyGroup::Section(_)) || (start <= *key && *key < end));
         Some(keys.filter_map(move |(key, first)| buffer.get_listed(&key, first, seqno).map(|value| (key, value))))
     }
@@ -227,7 +228,7 @@ impl WriteBuffer {
         (content.bytes.len() + content.records.len() * RECORD_BYTES) as u64
     }
 
-    /// Whether a write came late enough to be in this buffer.
+    /// Whether the write `seqno` is at least as new as this buffer's first record.
     pub(crate) fn has_write(&self, seqno: SeqNo) -> bool {
         self.content.read().records.first().is_some_and(|first| first.seqno <= seqno)
     }

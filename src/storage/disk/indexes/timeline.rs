@@ -17,9 +17,9 @@ pub(super) struct Timeline {
     now: WallMs,
     /// As of `now`.
     databases: [DatabaseSums; DATABASES.len()],
-    /// By their moment and database.
-    steps: BTreeMap<(WallMs, u8), CountChange>,
-    /// The times between which no step was forgotten.
+    /// The changes of the counts, by their moment and database.
+    changes: BTreeMap<(WallMs, u8), CountChange>,
+    /// The times between which no change was forgotten.
     known: Range<WallMs>,
     max_moments: usize,
 }
@@ -40,49 +40,49 @@ struct DatabaseSums {
 }
 
 impl DatabaseSums {
-    /// Notes that a step has happened (`sign` 1), or not yet (-1).
-    fn pass(&mut self, at: WallMs, step: CountChange, sign: i32) {
-        self.keys += i64::from(sign * step.keys);
-        self.expiring += i64::from(sign * step.expiring);
-        self.ends += i128::from(sign * step.expiring) * i128::from(at.0);
+    /// Notes that a change has happened (`sign` 1), or not yet (-1).
+    fn pass(&mut self, at: WallMs, change: CountChange, sign: i32) {
+        self.keys += i64::from(sign * change.keys);
+        self.expiring += i64::from(sign * change.expiring);
+        self.ends += i128::from(sign * change.expiring) * i128::from(at.0);
     }
 }
 
 impl Timeline {
     pub(super) fn new(now: WallMs, max_moments: usize) -> Self {
-        let (databases, steps) = Default::default();
-        Self { now, databases, steps, known: WallMs(0)..WallMs(u64::MAX), max_moments }
+        let (databases, changes) = Default::default();
+        Self { now, databases, changes, known: WallMs(0)..WallMs(u64::MAX), max_moments }
     }
 
     /// Counts a key (`sign` 1), or takes it back (-1). The order of the calls does not matter.
     pub(super) fn add(&mut self, database: usize, span: ShownSpan, sign: i32) {
-        let step = |keys| CountChange { keys, expiring: if span.has_expiry { keys } else { 0 } };
-        self.add_step(database, span.from, step(sign));
+        let change = |keys| CountChange { keys, expiring: if span.has_expiry { keys } else { 0 } };
+        self.add_change(database, span.from, change(sign));
         if let Some(until) = span.until {
-            self.add_step(database, until, step(-sign));
+            self.add_change(database, until, change(-sign));
         }
     }
 
-    fn add_step(&mut self, database: usize, at: WallMs, step: CountChange) {
+    fn add_change(&mut self, database: usize, at: WallMs, change: CountChange) {
         let sums = &mut self.databases[database];
-        sums.ends -= i128::from(step.expiring) * i128::from(at.0);
+        sums.ends -= i128::from(change.expiring) * i128::from(at.0);
         if at <= self.now {
-            sums.pass(at, step, 1);
+            sums.pass(at, change, 1);
         }
         if at <= self.known.start || at >= self.known.end {
             return;
         }
-        match self.steps.entry((at, database as u8)) {
-            Entry::Vacant(new) => drop(new.insert(step)),
+        match self.changes.entry((at, database as u8)) {
+            Entry::Vacant(new) => drop(new.insert(change)),
             Entry::Occupied(mut old) => {
                 let CountChange { keys, expiring } = *old.get();
-                old.insert(CountChange { keys: keys + step.keys, expiring: expiring + step.expiring });
+                old.insert(CountChange { keys: keys + change.keys, expiring: expiring + change.expiring });
                 if *old.get() == CountChange::default() {
                     old.remove();
                 }
             }
         }
-        if self.steps.len() > self.max_moments {
+        if self.changes.len() > self.max_moments {
             self.forget_a_moment();
         }
     }
@@ -90,16 +90,16 @@ impl Timeline {
     /// Forgets the earliest moment if it is past, and otherwise the latest.
     fn forget_a_moment(&mut self) {
         let (Some((&(first, _), _)), Some((&(last, _), _))) =
-            (self.steps.first_key_value(), self.steps.last_key_value())
+            (self.changes.first_key_value(), self.changes.last_key_value())
         else {
             return;
         };
         if first.0.saturating_add(MAX_LAG_MS) <= self.now.0 || last <= self.now {
             self.known.start = self.known.start.max(first);
-            self.steps.pop_first();
+            self.changes.pop_first();
         } else {
             self.known.end = self.known.end.min(last);
-            self.steps.pop_last();
+            self.changes.pop_last();
         }
     }
 
@@ -109,8 +109,8 @@ impl Timeline {
             return None;
         }
         let passed = (Bound::Excluded((self.now.min(now), u8::MAX)), Bound::Included((self.now.max(now), u8::MAX)));
-        for (&(at, database), step) in self.steps.range(passed) {
-            self.databases[usize::from(database)].pass(at, *step, if now > self.now { 1 } else { -1 });
+        for (&(at, database), change) in self.changes.range(passed) {
+            self.databases[usize::from(database)].pass(at, *change, if now > self.now { 1 } else { -1 });
         }
         self.now = now;
         Some(self.databases.map(|DatabaseSums { keys, expiring, ends }| {
@@ -155,7 +155,7 @@ mod tests {
                     timeline.add(database, span(end.map(|end| end * SECOND)), 1);
                 }
                 most = most.max(keys.len());
-                prop_assert!(timeline.steps.len() <= max_moments);
+                prop_assert!(timeline.changes.len() <= max_moments);
                 prop_assert!(timeline.known.contains(&timeline.now));
                 match timeline.at(WallMs(now * SECOND)) {
                     Some(counts) => prop_assert_eq!(&counts[..2], [0, 1].map(|it| counted(&keys, it, now * SECOND))),

@@ -17,7 +17,8 @@ use crate::disk::{DiskStorage, STORE};
 use crate::files::{self, FileResult};
 use crate::{MergeBase, OpenError, PeerState, StateBuilder, Storage, StorageError, StoreIdentity};
 
-/// The siblings of ops arrive after those of the saved state, and before the position at which the log continues.
+/// The positions for the siblings that the ops after the saved state write. They lie above the positions of the saved state's
+/// siblings, and below the position at which the log continues.
 const OP_POSITIONS: Range<u64> = LEAP + LEAP / 4..LEAP + LEAP / 2;
 
 /// Builds a data directory. If it is dropped before [`finish`](Self::finish), the directory stays unused.
@@ -71,7 +72,7 @@ impl DirectoryBuilder {
         builder.continue_with(positions.zip(ops).collect()).map_err(unusable)
     }
 
-    /// Completes the store, and opens it as a start would. Nothing can be added afterwards. Drop it before this builder.
+    /// Completes the store, and opens it as a start would. Nothing can be added afterwards. Drop the store before this builder.
     pub(crate) fn open(&mut self) -> Result<DiskStorage, OpenError> {
         self.apply(Vec::new())?;
         let (store, builder) = self.open_store.take().expect("it is taken only here");
@@ -82,7 +83,7 @@ impl DirectoryBuilder {
         Ok(store)
     }
 
-    /// Completes the directory. Once this returns, the directory survives a power cut. Returns its live keys at each of the times.
+    /// Completes the directory. Once this returns, the directory survives a power cut. Returns the number of live keys at each of `times`.
     pub(crate) fn finish<const N: usize>(mut self, times: [WallMs; N]) -> Result<[u64; N], OpenError> {
         let store = self.open()?;
         let mut counts = [0; N];
@@ -95,7 +96,7 @@ impl DirectoryBuilder {
         Ok(counts)
     }
 
-    /// Checks that a start has found all that was added.
+    /// Checks that the reopened store has the expected number of keys, and the version vector that was installed.
     fn check(&self, found: &Checkpoint, installed: &Checkpoint) -> Result<(), OpenError> {
         let expected = if self.ops == Some(0) { self.keys } else { installed.totals.keys };
         if found.totals.keys == expected && found.vector == installed.vector {

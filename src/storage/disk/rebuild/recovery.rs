@@ -1,4 +1,4 @@
-//! Recovery: what a store holds when it is opened, and whether its parts match.
+//! Recovery: what a store holds when it is opened, and whether its log and its keys match.
 //!
 //! The engine has the state as of some commit. Recovery replays the ops that the log has after it, and collects the
 //! idempotency keys of the last minutes. If the log begins later or ends earlier than the engine's commit, one of the

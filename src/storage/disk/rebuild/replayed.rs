@@ -24,7 +24,7 @@ pub(super) struct ReplayedChanges<'a> {
     states: BTreeMap<Key, Siblings>,
     elements: BTreeMap<Key, BTreeMap<Name, Siblings>>,
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// Since the last call of [`write`](Self::write).
+    /// The number of ops and elements, and the bytes of their values, since the last call of [`write`](Self::write).
     count: usize,
     bytes: usize,
 }
@@ -46,7 +46,8 @@ impl<'a> ReplayedChanges<'a> {
         op: &Op,
         mut apply: impl FnMut(&Entry, &dyn KeyStates) -> Result<KeyUpdate, ApplyError>,
     ) -> Result<(), StorageError> {
-        // A bulk removal walks over the engine's records, and only the engine hides what it takes.
+        // A bulk removal reads only the engine's records, and only the engine applies its mask. So the collected changes go to
+        // the engine both before and after this op.
         let has_removals = op.entries.iter().any(|entry| !entry.removals.is_empty());
         if has_removals {
             self.write_to_engine()?;
@@ -67,7 +68,7 @@ impl<'a> ReplayedChanges<'a> {
         if writes_at_once { self.write_to_engine() } else { Ok(()) }
     }
 
-    /// `may_be_read`: whether a later op can meet the elements before the engine has them.
+    /// Collects an update. `may_be_read` says whether a later op can read its elements before they are written to the engine.
     fn add(&mut self, update: KeyUpdate, may_be_read: bool) {
         for change in &update.elements {
             self.count += 1;

@@ -39,7 +39,7 @@ pub struct StateBuilder {
     shared: SharedComponents,
 }
 
-/// The parts of a store that its state builders use, too.
+/// The components of a store that its state builders use, too.
 #[derive(Clone)]
 pub(crate) struct SharedComponents {
     pub(crate) log: Arc<OpLog>,
@@ -51,7 +51,8 @@ pub(crate) struct SharedComponents {
 }
 
 impl StateBuilder {
-    /// Begins a state with what the store has between two commits. The next commit need not wait for the new engine.
+    /// Begins a new state from the store's state between two commits. Releases the lock `commits` before it creates the new
+    /// engine, so that the next commit does not wait for that.
     pub(crate) fn begin(
         shared: SharedComponents,
         generations: &Generations,
@@ -79,7 +80,7 @@ impl StateBuilder {
         Ok(Self { generation, incoming, own, hold, shared })
     }
 
-    /// Checks that this is the newest builder of the store with these parts.
+    /// Checks that this is the newest builder of the store that owns `shared`.
     pub(crate) fn check(&self, shared: &SharedComponents) -> Result<(), StorageError> {
         let is_of_store = Arc::ptr_eq(&self.shared.newest, &shared.newest);
         if is_of_store && self.generation.number == shared.newest.load(Ordering::SeqCst) {
@@ -123,12 +124,12 @@ impl StateBuilder {
             .directory
             .allow(ops.iter().map(|(_, op)| op.min_protocol()).max().unwrap_or_default())?;
         self.redo(ops.into_iter().map(Ok), usize::MAX)?;
-        // Each mask that stayed would slow all later ops on its key.
+        // Finishes all sweeps now, because each remaining mask would slow all later ops on its key.
         let engine = self.generation.engine();
-        while let Some(mut step) = SweepRound::begin(engine) {
+        while let Some(mut round) = SweepRound::begin(engine) {
             engine.wait_for_room()?;
-            step.search(engine)?;
-            step.finish(engine)?;
+            round.search(engine)?;
+            round.finish(engine)?;
             seal_if_full(engine)?;
         }
         Ok(())
@@ -189,7 +190,7 @@ impl StateBuilder {
         let own = own.take_while(|own| own.as_ref().map_or(true, |(key, _)| !is_behind(key)));
         let mut written = PendingKeys::new(self.generation.engine());
         self.incoming.merge(own, keys, through, |key, siblings| written.add(key, siblings))?;
-        // A snapshot keeps all tables that were replaced since, and the replay can take minutes.
+        // Releases this node's snapshot after the last chunk. It keeps replaced tables on the disk, and the replay can take minutes.
         self.own.take_if(|_| through.is_none());
         written.write()
     }
@@ -202,7 +203,7 @@ impl StateBuilder {
     /// Replays the ops that were committed since the transfer began or since the last call; the latest may be left out.
     /// Call after the last [`put`](Self::put). Returns the number of replayed ops.
     ///
-    /// A long op calls `pause_writes` first, and keeps the result for as long as it takes much memory.
+    /// Before it replays a large op, this method calls `pause_writes`. It holds the returned guard until the op is flushed from memory.
     pub fn replay_log<P>(&mut self, pause_writes: impl Fn() -> P) -> Result<u64, StorageError> {
         self.check(&self.shared)?;
         self.incoming.check_whole()?;
@@ -258,7 +259,7 @@ impl<'a> PendingKeys<'a> {
 /// Seals the write buffer if the last write has filled it.
 fn seal_if_full(engine: &Engine) -> Result<(), StorageError> {
     if engine.is_full() {
-        // Two buffers are enough, because the present state has its own.
+        // Waits for the previous flush, so that the new state has at most two write buffers. The present state's buffers take memory, too.
         engine.compactor.wait_for_flush()?;
         engine.seal_without_checkpoint();
     }

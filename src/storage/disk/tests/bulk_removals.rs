@@ -224,16 +224,16 @@ fn check_histories(seeds: u64, steps: u64, many: u16) {
 }
 
 #[test]
-fn sweep_keeps_what_is_written_during_its_step() {
+fn sweep_keeps_what_is_written_during_its_round() {
     let [mut node, _] = pair("k", |_| {});
     node.increment(Hash, 0..10);
     node.delete(Replaces::Held);
     let keys = keys(node.store());
     for name in 0..10 {
-        let Some(mut step) = crate::disk::elements::gc::SweepRound::begin(keys.engine()) else { break };
-        step.search(keys.engine()).unwrap();
+        let Some(mut round) = crate::disk::elements::gc::SweepRound::begin(keys.engine()) else { break };
+        round.search(keys.engine()).unwrap();
         node.increment(Hash, name..name + 1);
-        step.finish(keys.engine()).unwrap();
+        round.finish(keys.engine()).unwrap();
     }
     node.increment(Hash, 9..10);
     node.check_after_all_sweeps(Hash);

@@ -79,7 +79,7 @@ fn abandoned_restore_leaves_no_data() {
     assert_eq!(directory.open().1.checkpoint, Checkpoint::default());
 }
 
-/// Tries what a killed process leaves at each step, and a restore that is not interrupted.
+/// Checks the directory that a killed restore leaves at each stage, and that of a restore that is not interrupted.
 #[test]
 fn interrupted_restore_blocks_start_and_can_be_repeated() {
     let directory = OnDisk::new();

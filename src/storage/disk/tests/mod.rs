@@ -229,7 +229,7 @@ fn file_at_the_directory_path_is_an_error() {
     assert!(matches!(refusal(&directory), OpenError::Io { .. }));
 }
 
-/// Tries all that an interrupted first start may leave.
+/// Opens each set of files that an interrupted first start may leave.
 #[test]
 fn interrupted_first_start_is_repeated() {
     let whole_identity = identity::encode(&identity_of_format(migration::NEWEST_FORMAT));
@@ -351,10 +351,10 @@ fn store_reopens_unchanged_after_ten_thousand_restarts() {
     check_reopening(10_000);
 }
 
-/// Commits the first ops of so many incarnations of three nodes, a thousand at a time.
+/// Commits the first ops of `lives` incarnations of each of three nodes, a thousand at a time.
 fn check_reopening(lives: u64) {
     let mut store = TestStore::default();
-    // The numbers of incarnations don't show their order.
+    // Scrambles the incarnation numbers, because real ones are random and don't show their order.
     let life = |node: u32, number: u64| origin(node, number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     for group in (1..=lives).collect::<Vec<_>>().chunks(334) {
         let mut appends = Vec::new();

@@ -1,4 +1,4 @@
-//! Up to which size the removal of a collection names its elements.
+//! The size up to which an op that removes a collection lists each element, instead of using a bulk removal.
 
 use std::ops::Range;
 

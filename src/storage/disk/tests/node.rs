@@ -19,7 +19,7 @@ pub(super) struct StoredNode {
     pub(super) replica: Replica,
     pub(super) now: Now,
     pub(super) staged: Vec<Append>,
-    /// Its own ops that the other node lacks.
+    /// This node's own ops that the other node lacks.
     pub(super) unsent: Vec<Arc<Op>>,
     options: ReplicaOptions,
     pub(super) directory: OnDisk,
@@ -83,7 +83,7 @@ impl StoredNode {
         self.settle();
     }
 
-    /// The overlay keeps the ops, as it does until the replica hears of a commit.
+    /// Commits the staged ops without telling the replica, so its overlay still has them.
     pub(super) fn commit(&mut self) {
         if !self.staged.is_empty() {
             self.store.commit(&self.staged.drain(..).into(), &self.replica.checkpoint()).unwrap();

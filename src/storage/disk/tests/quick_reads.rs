@@ -1,5 +1,5 @@
-//! After any history of two nodes, each quick way agrees with a plain one: reads through the cache, plain records, lookups that skip
-//! tombstones, and writes of whole collections.
+//! After any history of two nodes, each fast path gives the same result as the general path. The fast paths are reads through the
+//! cache, plain records, lookups that skip tombstones, and writes of whole collections.
 
 use std::ops::Bound::{Excluded, Included};
 
@@ -107,7 +107,7 @@ fn write(keys: &mut Keyspace<'_>, kind: CollectionType, is_quick: bool, mut rand
     }
 }
 
-/// Stages a write that must come out the same in both ways.
+/// Stages a random write, and checks that the fast paths and the general path compute the same changes.
 fn stage(node: &mut StoredNode, kind: CollectionType, random: &mut Rng) {
     let snapshot = node.store.snapshot().unwrap();
     let state = node.replica.staged_state(node.now);

@@ -30,7 +30,7 @@ fn ranking_node_on(directory: OnDisk, id: u32, boot: u64) -> StoredNode {
     options.removal_budgets.small.elements = 40;
     options.max_trimmed_elements = 4;
     let mut node = StoredNode::open(directory, options, boot);
-    // The lives that two nodes begin differ.
+    // Offsets each node's clock, so that two nodes that create the same collection begin different lives of it.
     node.now.wall = node.now.wall.plus(id.into());
     node
 }

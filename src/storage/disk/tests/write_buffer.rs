@@ -59,7 +59,7 @@ fn read_versions_survive_flushes_and_compactions() {
 }
 
 #[test]
-fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_parts() {
+fn index_of_a_table_stays_on_the_disk_and_ranges_cross_its_partitions() {
     const RECORDS: usize = 5_000;
     let directory = OnDisk::new();
     let keys = keys(&directory.open().0);

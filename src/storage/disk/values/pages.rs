@@ -1,6 +1,6 @@
-//! Reads parts of large values. A stored checksum covers a whole value, so the first read of a part reads and checks all of it,
+//! Reads chunks of large values. A stored checksum covers a whole value, so the first read of a chunk reads and checks all of it,
 //! and notes its *pages* in a cache. For a value in a [value file](super::value_files), the cache has the checksum of each page,
-//! and later reads fetch only their pages. A table can't give a part of a value, so for such a value the cache has the bytes.
+//! and later reads fetch only their pages. A table can't give a chunk of a value, so for such a value the cache has the bytes.
 //!
 //! A dot and a key always name the same bytes, so no entry becomes stale.
 

@@ -1,5 +1,5 @@
 //! Frees the [value files](super::value_files) that are [sparse](Engine::sparse_files): copies their remaining values into the
-//! tables, and then deletes them. This runs between commits, in small steps.
+//! tables, and then deletes them. This runs between commits, in short rounds.
 
 use causeway_protocol::format;
 use causeway_protocol::replica::Checkpoint;

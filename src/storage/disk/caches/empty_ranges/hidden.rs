@@ -7,7 +7,7 @@ use causeway_protocol::causality::WallMs;
 
 use super::Listing;
 
-/// Decoding so many records takes a little longer than skipping a run.
+/// The fewest hidden records that make a new run. Decoding them takes a little longer than skipping a run.
 const MIN_RUN: u64 = 16;
 
 /// A listing for the reader of a life. It returns the hidden records that it meets, and records their long runs.
@@ -98,9 +98,9 @@ mod tests {
 
     /// Returns the first keys that a reader of `life` gets. `lives` has the life of each key.
     fn list(ranges: &Arc<EmptyRanges>, lives: &[u64], life: u64, most: usize) -> Vec<u8> {
-        let read = |part: Range<&[u8]>| {
+        let read = |subrange: Range<&[u8]>| {
             let records = (0..=u8::MAX).zip(lives).map(|(key, life)| ([key], *life));
-            Vec::from_iter(records.filter(|(key, _)| part.contains(&&key[..])).map(Ok::<_, Infallible>)).into_iter()
+            Vec::from_iter(records.filter(|(key, _)| subrange.contains(&&key[..])).map(Ok::<_, Infallible>)).into_iter()
         };
         let listing = Listing::new(ranges.clone(), vec![0]..vec![u8::MAX], false, 0, read);
         let shown = ShownListing::new(listing, WallMs(life), |_: &[u8; 1], own: &u64| *own < life);

@@ -13,7 +13,7 @@ struct Store {
     /// The keys after each commit.
     states: Vec<BTreeSet<u16>>,
     deleted: BTreeSet<u16>,
-    /// How many deleted keys lay in the parts that were read.
+    /// How many deleted keys lay in the subranges that were read.
     tombstones_read: Cell<usize>,
 }
 
@@ -33,15 +33,15 @@ impl Store {
         let state = self.states[position].clone();
         let deleted = self.deleted.clone();
         let read_count = Cell::new(0);
-        let within = |set: &BTreeSet<u16>, part: &Range<&[u8]>| {
+        let within = |set: &BTreeSet<u16>, subrange: &Range<&[u8]>| {
             let mut found =
-                Vec::from_iter(set.iter().map(|key| key.to_be_bytes()).filter(|it| part.contains(&&it[..])));
+                Vec::from_iter(set.iter().map(|key| key.to_be_bytes()).filter(|it| subrange.contains(&&it[..])));
             is_reverse.then(|| found.reverse());
             found
         };
-        let read = |part: Range<&[u8]>| {
-            read_count.set(read_count.get() + within(&deleted, &part).len());
-            within(&state, &part).into_iter().map(|key| Ok::<_, Infallible>((key, ())))
+        let read = |subrange: Range<&[u8]>| {
+            read_count.set(read_count.get() + within(&deleted, &subrange).len());
+            within(&state, &subrange).into_iter().map(|key| Ok::<_, Infallible>((key, ())))
         };
         let bytes = keys.start.to_be_bytes().to_vec()..keys.end.to_be_bytes().to_vec();
         let expected = within(&state, &(&*bytes.start..&*bytes.end));

@@ -13,7 +13,7 @@ const TTL: Ttl = Ttl::Millis(50);
 /// More than a command reads ahead, and far less than a walk over the hidden elements.
 const FEW_RECORDS: usize = 100;
 
-/// Elements have the order of their numbers, if they are added in that order.
+/// Adds an element for each number. If the numbers ascend, each type of collection keeps the elements in that order.
 fn add(keys: &mut Keyspace<'_>, kind: CollectionType, numbers: impl Iterator<Item = u16>) {
     for number in numbers {
         let name = number.to_be_bytes();
@@ -52,7 +52,7 @@ fn walk(keys: &Keyspace<'_>, kind: CollectionType, from: End) -> usize {
     keys.elements(KEY, kind, &NameRange::listed(kind).read_from(from)).unwrap().map(Result::unwrap).count()
 }
 
-/// Gives the node the renewal that its peer made in time, which shows the hidden elements again.
+/// Renews the key at `cut_off`, by whose clock it has not expired, and pushes that to `other`, which then shows the hidden elements again.
 fn renew_late(cut_off: &mut StoredNode, other: &mut StoredNode) {
     cut_off.stage(|keys| keys.renew(KEY, Ttl::Unlimited).unwrap());
     cut_off.push_to(other);
@@ -85,7 +85,7 @@ fn queue_reads_no_hidden_elements() {
                     assert!(bytes.windows(2).any(|it| *it == (HIDDEN + round).to_be_bytes()), "{kind:?}: {bytes:?}");
                 });
                 assert!(round == 0 || read < FEW_RECORDS, "{kind:?} in round {round}: {read}");
-                // Most rounds meet staged writes.
+                // Commits only in every fifth round, so that most rounds run on top of staged writes.
                 if round % 5 == 0 {
                     node.settle();
                 }
